@@ -39,11 +39,13 @@ impl Directory {
     /// a stable port or of a version of an app has changed.
     pub(crate) fn may_differ(before: &Catalog, after: &Catalog) -> bool {
         let changes = after.newest_state().documents_since(before.newest_state());
-        let mut documents = changes
-            .filter(|change| change.before.map(|it| &it.value) != change.after.map(|it| &it.value))
+        let mut changed_documents = changes
+            .filter(|change| {
+                change.before.map(|old| &old.value) != change.after.map(|new| &new.value)
+            })
             .filter_map(|change| change.after.or(change.before));
         before.revision() != after.revision()
-            || documents.any(|document| {
+            || changed_documents.any(|document| {
                 document.key.starts_with(stable_ports::KIND.prefix)
                     || document.key.starts_with(regency_services::VERSIONS_PREFIX)
             })

@@ -8,7 +8,7 @@ use regency_wire::v1::FrameworkInfo;
 use regency_workload::framework;
 
 /// The host at `address`, which has the form `host:port`.
-pub(crate) fn at(kind: HostKind, id: String, name: &str, address: &str) -> ClusterHost {
+pub(crate) fn from_address(kind: HostKind, id: String, name: &str, address: &str) -> ClusterHost {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     ClusterHost {
         kind,
@@ -21,7 +21,7 @@ pub(crate) fn at(kind: HostKind, id: String, name: &str, address: &str) -> Clust
 
 pub(crate) fn leader(state: &State) -> Option<ClusterHost> {
     let master = &state.term()?.master;
-    Some(at(
+    Some(from_address(
         HostKind::Leader,
         String::new(),
         &master.hostname,
@@ -31,22 +31,23 @@ pub(crate) fn leader(state: &State) -> Option<ClusterHost> {
 
 pub(crate) fn agent(agent: &Agent) -> Option<ClusterHost> {
     let spec = &agent.spec;
-    agent.is_registered().then(|| {
-        at(
-            HostKind::Agent,
-            agent.id.to_string(),
-            &spec.hostname,
-            &spec.address,
-        )
-    })
+    if !agent.is_registered() {
+        return None;
+    }
+    Some(from_address(
+        HostKind::Agent,
+        agent.id.to_string(),
+        &spec.hostname,
+        &spec.address,
+    ))
 }
 
 pub(crate) fn scheduler(state: &State, record: &Framework) -> ClusterHost {
     let id = record.id.to_string();
     if framework::is_reserved(&id) {
         // A built-in framework runs in the leader.
-        let address = state.term().map_or("", |it| &it.master.http);
-        return at(HostKind::BuiltinFramework, id, &record.spec.name, address);
+        let address = state.term().map_or("", |term| &term.master.http);
+        return from_address(HostKind::BuiltinFramework, id, &record.spec.name, address);
     }
     // No error is expected, since the masters decoded this when the framework subscribed.
     let info = FrameworkInfo::decode(record.spec.info.clone()).unwrap_or_default();

@@ -9,12 +9,14 @@
 
 mod directory;
 mod hosts;
+mod port_problems;
 mod ports;
 mod snapshot;
 mod targets;
 mod task;
 mod vips;
 
-pub use ports::{port_writes, problems};
+pub use port_problems::problems;
+pub use ports::port_writes;
 pub use snapshot::{Member, Snapshot};
 pub use targets::scrape_targets;

@@ -10,10 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_api::endpoints::Vip;
-use regency_api::problems::{Problem, ProblemArea, Severity};
 use regency_routing::VipHost;
-use regency_services::discovery::{ROUTE_RUNBOOK, UPSTREAM_RUNBOOK};
-use regency_services::{Catalog, PathId, Rights};
+use regency_services::Catalog;
 use regency_state::bounds::DocumentLimits;
 use regency_state::{DocumentWrite, FEATURE_LEVEL_DISCOVERY};
 use regency_wire::upstreams::BoundUpstream;
@@ -41,27 +39,28 @@ pub fn port_writes(
         return Vec::new();
     }
     let mut table = PortTable::read(state);
-    let of_jobs: Vec<BoundUpstream> = jobs.upstreams_in_use().collect();
+    let job_upstreams: Vec<BoundUpstream> = jobs.upstreams_in_use().collect();
     let mut users: BTreeMap<u16, Vec<&BoundUpstream>> = BTreeMap::new();
-    for upstream in apps.upstreams_in_use().chain(&of_jobs) {
+    for upstream in apps.upstreams_in_use().chain(&job_upstreams) {
         users.entry(upstream.port).or_default().push(upstream);
     }
     for (port, upstreams) in &users {
         update_record(&mut table, apps, *port, upstreams);
     }
-    let mut new_vips = vips::declared(apps);
+    let mut vips_without_port = vips::declared(apps);
     // No port is freed while it may have unknown users: after a restore, or in an unreadable document.
     let are_users_known = !restore::awaits_agents(state)
         && apps.unreadable().chain(jobs.unreadable()).next().is_none();
     for (port, record) in table.records().clone() {
-        // A VIP that already has a record is taken out of `new_vips`.
-        let is_declared =
-            VipKey::from_record(&record).is_some_and(|key| new_vips.remove(&key).is_some());
-        if are_users_known && !is_declared && !users.contains_key(&port) {
+        let declared_vip = match VipKey::from_record(&record) {
+            Some(key) => vips_without_port.remove(&key),
+            None => None,
+        };
+        if are_users_known && declared_vip.is_none() && !users.contains_key(&port) {
             table.remove(port);
         }
     }
-    allocate_vips(&mut table, new_vips, range);
+    allocate_vips(&mut table, vips_without_port, range);
     let mut writes = table.into_writes();
     writes.truncate(DocumentLimits::FIRST.writes);
     writes
@@ -78,8 +77,8 @@ fn update_record(table: &mut PortTable<'_>, apps: &Catalog, port: u16, users: &[
     if stored.is_none() && !table.is_free(port) {
         return;
     }
-    let kept = stored.filter(|record| users.iter().any(|user| record.matches(user)));
-    let mut record = kept
+    let matching = stored.filter(|record| users.iter().any(|user| record.matches(user)));
+    let mut record = matching
         .cloned()
         .unwrap_or_else(|| PortRecord::from_upstream(users[0]));
     if record.role == UNDECIDED_ROLE
@@ -136,60 +135,9 @@ fn allocate_vips(table: &mut PortTable<'_>, vips: BTreeMap<VipKey, DeclaredVip>,
 fn take_free_offset(taken: &mut BTreeSet<u16>, role: &str, name: &str) -> Option<u16> {
     let hash = xxh3_64(format!("{role} {name}").as_bytes());
     let start = 1 + (hash % u64::from(OFFSET_MAX)) as u16;
-    (start..=OFFSET_MAX)
+    let free = (start..=OFFSET_MAX)
         .chain(1..start)
-        .find(|offset| taken.insert(*offset))
-}
-
-/// The upstreams of jobs that lead nowhere, and the VIPs for which no port is left.
-#[must_use]
-pub fn problems(
-    apps: &Catalog,
-    jobs: &regency_jobs::Catalog,
-    range: PortRange,
-    rights: &dyn Rights,
-) -> Vec<Problem> {
-    let problem = |area, runbook: &str, subject: &str, message| Problem {
-        area,
-        message,
-        runbook: runbook.to_owned(),
-        severity: Severity::Warning,
-        subject: subject.to_owned(),
-    };
-    let mut problems = Vec::new();
-    for (job, upstreams) in jobs.upstreams(rights) {
-        if let Some(fault) = apps.job_upstream_faults(upstreams, rights).first() {
-            problems.push(problem(
-                ProblemArea::Jobs,
-                UPSTREAM_RUNBOOK,
-                job.as_str(),
-                format!("job {job}: {fault}"),
-            ));
-        }
-    }
-    let table = PortTable::read(apps.newest_state());
-    // Below this size, any principal can still get a port. The rest of the range is a reserve.
-    if table.records().len() < range.shared_size() {
-        return problems;
-    }
-    let allocated: BTreeSet<VipKey> = table
-        .records()
-        .values()
-        .filter_map(VipKey::from_record)
-        .collect();
-    for (key, vip) in vips::declared(apps)
-        .iter()
-        .filter(|(key, _)| !allocated.contains(key))
-    {
-        let app = &vip.backends[0].app;
-        let may_view_app = PathId::new(app).is_ok_and(|id| apps.app(&id, rights).is_ok());
-        if may_view_app {
-            let message = format!(
-                "app {app}: no stable port is left for the VIP {}:{}; widen --stable-ports on the masters",
-                key.host, key.port
-            );
-            problems.push(problem(ProblemArea::Services, ROUTE_RUNBOOK, app, message));
-        }
-    }
-    problems
+        .find(|offset| !taken.contains(offset))?;
+    taken.insert(free);
+    Some(free)
 }

@@ -89,17 +89,19 @@ impl Snapshot {
         }
     }
 
-    /// All that is published.
+    /// The complete list.
     #[must_use]
     pub fn list(&self) -> EndpointList {
         let state = self.state();
         let agents = state.agents().filter_map(|agent| hosts::agent(agent));
-        let schedulers = state.frameworks().map(|it| hosts::scheduler(state, it));
+        let schedulers = state
+            .frameworks()
+            .map(|framework| hosts::scheduler(state, framework));
         EndpointList {
             complete: true,
             endpoints: state
                 .tasks()
-                .flat_map(|it| task::endpoints(&self.catalog, it))
+                .flat_map(|record| task::endpoints(&self.catalog, record))
                 .collect(),
             apps: self.directory.apps.values().cloned().collect(),
             stable_ports: self.directory.stable_ports.values().cloned().collect(),
@@ -115,12 +117,12 @@ impl Snapshot {
             .catalog
             .service(id)
             .into_iter()
-            .flat_map(|it| it.instances());
+            .flat_map(|service| service.instances());
         let ports = self.directory.stable_ports.values();
         EndpointList {
             complete: true,
             endpoints: instances
-                .flat_map(|it| task::endpoints(&self.catalog, &it.task))
+                .flat_map(|instance| task::endpoints(&self.catalog, &instance.task))
                 .collect(),
             apps: self
                 .directory
@@ -130,7 +132,11 @@ impl Snapshot {
                 .into_iter()
                 .collect(),
             stable_ports: ports
-                .filter(|port| port.backends.iter().any(|it| it.app == id.as_str()))
+                .filter(|port| {
+                    port.backends
+                        .iter()
+                        .any(|backend| backend.app == id.as_str())
+                })
                 .cloned()
                 .collect(),
             ..self.heartbeat()
@@ -142,7 +148,7 @@ impl Snapshot {
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> EndpointList {
         let mut list = self.heartbeat();
-        for key in self.changed_tasks(before) {
+        for key in self.tasks_that_may_differ_from(before) {
             let endpoints = self.endpoints(key);
             if endpoints == before.endpoints(key) {
                 continue;
@@ -169,8 +175,8 @@ impl Snapshot {
             );
         }
         list.hosts = changed_items(
-            &before.hosts_unlike(self),
-            &self.hosts_unlike(before),
+            &before.hosts_that_may_differ_from(self),
+            &self.hosts_that_may_differ_from(before),
             |key| list.removed.push(key),
         );
         list
@@ -179,13 +185,13 @@ impl Snapshot {
     fn endpoints(&self, key: &TaskKey) -> Vec<Endpoint> {
         self.state()
             .task(key)
-            .map(|it| task::endpoints(&self.catalog, it))
+            .map(|record| task::endpoints(&self.catalog, record))
             .unwrap_or_default()
     }
 
     /// The tasks whose endpoints may have changed: the task itself has, or its agent's address, or whether it
     /// takes traffic, which also depends on the other instances of its app.
-    fn changed_tasks<'a>(&'a self, before: &'a Self) -> BTreeSet<&'a TaskKey> {
+    fn tasks_that_may_differ_from<'a>(&'a self, before: &'a Self) -> BTreeSet<&'a TaskKey> {
         let changes = self.state().tasks_since(before.state());
         let mut keys: BTreeSet<_> = changes
             .filter_map(|change| Some(&change.after.or(change.before)?.key))
@@ -208,14 +214,17 @@ impl Snapshot {
 
     fn serving_tasks(&self, app: &PathId) -> BTreeSet<&TaskKey> {
         let service = self.catalog.service(app).into_iter();
-        let serving =
-            service.flat_map(|service| service.instances().filter(|it| service.takes_traffic(it)));
+        let serving = service.flat_map(|service| {
+            service
+                .instances()
+                .filter(|instance| service.takes_traffic(instance))
+        });
         serving.map(|instance| &instance.task.key).collect()
     }
 
     fn masters(&self) -> impl Iterator<Item = ClusterHost> {
         let members = self.members.iter().map(|member| {
-            hosts::at(
+            hosts::from_address(
                 HostKind::Master,
                 member.node.to_string(),
                 &member.hostname,
@@ -225,21 +234,23 @@ impl Snapshot {
         members.chain(hosts::leader(self.state()))
     }
 
-    /// Its hosts that another snapshot may lack or have differently.
-    fn hosts_unlike(&self, other: &Self) -> BTreeMap<ItemKey, ClusterHost> {
+    fn hosts_that_may_differ_from(&self, other: &Self) -> BTreeMap<ItemKey, ClusterHost> {
         let state = self.state();
         let agents = state
             .agents_since(other.state())
             .filter_map(|change| hosts::agent(change.after?));
         // Built-in frameworks have the leader's address, so all frameworks are compared if the term differs.
-        let frameworks: Vec<_> = match state.term() == other.state().term() {
-            true => state
+        let frameworks: Vec<_> = if state.term() == other.state().term() {
+            state
                 .frameworks_since(other.state())
                 .filter_map(|change| change.after)
-                .collect(),
-            false => state.frameworks().collect(),
+                .collect()
+        } else {
+            state.frameworks().collect()
         };
-        let schedulers = frameworks.into_iter().map(|it| hosts::scheduler(state, it));
+        let schedulers = frameworks
+            .into_iter()
+            .map(|framework| hosts::scheduler(state, framework));
         let all = self.masters().chain(agents).chain(schedulers);
         all.map(|host| {
             let key = ItemKey::Host {

@@ -20,13 +20,17 @@ pub fn scrape_targets(catalog: &Catalog, task: &Task, shows_labels: bool) -> Vec
         return Vec::new();
     }
     let state = catalog.newest_state();
-    let task_labels = label_map(task_info(task).labels.as_ref().filter(|_| shows_labels));
+    let task_labels = if shows_labels {
+        label_map(task_info(task).labels.as_ref())
+    } else {
+        BTreeMap::new()
+    };
     let framework = state
         .framework(&task.key.framework)
-        .map(|it| it.spec.name.clone());
+        .map(|framework| framework.spec.name.clone());
     let tcp = endpoints(catalog, task)
         .into_iter()
-        .filter(|it| it.protocol.as_deref() != Some("udp"));
+        .filter(|endpoint| endpoint.protocol.as_deref() != Some("udp"));
     let targets = tcp.filter_map(|endpoint| {
         let address = SocketAddr::new(endpoint.address?, endpoint.port?);
         let fields = [
@@ -48,7 +52,9 @@ pub fn scrape_targets(catalog: &Catalog, task: &Task, shows_labels: bool) -> Vec
             labels: TargetLabels {
                 kind: Some("task".to_owned()),
                 agent_id: Some(endpoint.agent),
-                hostname: state.agent(&task.agent).map(|it| it.spec.hostname.clone()),
+                hostname: state
+                    .agent(&task.agent)
+                    .map(|agent| agent.spec.hostname.clone()),
                 of_task: fields.chain(labels).collect(),
                 ..TargetLabels::default()
             },

@@ -29,7 +29,7 @@ pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
         return Vec::new();
     };
     let info = task_info(task);
-    let without_port = task_endpoint(catalog, task, &info);
+    let without_port = endpoint_without_port(catalog, task, &info);
     let agent_address: Option<IpAddr> = ip_address(agent).parse().ok();
     let container_address = without_port.container_addresses.first().copied();
     let mut endpoints = Vec::new();
@@ -40,17 +40,19 @@ pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
             .get("network-scope")
             .is_some_and(|scope| scope == "container");
         // A port that is neither marked nor found on the agent is taken to be the container's, if that has an address.
-        let (address, number) = match host_port(task, &info, port.number) {
-            _ if is_in_container => (container_address, port.number),
-            Some(number) => (agent_address, number),
-            None => (container_address.or(agent_address), port.number),
+        let (address, number) = if is_in_container {
+            (container_address, port.number)
+        } else if let Some(number) = host_port(task, &info, port.number) {
+            (agent_address, number)
+        } else {
+            (container_address.or(agent_address), port.number)
         };
         endpoints.push(Endpoint {
             port_name: port.name,
             port_index,
             address,
             port: number.try_into().ok(),
-            protocol: port.protocol.map(|it| it.to_ascii_lowercase()),
+            protocol: port.protocol.map(|protocol| protocol.to_ascii_lowercase()),
             labels,
             ..without_port.clone()
         });
@@ -71,23 +73,25 @@ pub(crate) fn task_info(task: &Task) -> TaskInfo {
 }
 
 pub(crate) fn label_map(labels: Option<&v1::Labels>) -> BTreeMap<String, String> {
-    let labels = labels.into_iter().flat_map(|it| &it.labels);
+    let labels = labels.into_iter().flat_map(|list| &list.labels);
     labels
         .map(|label| (label.key.clone(), label.value().to_owned()))
         .collect()
 }
 
 /// The fields that all endpoints of a task share.
-fn task_endpoint(catalog: &Catalog, task: &Task, info: &TaskInfo) -> Endpoint {
+fn endpoint_without_port(catalog: &Catalog, task: &Task, info: &TaskInfo) -> Endpoint {
     let status = TaskStatus::decode(task.status.clone()).unwrap_or_default();
     let is_instance = SERVICES.has_id(task.key.framework.as_str());
-    let instance = is_instance
-        .then(|| catalog.instance(&task.key.task))
-        .flatten();
+    let instance = if is_instance {
+        catalog.instance(&task.key.task)
+    } else {
+        None
+    };
     let serving = match &instance {
         Some(instance) => catalog
             .service(instance.app())
-            .is_some_and(|it| it.takes_traffic(instance)),
+            .is_some_and(|service| service.takes_traffic(instance)),
         None => {
             // A task with a health check is not healthy until its status says so.
             let is_healthy = status.healthy.unwrap_or(info.health_check.is_none());
@@ -97,15 +101,15 @@ fn task_endpoint(catalog: &Catalog, task: &Task, info: &TaskInfo) -> Endpoint {
     let networks = status
         .container_status
         .iter()
-        .flat_map(|it| &it.network_infos);
-    let addresses = networks.flat_map(|it| &it.ip_addresses);
+        .flat_map(|container| &container.network_infos);
+    let addresses = networks.flat_map(|network| &network.ip_addresses);
     let discovery_name = info
         .discovery
         .as_ref()
-        .and_then(|it| it.name.clone())
+        .and_then(|discovery| discovery.name.clone())
         .filter(|name| !name.is_empty());
     Endpoint {
-        app: instance.map(|it| it.app().to_string()),
+        app: instance.map(|instance| instance.app().to_string()),
         serving,
         task: task.key.task.to_string(),
         has_discovery_info: discovery_name.is_some(),
@@ -114,7 +118,7 @@ fn task_endpoint(catalog: &Catalog, task: &Task, info: &TaskInfo) -> Endpoint {
         framework: task.key.framework.to_string(),
         agent: task.agent.to_string(),
         container_addresses: addresses
-            .filter_map(|it| it.ip_address().parse().ok())
+            .filter_map(|address| address.ip_address().parse().ok())
             .collect(),
         ..Endpoint::default()
     }
@@ -123,7 +127,11 @@ fn task_endpoint(catalog: &Catalog, task: &Task, info: &TaskInfo) -> Endpoint {
 /// The ports in the task's discovery info, or else those in its resources, each with its index. A port that
 /// is declared for two protocols appears twice, with the same index.
 fn indexed_ports(task: &Task, info: &TaskInfo) -> Vec<(u16, v1::Port)> {
-    let Some(declared) = info.discovery.as_ref().and_then(|it| it.ports.as_ref()) else {
+    let Some(declared) = info
+        .discovery
+        .as_ref()
+        .and_then(|discovery| discovery.ports.as_ref())
+    else {
         let numbers = resource_ports(task).take(RESOURCE_PORTS_MAX);
         return (0..)
             .zip(numbers.map(|number| v1::Port {
@@ -149,7 +157,7 @@ fn resource_ports(task: &Task) -> impl Iterator<Item = u32> {
             Value::Ranges(ranges) if key.name == "ports" => Some(ranges),
             _ => None,
         });
-    let ranges = resources.flat_map(|it| it.iter());
+    let ranges = resources.flat_map(|ranges| ranges.iter());
     ranges
         .flat_map(|range| range.begin..=range.end.min(u16::MAX.into()))
         .map(|port| port as u32)
@@ -158,9 +166,13 @@ fn resource_ports(task: &Task) -> impl Iterator<Item = u32> {
 /// The port on the agent for a declared port: the same number if it is among the task's resources, or else
 /// the host port that Docker maps to it.
 fn host_port(task: &Task, info: &TaskInfo, declared: u32) -> Option<u32> {
-    let docker = info.container.as_ref().and_then(|it| it.docker.as_ref());
-    let mut mappings = docker.into_iter().flat_map(|it| &it.port_mappings);
-    resource_ports(task)
-        .find(|port| *port == declared)
-        .or_else(|| Some(mappings.find(|it| it.container_port == declared)?.host_port))
+    if resource_ports(task).any(|port| port == declared) {
+        return Some(declared);
+    }
+    let docker = info.container.as_ref()?.docker.as_ref()?;
+    docker
+        .port_mappings
+        .iter()
+        .find(|mapping| mapping.container_port == declared)
+        .map(|mapping| mapping.host_port)
 }

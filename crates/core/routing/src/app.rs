@@ -13,7 +13,7 @@ use crate::label::{Diagnostics, Label, limit_messages};
 use crate::port::LabelledPort;
 use crate::traefik::key::ObjectKey;
 use crate::traefik::labels::{self, is_traefik_key};
-use crate::traefik::object::{Object, selector};
+use crate::traefik::object::{TraefikObject, match_criteria};
 use crate::vip::{self, VipLabel};
 use crate::{dns, marathon_lb};
 
@@ -38,9 +38,9 @@ pub struct AppRouting {
     /// Each VIP with the label that declares it, as messages display that label.
     pub(crate) vips: BTreeMap<VipLabel, String>,
     /// All objects, including invalid ones, so that the app does not lose a name by a typo.
-    pub(crate) objects: BTreeMap<ObjectKey, Object>,
-    /// Its valid routers, by what Traefik selects them by.
-    pub(crate) selectors: BTreeMap<String, ObjectKey>,
+    pub(crate) objects: BTreeMap<ObjectKey, TraefikObject>,
+    /// Only valid routers. The key has the rule, entry points and other fields by which Traefik matches requests.
+    pub(crate) routers_by_match_criteria: BTreeMap<String, ObjectKey>,
     pub(crate) diagnostics: Diagnostics,
 }
 
@@ -54,12 +54,14 @@ impl AppRouting {
         warn_of_misplaced_labels(app, &mut diagnostics);
         limit_messages(&mut diagnostics.warnings);
         limit_messages(&mut diagnostics.errors);
-        let selectors = objects
+        let routers = objects
             .iter()
             .filter(|(_, object)| object.is_valid)
-            .filter_map(|(key, object)| Some((selector(key, &object.settings)?, key.clone())));
+            .filter_map(|(key, object)| {
+                Some((match_criteria(key, &object.settings)?, key.clone()))
+            });
         Self {
-            selectors: selectors.collect(),
+            routers_by_match_criteria: routers.collect(),
             dns_names: dns::app_names(app.id),
             vips,
             objects,
@@ -93,14 +95,18 @@ impl AppRouting {
     /// Whether a routed port gets another scheme, with which the instances of `earlier` are called too.
     #[must_use]
     pub fn changes_scheme(&self, earlier: &Self) -> bool {
-        let mut changed = self
-            .backends()
-            .filter(|new| !earlier.backends().any(|old| old == *new));
-        changed.any(|new| {
-            earlier
+        for new in self.backends() {
+            if earlier.backends().any(|old| old == new) {
+                continue;
+            }
+            if earlier
                 .backends()
                 .any(|old| old.port_name == new.port_name && old.scheme != new.scheme)
-        })
+            {
+                return true;
+            }
+        }
+        false
     }
 
     fn backends(&self) -> impl Iterator<Item = &RouteBackend> {
@@ -166,7 +172,7 @@ pub(crate) fn name_in_traefik(id: &str) -> String {
 fn read_objects(
     app: &LabelledApp<'_>,
     diagnostics: &mut Diagnostics,
-) -> BTreeMap<ObjectKey, Object> {
+) -> BTreeMap<ObjectKey, TraefikObject> {
     let all: Vec<Label<'_>> = route_labels(app.labels).collect();
     if all.is_empty() || !labels::is_enabled(&all, diagnostics) {
         return BTreeMap::new();
@@ -201,9 +207,9 @@ fn read_objects(
 
 fn warn_of_misplaced_labels(app: &LabelledApp<'_>, diagnostics: &mut Diagnostics) {
     for (key, value) in app.labels.iter().filter(|(key, _)| key.starts_with("VIP_")) {
-        diagnostics.ignore(Label { key, value }, "move it to the labels of a port");
+        diagnostics.warn_no_effect(Label { key, value }, "move it to the labels of a port");
     }
     for label in app.ports.iter().flat_map(|port| route_labels(port.labels)) {
-        diagnostics.ignore(label, "move it from the port to the labels of the app");
+        diagnostics.warn_no_effect(label, "move it from the port to the labels of the app");
     }
 }

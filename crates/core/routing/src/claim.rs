@@ -25,33 +25,33 @@ pub(crate) enum Claim {
     Object(ObjectKey),
     /// The fields by which Traefik selects a router for a request. This claim is never withheld. It only
     /// serves to find routers that compete for the same requests.
-    Selector(String),
+    MatchCriteria(String),
 }
 
 impl Claim {
     /// Whether apps of one owner may have it together.
-    pub(crate) fn is_shareable(&self) -> bool {
+    pub(crate) fn is_shareable_within_owner(&self) -> bool {
         !matches!(self, Self::DnsName(_))
     }
 
     /// The entry that withholds this name. Definitions store it, so its format must not change.
-    pub(crate) fn entry(&self) -> String {
+    pub(crate) fn withheld_entry(&self) -> String {
         match self {
             Self::DnsName(name) => format!("dns:{name}"),
             Self::Vip(host) => format!("vip:{host}"),
             Self::Host(host) => format!("host:{host}"),
             Self::Object(key) => format!("{}:{}", key.section(), key.name),
-            Self::Selector(selector) => format!("selector:{selector}"),
+            Self::MatchCriteria(criteria) => format!("selector:{criteria}"),
         }
     }
 
     /// The entry that gives an app this rank for the name. Its format must not change either.
-    pub(crate) fn rank_entry(&self, rank: u64) -> String {
+    pub(crate) fn stored_rank_entry(&self, rank: u64) -> String {
         format!("{}{rank}", self.rank_prefix())
     }
 
     /// The rank in these entries, or 0.
-    pub(crate) fn rank(&self, entries: &BTreeSet<String>) -> u64 {
+    pub(crate) fn rank_in(&self, entries: &BTreeSet<String>) -> u64 {
         let prefix = self.rank_prefix();
         // The set is sorted, so an entry with this prefix is the first one at or after the prefix.
         let entry = entries.range(prefix.clone()..).next();
@@ -61,7 +61,7 @@ impl Claim {
     }
 
     fn rank_prefix(&self) -> String {
-        format!("rank:{}=", self.entry())
+        format!("rank:{}=", self.withheld_entry())
     }
 }
 
@@ -72,7 +72,7 @@ impl fmt::Display for Claim {
             Self::Vip(host) => write!(formatter, "VIP {}", quote(&host.to_string())),
             Self::Host(host) => write!(formatter, "host {}", quote(host)),
             Self::Object(key) => key.fmt(formatter),
-            Self::Selector(_) => formatter.write_str("rule"),
+            Self::MatchCriteria(_) => formatter.write_str("rule"),
         }
     }
 }

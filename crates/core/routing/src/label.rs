@@ -22,7 +22,7 @@ pub(crate) struct Label<'a> {
 
 impl Label<'_> {
     /// The message that `subject` is not published because of this label.
-    pub(crate) fn rejection(self, subject: impl Display, error: &LabelError) -> String {
+    pub(crate) fn rejection_message(self, subject: impl Display, error: &LabelError) -> String {
         format!("{subject} is left out: {self}: {error}")
     }
 
@@ -61,13 +61,13 @@ pub(crate) struct Diagnostics {
 }
 
 impl Diagnostics {
-    pub(crate) fn ignore(&mut self, label: Label<'_>, reason: impl Display) {
+    pub(crate) fn warn_no_effect(&mut self, label: Label<'_>, reason: impl Display) {
         self.warnings
             .push(format!("{label} has no effect: {reason}"));
     }
 
     pub(crate) fn reject(&mut self, subject: impl Display, label: Label<'_>, error: &LabelError) {
-        self.errors.push(label.rejection(subject, error));
+        self.errors.push(label.rejection_message(subject, error));
     }
 }
 

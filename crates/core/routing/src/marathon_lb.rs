@@ -4,9 +4,8 @@
 //! app's port `n`. The *group* names the load balancers that serve the port; a port without one gets no
 //! route.
 //!
-//! In Traefik, an *entry point* is a listening port, a *router* matches requests by a rule, a *middleware*
-//! processes them, and a *service* balances them over instances. This module creates a *draft* of each
-//! router, middleware and service, which the caller then finishes.
+//! The result is drafts of routers, middlewares and services of Traefik, which the caller then finishes. An
+//! *entry point* is a port on which Traefik listens.
 //!
 //! For example, the app `/shop` with `HAPROXY_GROUP=external` and `HAPROXY_0_VHOST=shop.example` gets the
 //! service `shop~0` for its first port, and the routers `shop~0` and `shop~0~tls` for that host.
@@ -18,7 +17,7 @@ use crate::dns::{is_word, literal_host};
 use crate::error::LabelError;
 use crate::label::{Diagnostics, Label};
 use crate::port::LabelledPort;
-use crate::traefik::draft::{Draft, Drafts};
+use crate::traefik::draft::{ObjectDraft, ObjectDrafts};
 use crate::traefik::key::{ObjectKey, ObjectKind, Protocol};
 
 pub(crate) const PREFIX: &str = "HAPROXY_";
@@ -64,18 +63,18 @@ pub(crate) fn read<'a>(
     labels: &[Label<'a>],
     ports: &[LabelledPort<'_>],
     diagnostics: &mut Diagnostics,
-) -> Drafts<'a> {
+) -> ObjectDrafts<'a> {
     let AppOptions {
         group,
         name_prefix,
         options_by_port,
-    } = sort_labels(app_name, labels, ports.len(), diagnostics);
+    } = group_labels_by_port(app_name, labels, ports.len(), diagnostics);
     if let Some(group) = group
         && options_by_port.is_empty()
     {
-        diagnostics.ignore(group, "add HAPROXY_0_VHOST or HAPROXY_0_PORT");
+        diagnostics.warn_no_effect(group, "add HAPROXY_0_VHOST or HAPROXY_0_PORT");
     }
-    let mut drafts = Drafts::new();
+    let mut drafts = ObjectDrafts::new();
     for (index, options) in options_by_port {
         // A `traefik.*` label cannot define a name with `~`, so this one collides with none of those.
         let name = format!("{name_prefix}~{index}");
@@ -83,19 +82,19 @@ pub(crate) fn read<'a>(
             name,
             index,
             service_port: ports[index].service_port,
-            options,
-            drafts: Drafts::new(),
+            unused_options: options,
+            drafts: ObjectDrafts::new(),
         };
         if let Err(Rejection { label, error }) = route.translate(group, diagnostics) {
             diagnostics.reject(format!("the route of port {index}"), label, &error);
-            route.drafts.values_mut().for_each(Draft::invalidate);
+            route.drafts.values_mut().for_each(ObjectDraft::invalidate);
         }
         drafts.append(&mut route.drafts);
     }
     drafts
 }
 
-fn sort_labels<'a>(
+fn group_labels_by_port<'a>(
     app_name: &str,
     labels: &[Label<'a>],
     n_ports: usize,
@@ -112,7 +111,9 @@ fn sort_labels<'a>(
                     .or_default()
                     .insert(option, label);
             }
-            Some((index, _)) => diagnostics.ignore(label, format!("the app has no port {index}")),
+            Some((index, _)) => {
+                diagnostics.warn_no_effect(label, format!("the app has no port {index}"))
+            }
             None if label.key == "HAPROXY_GROUP" => group = Some(label),
             // The two apps of a blue-green deployment get the same names, so one service has the instances of both.
             None if label.key == "HAPROXY_DEPLOYMENT_GROUP" => {
@@ -120,11 +121,13 @@ fn sort_labels<'a>(
                 if name.split('.').all(is_word) {
                     name_prefix = name.to_ascii_lowercase() + "~group";
                 } else {
-                    diagnostics
-                        .ignore(label, "expected letters, digits, hyphens, dots and slashes");
+                    diagnostics.warn_no_effect(
+                        label,
+                        "expected letters, digits, hyphens, dots and slashes",
+                    );
                 }
             }
-            None => diagnostics.ignore(label, "it is not supported"),
+            None => diagnostics.warn_no_effect(label, "it is not supported"),
         }
     }
     AppOptions {
@@ -148,8 +151,8 @@ struct PortRoute<'a> {
     /// Marathon's service port; 0 for none.
     service_port: u16,
     /// The options that are not translated yet. Each step removes those that it uses; the rest are reported.
-    options: PortOptions<'a>,
-    drafts: Drafts<'a>,
+    unused_options: PortOptions<'a>,
+    drafts: ObjectDrafts<'a>,
 }
 
 impl<'a> PortRoute<'a> {
@@ -160,23 +163,26 @@ impl<'a> PortRoute<'a> {
         app_group: Option<Label<'a>>,
         diagnostics: &mut Diagnostics,
     ) -> Result<(), Rejection<'a>> {
-        if let Some(enabled) = self.options.remove("ENABLED")
-            && !is_true(enabled)?
+        if let Some(enabled) = self.unused_options.remove("ENABLED")
+            && !parse_boolean(enabled)?
         {
-            self.ignore_rest("the port is not enabled", diagnostics);
+            self.warn_of_unused_options("the port is not enabled", diagnostics);
             return Ok(());
         }
         // A label that names no group counts as absent: a router without entry points would be public.
         let names_group =
             |label: &Label<'_>| label.value.split(',').any(|name| !name.trim().is_empty());
-        let port_group = self.options.remove("GROUP");
-        let Some(group) = port_group.into_iter().chain(app_group).find(names_group) else {
-            self.ignore_rest("add HAPROXY_GROUP", diagnostics);
+        let port_group = self.unused_options.remove("GROUP");
+        let Some(group) = port_group
+            .filter(names_group)
+            .or(app_group.filter(names_group))
+        else {
+            self.warn_of_unused_options("add HAPROXY_GROUP", diagnostics);
             return Ok(());
         };
-        if let Some(vhost) = self.take("VHOST") {
+        if let Some(vhost) = self.take_option("VHOST") {
             self.add_http_route(vhost, group, diagnostics)?;
-        } else if let Some(label) = self.take("PORT") {
+        } else if let Some(label) = self.take_option("PORT") {
             let Ok(port) = label.value.trim().parse::<NonZeroU16>() else {
                 let error = LabelError::OutOfRange(1, u16::MAX.into());
                 return Err(Rejection { label, error });
@@ -188,23 +194,23 @@ impl<'a> PortRoute<'a> {
             self.add_tcp_route(mode, port, diagnostics);
         } else {
             let reason = format!("add HAPROXY_{0}_VHOST or HAPROXY_{0}_PORT", self.index);
-            if self.options.is_empty() {
-                diagnostics.ignore(group, &reason);
+            if self.unused_options.is_empty() {
+                diagnostics.warn_no_effect(group, &reason);
             }
-            self.ignore_rest(&reason, diagnostics);
+            self.warn_of_unused_options(&reason, diagnostics);
             return Ok(());
         }
         // Access control is not translated, and the route must not be published without it.
         let restricts_access = |label: &&Label<'_>| {
             label.key.ends_with("_AUTH") || label.key.ends_with("_ALLOWED_ACL")
         };
-        if let Some(&label) = self.options.values().find(restricts_access) {
+        if let Some(&label) = self.unused_options.values().find(restricts_access) {
             return Err(Rejection {
                 label,
                 error: LabelError::AccessControl,
             });
         }
-        self.ignore_rest(
+        self.warn_of_unused_options(
             "it is not supported for this route; use traefik.* labels",
             diagnostics,
         );
@@ -220,7 +226,7 @@ impl<'a> PortRoute<'a> {
         // `MODE=http` is implied. It is removed so that it is not reported as unsupported.
         self.take_mode("http");
         self.add_service(Protocol::Http, vhost);
-        let (rule, priority) = rule_with_priority(vhost, self.take("PATH"))?;
+        let (rule, priority) = rule_with_priority(vhost, self.take_option("PATH"))?;
         let is_public = group
             .value
             .split(',')
@@ -243,13 +249,13 @@ impl<'a> PortRoute<'a> {
                 router.set(group, "entryPoints", group.value);
             }
         }
-        if let Some(label) = self.take("STICKY")
-            && is_true(label)?
+        if let Some(label) = self.take_option("STICKY")
+            && parse_boolean(label)?
         {
             self.add_sticky_cookie(label);
         }
-        if let Some(label) = self.take("REDIRECT_TO_HTTPS")
-            && is_true(label)?
+        if let Some(label) = self.take_option("REDIRECT_TO_HTTPS")
+            && parse_boolean(label)?
         {
             self.add_https_redirect(label);
         }
@@ -301,41 +307,41 @@ impl<'a> PortRoute<'a> {
         kind: ObjectKind,
         suffix: &str,
         label: Label<'a>,
-    ) -> &mut Draft<'a> {
+    ) -> &mut ObjectDraft<'a> {
         let key = ObjectKey {
             protocol,
             kind,
             name: format!("{}{suffix}", self.name),
         };
-        Draft::get_or_insert(&mut self.drafts, key, label)
+        ObjectDraft::get_or_insert(&mut self.drafts, key, label)
     }
 
     /// Removes and returns an option. An empty one counts as absent, because the templates of packages leave
     /// unused options empty.
-    fn take(&mut self, option: &str) -> Option<Label<'a>> {
-        self.options
+    fn take_option(&mut self, option: &str) -> Option<Label<'a>> {
+        self.unused_options
             .remove(option)
             .filter(|label| !label.value.trim().is_empty())
     }
 
     /// Removes and returns the option `MODE`, but only if its value is `mode`.
     fn take_mode(&mut self, mode: &str) -> Option<Label<'a>> {
-        let label = self.options.get("MODE")?;
+        let label = self.unused_options.get("MODE")?;
         if label.value.eq_ignore_ascii_case(mode) {
-            self.options.remove("MODE")
+            self.unused_options.remove("MODE")
         } else {
             None
         }
     }
 
-    fn ignore_rest(&self, reason: &str, diagnostics: &mut Diagnostics) {
-        for &label in self.options.values() {
-            diagnostics.ignore(label, reason);
+    fn warn_of_unused_options(&self, reason: &str, diagnostics: &mut Diagnostics) {
+        for &label in self.unused_options.values() {
+            diagnostics.warn_no_effect(label, reason);
         }
     }
 }
 
-fn is_true(label: Label<'_>) -> Result<bool, Rejection<'_>> {
+fn parse_boolean(label: Label<'_>) -> Result<bool, Rejection<'_>> {
     match label.value.trim().to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" => Ok(true),
         "false" | "f" | "no" | "n" | "" => Ok(false),
@@ -385,7 +391,8 @@ fn host_matchers(label: Label<'_>) -> Result<Vec<String>, Rejection<'_>> {
 /// `pkg/middlewares/requestdecorator`).
 fn host_without_port(text: &str) -> Option<String> {
     let (host, port) = text.split_once(':')?;
-    literal_host(host).filter(|_| port.parse::<u16>().is_ok())
+    port.parse::<u16>().ok()?;
+    literal_host(host)
 }
 
 /// The rule for the option `PATH`. Its value holds the arguments of HAProxy's `path_beg`: prefixes of paths,

@@ -40,25 +40,36 @@ pub(crate) fn select_port(
     protocol: &'static str,
     selector: Option<&str>,
 ) -> Result<u16, LabelError> {
-    let find = |is_selected: &dyn Fn(u16, &LabelledPort<'_>) -> bool| {
-        (0..=u16::MAX)
-            .zip(ports)
-            .find(|(index, port)| port.has_protocol(protocol) && is_selected(*index, port))
-            .map(|(index, _)| index)
-    };
-    let find_number = |text: &str| {
-        let number = text.parse::<u16>().ok().filter(|number| *number != 0)?;
-        find(&|_, port| port.container_port == number)
-            .or_else(|| find(&|_, port| port.host_port == number))
-            .or_else(|| find(&|_, port| port.service_port == number))
-    };
     let index = match selector {
-        None => find(&|_, _| true),
+        None => find_port(ports, protocol, |_, _| true),
         Some(selector) => match selector.split_once(':') {
-            Some(("index", position)) => find(&|index, _| position.parse() == Ok(index)),
-            Some(("name", name)) => find(&|_, port| port.name == Some(name)),
-            _ => find_number(selector),
+            Some(("index", position)) => {
+                find_port(ports, protocol, |index, _| position.parse() == Ok(index))
+            }
+            Some(("name", name)) => find_port(ports, protocol, |_, port| port.name == Some(name)),
+            _ => find_by_number(ports, protocol, selector),
         },
     };
     index.ok_or(LabelError::UnknownPort(protocol))
+}
+
+fn find_by_number(ports: &[LabelledPort<'_>], protocol: &str, text: &str) -> Option<u16> {
+    let number = text.parse::<u16>().ok().filter(|number| *number != 0)?;
+    find_port(ports, protocol, |_, port| port.container_port == number)
+        .or_else(|| find_port(ports, protocol, |_, port| port.host_port == number))
+        .or_else(|| find_port(ports, protocol, |_, port| port.service_port == number))
+}
+
+/// The index of the first port that has the protocol and is selected.
+fn find_port(
+    ports: &[LabelledPort<'_>],
+    protocol: &str,
+    is_selected: impl Fn(u16, &LabelledPort<'_>) -> bool,
+) -> Option<u16> {
+    for (index, port) in (0..=u16::MAX).zip(ports) {
+        if port.has_protocol(protocol) && is_selected(index, port) {
+            return Some(index);
+        }
+    }
+    None
 }

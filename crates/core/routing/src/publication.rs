@@ -1,14 +1,13 @@
 //! The decision which of an app's names, VIPs and routes are published.
 //!
-//! An app gets a name unless it was *withheld* (already taken when the app was applied), or is also claimed
-//! by an app that may not share it. Only apps of one *owner*, a role and user, may share names.
+//! An app gets a name unless the name was already taken when the app was applied, or is also claimed by an app that may
+//! not share it. Only apps with the same owner (role and user) may share names.
 //!
-//! Routes consist of *objects*: the routers, services and middlewares of Traefik. An object also needs the
-//! hosts and privileges that its labels require, and all objects that it refers to. If apps share an object,
-//! its *source* is the app whose settings are in force, which are those of the lowest *rank*: an app that is applied
-//! with different settings ranks after the others. An app's *terms* for a name are its owner, settings and rank.
+//! Routes consist of *objects*: the routers, services and middlewares of Traefik. An object also needs the hosts and
+//! privileges that its labels require, and all objects that it refers to. If apps share an object, the settings with
+//! the lowest *rank* are in force: an app that is applied with different settings ranks after the others.
 //!
-//! A router that is left out may be replaced by a *barrier*, which answers its requests with 503.
+//! A router that is left out may be replaced by a *stand-in*, which answers its requests with 503.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use thiserror::Error;
 use crate::app::name_in_traefik;
 use crate::claim::Claim;
 use crate::label::limit_messages;
-use crate::registry::{NameRegistry, Registration};
+use crate::registry::{NameRegistry, RegisteredApp};
 use crate::traefik::key::{ObjectKey, ObjectKind};
 use crate::traefik::object::{Privilege, Requirements};
 use crate::vip::VipLabel;
@@ -59,7 +58,7 @@ enum Refusal {
 }
 
 fn rival(claim: &Claim) -> &'static str {
-    if claim.is_shareable() {
+    if claim.is_shareable_within_owner() {
         "another role or user"
     } else {
         "another app"
@@ -81,7 +80,7 @@ impl NameRegistry {
     #[must_use]
     pub fn publish(&self, app: &str, is_unrestricted: bool) -> Publication {
         let mut publication = Publication::default();
-        let Some(app) = self.registration(app) else {
+        let Some(app) = self.registered_app(app) else {
             return publication;
         };
         let mut problems = Vec::new();
@@ -98,72 +97,72 @@ impl NameRegistry {
             }
         }
         publication.routes = self.published_routes(app, is_unrestricted, &mut problems);
-        problems.extend(self.ties(app));
+        problems.extend(self.competing_router_problems(app));
         limit_messages(&mut problems);
         publication.problems = [&app.routing.diagnostics.errors[..], &problems].concat();
         publication
     }
 
-    /// The objects and barriers that an app gets. The reasons for refusals are added to `problems`.
+    /// The objects and stand-ins that an app gets. The reasons for refusals are added to `problems`.
     fn published_routes(
         &self,
-        app: &Registration,
+        app: &RegisteredApp,
         is_unrestricted: bool,
         problems: &mut Vec<String>,
     ) -> Vec<RouteObject> {
         let mut routes = Vec::new();
         for (number, (key, object)) in app.routing.objects.iter().enumerate() {
-            let mut resolver = Resolver {
+            let mut checker = ObjectChecker {
                 registry: self,
                 is_unrestricted,
-                references: 0,
+                n_references_followed: 0,
             };
-            // `None` for an invalid object, `Some(Err(_))` for a refused one.
-            let source = object.is_valid.then(|| resolver.resolve(app, key));
-            let is_left_out = !matches!(source, Some(Ok(_)));
-            if is_left_out
-                && let Some(barrier) = &object.barrier
-                && resolver
-                    .check_requirements(app, &barrier.requirements)
-                    .is_ok()
-            {
-                routes.extend(barrier.routes(&name_in_traefik(&app.id), number));
-            }
             // The errors of an invalid object were reported when its labels were read.
-            let Some(source) = source else {
-                continue;
-            };
-            match source {
-                Ok(source) if source.id == app.id => routes.push(object.route(key)),
-                Ok(source) => {
-                    // Another app's settings are in force, but this app's instances still join the service.
-                    if key.kind == ObjectKind::Service {
-                        routes.push(object.route_without_settings(key));
+            if object.is_valid {
+                match checker.check_object(app, key) {
+                    Ok(settings_app) if settings_app.id == app.id => {
+                        routes.push(object.route(key));
+                        continue;
                     }
-                    problems.push(format!(
-                        "{key} keeps the different settings of the app {}: {}; give both apps equal labels, or rename one",
-                        source.id, object.label
-                    ));
+                    Ok(settings_app) => {
+                        // Another app's settings are in force, but this app's instances still join the service.
+                        if key.kind == ObjectKind::Service {
+                            routes.push(object.route_without_settings(key));
+                        }
+                        problems.push(format!(
+                            "{key} keeps the different settings of the app {}: {}; give both apps equal labels, or rename one",
+                            settings_app.id, object.label
+                        ));
+                        continue;
+                    }
+                    Err(refusal) => problems.push(format!("{key} is left out: {refusal}")),
                 }
-                Err(refusal) => problems.push(format!("{key} is left out: {refusal}")),
+            }
+            // The object is invalid or refused.
+            if let Some(stand_in) = &object.stand_in {
+                let is_allowed = checker
+                    .check_requirements(app, &stand_in.requirements)
+                    .is_ok();
+                if is_allowed {
+                    routes.extend(stand_in.routes(&name_in_traefik(&app.id), number));
+                }
             }
         }
         routes
     }
 
-    /// A problem for each router that ties: another app of the owner has a router of another name for the
-    /// same requests, with a different service. Traefik 3.7.1 was seen to choose between them again at each
-    /// reload.
-    fn ties(&self, app: &Registration) -> impl Iterator<Item = String> {
-        // A selector is the fields by which Traefik picks a router. The settings of its claim are the router's service.
-        app.routing.selectors.iter().filter_map(|(selector, key)| {
-            let claim = Claim::Selector(selector.clone());
+    /// A problem for each router whose requests also match a router of another app of the same owner, with another name
+    /// and service. Traefik 3.7.1 was seen to choose between such routers again at each reload.
+    fn competing_router_problems(&self, app: &RegisteredApp) -> impl Iterator<Item = String> {
+        app.routing.routers_by_match_criteria.iter().filter_map(|(criteria, key)| {
+            let claim = Claim::MatchCriteria(criteria.clone());
+            // For this kind of claim, `settings` is the name of the router's service.
             let service = &app.claims.get(&claim)?.settings;
             let rival = self
-                .definitions(&claim)
-                .filter(|terms| terms.owner == app.owner && terms.settings != *service)
-                .map(|terms| self.first_claimant(&claim, terms))
-                .find(|rival| rival.routing.selectors.get(selector) != Some(key))?;
+                .variants_with_settings(&claim)
+                .filter(|variant| variant.owner == app.owner && variant.settings != *service)
+                .map(|variant| self.first_app_with(&claim, variant))
+                .find(|rival| rival.routing.routers_by_match_criteria.get(criteria) != Some(key))?;
             Some(format!(
                 "{key} has the same rule as a router of the app {}, so either may get all requests; \
                  give both the same service or HAPROXY_DEPLOYMENT_GROUP, or one a priority",
@@ -172,7 +171,7 @@ impl NameRegistry {
         })
     }
 
-    fn check_claim(&self, app: &Registration, claim: Claim) -> Result<(), Refusal> {
+    fn check_claim(&self, app: &RegisteredApp, claim: Claim) -> Result<(), Refusal> {
         if !app.claims.contains_key(&claim) {
             Err(Refusal::Withheld(claim))
         } else if self.is_in_conflict(&claim, &app.owner) {
@@ -184,23 +183,22 @@ impl NameRegistry {
 }
 
 /// The check of one object with all that it refers to.
-struct Resolver<'a> {
+struct ObjectChecker<'a> {
     registry: &'a NameRegistry,
     is_unrestricted: bool,
-    /// The number of references that were followed so far.
-    references: usize,
+    n_references_followed: usize,
 }
 
-impl<'a> Resolver<'a> {
+impl<'a> ObjectChecker<'a> {
     /// Checks a valid object of `app`, and returns the app whose settings it has.
-    fn resolve(
+    fn check_object(
         &mut self,
-        app: &'a Registration,
+        app: &'a RegisteredApp,
         key: &ObjectKey,
-    ) -> Result<&'a Registration, LabelRefusal<'a>> {
+    ) -> Result<&'a RegisteredApp, LabelRefusal<'a>> {
         let object = &app.routing.objects[key];
-        let source = self
-            .settings_source(app, key)
+        let settings_app = self
+            .app_with_effective_settings(app, key)
             .map_err(|refusal| LabelRefusal {
                 label: &object.label,
                 refusal,
@@ -212,36 +210,36 @@ impl<'a> Resolver<'a> {
                     refusal,
                 })?;
         }
-        Ok(source)
+        Ok(settings_app)
     }
 
     /// The app whose settings for an object are in force; `app` itself if it has equal ones. Two different
     /// definitions of the lowest rank are refused.
-    fn settings_source(
+    fn app_with_effective_settings(
         &self,
-        app: &'a Registration,
+        app: &'a RegisteredApp,
         key: &ObjectKey,
-    ) -> Result<&'a Registration, Refusal> {
+    ) -> Result<&'a RegisteredApp, Refusal> {
         let claim = Claim::Object(key.clone());
         self.registry.check_claim(app, claim.clone())?;
-        let mut definitions = self.registry.definitions(&claim);
+        let mut definitions = self.registry.variants_with_settings(&claim);
         let first = definitions.next().expect("the app has a valid definition");
         if let Some(second) = definitions
             .next()
             .filter(|second| second.rank == first.rank)
         {
-            let id = |terms| Arc::clone(&self.registry.first_claimant(&claim, terms).id);
+            let id = |variant| Arc::clone(&self.registry.first_app_with(&claim, variant).id);
             return Err(Refusal::Disagreement(id(first), id(second)));
         }
         if first.settings == app.claims[&claim].settings {
             return Ok(app);
         }
-        Ok(self.registry.first_claimant(&claim, first))
+        Ok(self.registry.first_app_with(&claim, first))
     }
 
     fn check_requirements(
         &mut self,
-        app: &'a Registration,
+        app: &'a RegisteredApp,
         requirements: &Requirements,
     ) -> Result<(), Refusal> {
         if let Some(privilege) = requirements.privilege
@@ -258,35 +256,40 @@ impl<'a> Resolver<'a> {
             .try_for_each(|key| self.check_reference(app, key))
     }
 
-    fn check_reference(&mut self, app: &'a Registration, key: &ObjectKey) -> Result<(), Refusal> {
-        self.references += 1;
-        if self.references > MAX_REFERENCES {
+    fn check_reference(&mut self, app: &'a RegisteredApp, key: &ObjectKey) -> Result<(), Refusal> {
+        self.n_references_followed += 1;
+        if self.n_references_followed > MAX_REFERENCES {
             return Err(Refusal::TooManyReferences);
         }
-        let definer = self.definer(app, key)?;
+        let definer = self.defining_app(app, key)?;
         let as_dependency = |cause: LabelRefusal<'_>| match cause.refusal {
             Refusal::TooManyReferences | Refusal::Restricted(_) => cause.refusal,
             _ => Refusal::Dependency(key.clone()),
         };
-        let source = self.resolve(definer, key).map_err(as_dependency)?;
-        if source.id != definer.id {
-            self.resolve(source, key).map_err(as_dependency)?;
+        let settings_app = self.check_object(definer, key).map_err(as_dependency)?;
+        if settings_app.id != definer.id {
+            self.check_object(settings_app, key)
+                .map_err(as_dependency)?;
         }
         Ok(())
     }
 
     /// The app that defines an object: `app` itself if it has labels for it, or else another app of its
     /// owner.
-    fn definer(&self, app: &'a Registration, key: &ObjectKey) -> Result<&'a Registration, Refusal> {
+    fn defining_app(
+        &self,
+        app: &'a RegisteredApp,
+        key: &ObjectKey,
+    ) -> Result<&'a RegisteredApp, Refusal> {
         match app.routing.objects.get(key) {
             Some(object) if object.is_valid => Ok(app),
             Some(_) => Err(Refusal::Dependency(key.clone())),
             None => {
                 let claim = Claim::Object(key.clone());
                 self.registry
-                    .definitions(&claim)
-                    .find(|terms| terms.owner == app.owner)
-                    .map(|terms| self.registry.first_claimant(&claim, terms))
+                    .variants_with_settings(&claim)
+                    .find(|variant| variant.owner == app.owner)
+                    .map(|variant| self.registry.first_app_with(&claim, variant))
                     .ok_or_else(|| Refusal::Undefined(key.clone()))
             }
         }

@@ -1,12 +1,11 @@
-//! The index of all apps by the names that they claim.
+//! The index of all apps by the names that they use, which decides who gets a name that several apps want.
 //!
-//! - A *claim* is a name that an app uses: a DNS name, a VIP, a host, or a router, service or middleware of
-//!   Traefik. The app is its *claimant*.
-//! - The *owner* of an app is its role and user. Apps of one owner may share any name but a DNS name.
-//! - The *terms* of a claim are the owner, the settings that the app wants under that name, and a *rank*. If
-//!   apps that share a name want different settings, those of the lowest rank are in force.
-//! - A name that is already taken when an app is applied is *withheld* from it. The app's withheld names and
-//!   its ranks are stored with it as texts, the *entries*.
+//! A *claim* is such a name: a DNS name, a VIP, a host, or a router, service or middleware of Traefik. Apps with the
+//! same owner (role and user) may share any name but a DNS name. If they want different settings under a shared name,
+//! the settings with the lowest *rank* are in force.
+//!
+//! A name that is already taken when an app is applied is *withheld* from that app. The withheld names and the ranks
+//! are stored with the app's definition as text entries, such as `host:shop.example` or `rank:http.routers:web=2`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,82 +27,85 @@ pub struct NameOwner {
 /// The claims of all apps. Cloning takes constant time, and no result depends on the order of insertion.
 #[derive(Debug, Clone, Default)]
 pub struct NameRegistry {
-    apps: OrdMap<Arc<str>, Arc<Registration>>,
-    claimants: OrdSet<Arc<Claimant>>,
-    /// For each name, the number of apps that claim it on each set of terms. So a name is checked without
+    apps: OrdMap<Arc<str>, Arc<RegisteredApp>>,
+    app_claims: OrdSet<Arc<AppClaim>>,
+    /// For each name, the number of apps that claim it with each variant. So a name is checked without
     /// visiting every app that shares it.
-    terms: OrdMap<Claim, Arc<BTreeMap<Arc<Terms>, usize>>>,
+    app_counts: OrdMap<Claim, Arc<BTreeMap<Arc<ClaimVariant>, usize>>>,
 }
 
 /// An app in the registry.
 #[derive(Debug)]
-pub(crate) struct Registration {
+pub(crate) struct RegisteredApp {
     pub(crate) id: Arc<str>,
     pub(crate) owner: NameOwner,
     pub(crate) routing: Arc<AppRouting>,
     /// Its claims, except those that are withheld.
-    pub(crate) claims: BTreeMap<Claim, Arc<Terms>>,
+    pub(crate) claims: BTreeMap<Claim, Arc<ClaimVariant>>,
 }
 
-/// The terms on which an app claims a name.
+/// The rank, owner and settings with which one or more apps claim a name.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Terms {
+pub(crate) struct ClaimVariant {
     /// The settings of the lowest rank are in force.
     pub(crate) rank: u64,
     pub(crate) owner: NameOwner,
-    /// The settings of a valid router, service or middleware, as JSON. For a `Claim::Selector`, the service
+    /// The settings of a valid router, service or middleware, as JSON. For a `Claim::MatchCriteria`, the service
     /// of its router.
     pub(crate) settings: Option<String>,
 }
 
-/// One claim of one app. The order of the fields sorts apps with the same claim and terms together.
+/// One claim of one app. The order of the fields sorts apps with the same claim and variant together.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Claimant {
+struct AppClaim {
     claim: Claim,
-    terms: Arc<Terms>,
+    variant: Arc<ClaimVariant>,
     app: Arc<str>,
 }
 
-impl Claimant {
-    fn new(claim: &Claim, terms: &Arc<Terms>, app: &str) -> Self {
+impl AppClaim {
+    fn new(claim: &Claim, variant: &Arc<ClaimVariant>, app: &str) -> Self {
         Self {
             claim: claim.clone(),
-            terms: Arc::clone(terms),
+            variant: Arc::clone(variant),
             app: app.into(),
         }
     }
 }
 
 impl NameRegistry {
-    /// Adds or replaces an app. `withheld` has its entries, both withheld names and ranks, as [`Self::contested`]
+    /// Adds or replaces an app. `stored_entries` has its withheld names and ranks, as [`Self::contested`]
     /// returned them when it was applied.
     pub fn insert(
         &mut self,
         app: &str,
         owner: NameOwner,
         routing: Arc<AppRouting>,
-        withheld: BTreeSet<String>,
+        stored_entries: BTreeSet<String>,
     ) {
         self.remove(app);
         let mut claims = BTreeMap::new();
-        // A selector is the fields by which Traefik picks a router. It is claimed only to find competing routers.
-        let selectors = routing.selectors.keys().cloned().map(Claim::Selector);
-        for claim in routing.claims().into_iter().chain(selectors) {
-            if withheld.contains(&claim.entry()) {
+        let criteria_claims = routing
+            .routers_by_match_criteria
+            .keys()
+            .cloned()
+            .map(Claim::MatchCriteria);
+        for claim in routing.claims().into_iter().chain(criteria_claims) {
+            if stored_entries.contains(&claim.withheld_entry()) {
                 continue;
             }
-            let terms = Arc::new(Terms {
-                rank: claim.rank(&withheld),
+            let variant = Arc::new(ClaimVariant {
+                rank: claim.rank_in(&stored_entries),
                 owner: owner.clone(),
-                settings: settings(&routing, &claim),
+                settings: requested_settings(&routing, &claim),
             });
-            let counts = Arc::make_mut(self.terms.entry(claim.clone()).or_default());
-            *counts.entry(Arc::clone(&terms)).or_default() += 1;
-            self.claimants
-                .insert(Arc::new(Claimant::new(&claim, &terms, app)));
-            claims.insert(claim, terms);
+            let counts = Arc::make_mut(self.app_counts.entry(claim.clone()).or_default());
+            *counts.entry(Arc::clone(&variant)).or_default() += 1;
+            self.app_claims
+                .insert(Arc::new(AppClaim::new(&claim, &variant, app)));
+            claims.insert(claim, variant);
         }
-        let registration = Registration {
+        let registration = RegisteredApp {
             id: app.into(),
             owner,
             routing,
@@ -118,14 +120,18 @@ impl NameRegistry {
         let Some(registration) = self.apps.remove(app) else {
             return;
         };
-        for (claim, terms) in &registration.claims {
-            self.claimants
-                .remove(&Arc::new(Claimant::new(claim, terms, app)));
-            let counts = Arc::make_mut(self.terms.get_mut(claim).expect("each claim is indexed"));
-            *counts.get_mut(terms).expect("each claim is counted") -= 1;
+        for (claim, variant) in &registration.claims {
+            self.app_claims
+                .remove(&Arc::new(AppClaim::new(claim, variant, app)));
+            let counts = Arc::make_mut(
+                self.app_counts
+                    .get_mut(claim)
+                    .expect("each claim is indexed"),
+            );
+            *counts.get_mut(variant).expect("each claim is counted") -= 1;
             counts.retain(|_, count| *count > 0);
             if counts.is_empty() {
-                self.terms.remove(claim);
+                self.app_counts.remove(claim);
             }
         }
     }
@@ -141,31 +147,31 @@ impl NameRegistry {
         owner: &NameOwner,
         routing: &AppRouting,
     ) -> BTreeSet<String> {
-        let previous = self.registration(app);
-        let mut others = self.clone();
-        others.remove(app);
+        let previous = self.registered_app(app);
+        let mut other_apps = self.clone();
+        other_apps.remove(app);
         let mut entries = BTreeSet::new();
         for claim in routing.claims() {
             // An app that changes its owner leaves shared names to the apps that stay.
-            let held = previous
+            let previous_variant = previous
                 .and_then(|previous| previous.claims.get(&claim))
-                .filter(|terms| terms.owner == *owner || !claim.is_shareable());
+                .filter(|variant| variant.owner == *owner || !claim.is_shareable_within_owner());
             // A name is taken if another app has it, and may not share it with this one.
-            let is_taken = others
-                .terms(&claim)
-                .any(|terms| terms.owner != *owner || !claim.is_shareable());
-            if is_taken && held.is_none() {
-                entries.insert(claim.entry());
+            let is_taken = other_apps
+                .variants(&claim)
+                .any(|variant| variant.owner != *owner || !claim.is_shareable_within_owner());
+            if is_taken && previous_variant.is_none() {
+                entries.insert(claim.withheld_entry());
                 continue;
             }
-            let rank = others.rank_for(
+            let rank = other_apps.rank_for(
                 &claim,
-                held.map(|terms| terms.rank),
-                settings(routing, &claim),
+                previous_variant.map(|variant| variant.rank),
+                requested_settings(routing, &claim),
             );
             // Rank 0 is the default, and needs no entry.
             if rank > 0 {
-                entries.insert(claim.rank_entry(rank));
+                entries.insert(claim.stored_rank_entry(rank));
             }
         }
         entries
@@ -182,28 +188,31 @@ impl NameRegistry {
         routing: &AppRouting,
     ) -> BTreeSet<String> {
         let contested = reservations.contested(app, owner, routing);
-        let is_held = |claim: &Claim| {
-            self.registration(app)
+        let already_has = |claim: &Claim| {
+            self.registered_app(app)
                 .is_some_and(|registration| registration.claims.contains_key(claim))
         };
-        let claims = routing.claims().into_iter().filter(|claim| !is_held(claim));
+        let claims = routing
+            .claims()
+            .into_iter()
+            .filter(|claim| !already_has(claim));
         claims
-            .map(|claim| claim.entry())
+            .map(|claim| claim.withheld_entry())
             .filter(|entry| contested.contains(entry))
             .collect()
     }
 
     /// The rank for an app that wants `settings`. It keeps the rank that it holds, or else joins the lowest.
     /// But if another app of that rank has different settings, it is ranked after all others.
-    fn rank_for(&self, claim: &Claim, held_rank: Option<u64>, settings: Option<String>) -> u64 {
-        let definitions: Vec<_> = self.definitions(claim).collect();
-        let (Some(first), Some(last)) = (definitions.first(), definitions.last()) else {
+    fn rank_for(&self, claim: &Claim, previous_rank: Option<u64>, settings: Option<String>) -> u64 {
+        let variants: Vec<_> = self.variants_with_settings(claim).collect();
+        let (Some(first), Some(last)) = (variants.first(), variants.last()) else {
             return 0;
         };
-        let rank = held_rank.unwrap_or(first.rank);
-        let differs = definitions
+        let rank = previous_rank.unwrap_or(first.rank);
+        let differs = variants
             .iter()
-            .any(|terms| terms.rank == rank && terms.settings != settings);
+            .any(|variant| variant.rank == rank && variant.settings != settings);
         if differs {
             last.rank.saturating_add(1)
         } else {
@@ -211,56 +220,66 @@ impl NameRegistry {
         }
     }
 
-    pub(crate) fn registration(&self, app: &str) -> Option<&Registration> {
+    pub(crate) fn registered_app(&self, app: &str) -> Option<&RegisteredApp> {
         self.apps.get(app).map(Arc::as_ref)
     }
 
-    /// Whether apps claim the name that may not share it.
+    /// Whether the name is claimed by several apps that may not share it.
     pub(crate) fn is_in_conflict(&self, claim: &Claim, owner: &NameOwner) -> bool {
-        if claim.is_shareable() {
-            return self.terms(claim).any(|terms| terms.owner != *owner);
+        if claim.is_shareable_within_owner() {
+            return self.variants(claim).any(|variant| variant.owner != *owner);
         }
-        self.terms
+        self.app_counts
             .get(claim)
             .is_some_and(|counts| counts.values().sum::<usize>() > 1)
     }
 
-    /// The terms that have settings, by rank.
-    pub(crate) fn definitions<'a>(
+    /// Sorted by rank, the lowest first.
+    pub(crate) fn variants_with_settings<'a>(
         &'a self,
         claim: &Claim,
-    ) -> impl Iterator<Item = &'a Arc<Terms>> + use<'a> {
-        self.terms(claim).filter(|terms| terms.settings.is_some())
+    ) -> impl Iterator<Item = &'a Arc<ClaimVariant>> + use<'a> {
+        self.variants(claim)
+            .filter(|variant| variant.settings.is_some())
     }
 
-    /// The app with the lowest id that has these terms, which come from [`Self::definitions`].
-    pub(crate) fn first_claimant(&self, claim: &Claim, terms: &Arc<Terms>) -> &Registration {
+    /// The app with the lowest id that has this variant, which must come from [`Self::variants_with_settings`].
+    pub(crate) fn first_app_with(
+        &self,
+        claim: &Claim,
+        variant: &Arc<ClaimVariant>,
+    ) -> &RegisteredApp {
         // The empty id sorts before that of any app.
-        let start = Arc::new(Claimant::new(claim, terms, ""));
-        let claimant = self
-            .claimants
+        let start = Arc::new(AppClaim::new(claim, variant, ""));
+        let app_claim = self
+            .app_claims
             .get_next(&start)
             .expect("terms go with their last claimant");
-        self.registration(&claimant.app)
+        self.registered_app(&app_claim.app)
             .expect("claims go with their app")
     }
 
-    fn terms<'a>(&'a self, claim: &Claim) -> impl Iterator<Item = &'a Arc<Terms>> + use<'a> {
-        self.terms
+    fn variants<'a>(
+        &'a self,
+        claim: &Claim,
+    ) -> impl Iterator<Item = &'a Arc<ClaimVariant>> + use<'a> {
+        self.app_counts
             .get(claim)
             .into_iter()
             .flat_map(|counts| counts.keys())
     }
 }
 
-fn settings(routing: &AppRouting, claim: &Claim) -> Option<String> {
+fn requested_settings(routing: &AppRouting, claim: &Claim) -> Option<String> {
     match claim {
         Claim::Object(key) => {
             let object = routing.objects.get(key)?;
             object.is_valid.then(|| object.settings.to_string())
         }
-        Claim::Selector(selector) => {
-            let router = routing.objects.get(routing.selectors.get(selector)?)?;
+        Claim::MatchCriteria(criteria) => {
+            let router = routing
+                .objects
+                .get(routing.routers_by_match_criteria.get(criteria)?)?;
             Some(router.settings["service"].to_string())
         }
         Claim::DnsName(_) | Claim::Vip(_) | Claim::Host(_) => None,

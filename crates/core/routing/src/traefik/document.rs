@@ -1,8 +1,8 @@
 //! The document for Traefik's HTTP provider.
 //!
 //! Traefik polls this JSON for its *objects*: routers, services and middlewares. Several apps may publish the
-//! same object; a service then has the instances of all of them as its *servers*. A *barrier* is a stand-in
-//! that answers with 503 for a router that is invalid or refused.
+//! same object; a service then has the instances of all of them as its *servers*. A *stand-in* is a router
+//! that answers with 503 in place of one that is invalid or refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,9 +10,9 @@ use std::net::SocketAddr;
 use regency_api::endpoints::{Endpoint, PublishedApp, RouteBackend, RouteObject};
 use serde_json::{Map, Value, json};
 
-use super::barrier::BARRIER_SUFFIX;
 use super::key::{ObjectKey, ObjectKind, Protocol};
-use super::object::{SERVER_TEMPLATE, selector};
+use super::object::{SERVER_TEMPLATE, match_criteria};
+use super::stand_in::STAND_IN_SUFFIX;
 
 /// An object, joined from all apps that publish it.
 #[derive(Default)]
@@ -48,7 +48,7 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
         }
     }
     objects.retain(|_, object| !object.settings.is_empty());
-    remove_needless_barriers(&mut objects);
+    remove_needless_stand_ins(&mut objects);
     let names: Vec<String> = objects
         .keys()
         .map(|key| document_name(key, &objects))
@@ -63,20 +63,21 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
     document
 }
 
-/// Removes each barrier whose requests a real router matches in the same way. A typo in the labels of a
+/// Removes each stand-in whose requests a real router matches in the same way. A typo in the labels of a
 /// canary must not close the route that another app still publishes.
-fn remove_needless_barriers(objects: &mut BTreeMap<ObjectKey, MergedObject>) {
-    let is_barrier = |key: &ObjectKey| key.name.ends_with(BARRIER_SUFFIX);
-    if !objects.keys().any(is_barrier) {
+fn remove_needless_stand_ins(objects: &mut BTreeMap<ObjectKey, MergedObject>) {
+    let is_stand_in = |key: &ObjectKey| key.name.ends_with(STAND_IN_SUFFIX);
+    if !objects.keys().any(is_stand_in) {
         return;
     }
-    let selector_of =
-        |key: &ObjectKey, object: &MergedObject| selector(key, &object.settings.clone().into());
-    let routers = objects.iter().filter(|(key, _)| !is_barrier(key));
-    let served = BTreeSet::from_iter(routers.filter_map(|(key, object)| selector_of(key, object)));
+    let criteria_of = |key: &ObjectKey, object: &MergedObject| {
+        match_criteria(key, &object.settings.clone().into())
+    };
+    let routers = objects.iter().filter(|(key, _)| !is_stand_in(key));
+    let served = BTreeSet::from_iter(routers.filter_map(|(key, object)| criteria_of(key, object)));
     objects.retain(|key, object| {
-        let is_needless = is_barrier(key)
-            && selector_of(key, object).is_some_and(|selector| served.contains(&selector));
+        let is_needless = is_stand_in(key)
+            && criteria_of(key, object).is_some_and(|criteria| served.contains(&criteria));
         !is_needless
     });
 }
@@ -90,7 +91,7 @@ impl MergedObject {
             .remove(SERVER_TEMPLATE)
             .filter(Value::is_object)
             .unwrap_or(json!({}));
-        // The apps that publish settings all have the same.
+        // The apps that publish settings all have the same settings.
         self.settings.append(&mut settings);
         if let Some(url) = template["url"].as_str() {
             self.servers.insert(url.to_owned(), template.clone());

@@ -1,32 +1,32 @@
 //! A router, service or middleware while its labels are read.
 //!
-//! Each label sets one field of a `Draft`, such as `rule` or `tls.options`. `Draft::finish` then adds
-//! defaults, checks the fields together, and nests them into the JSON of an `Object`.
+//! Each label sets one field of a `ObjectDraft`, such as `rule` or `tls.options`. `ObjectDraft::finish` then adds
+//! defaults, checks the fields together, and nests them into the JSON of a `TraefikObject`.
 
 use std::collections::BTreeMap;
 
 use regency_api::endpoints::RouteBackend;
 use serde_json::{Value, json};
 
-use super::barrier::Barrier;
-use super::field::{Field, Segment, nest, path};
+use super::field::{Field, PathSegment, nest, path};
 use super::key::{MAX_NAME_BYTES, ObjectKey, ObjectKind, Protocol};
-use super::object::{Object, Privilege, Requirements};
+use super::object::{Privilege, Requirements, TraefikObject};
 use super::rule::Rule;
 use super::schema;
+use super::stand_in::StandInRouter;
 use super::value::ValueParser;
 use crate::error::LabelError;
 use crate::label::{Diagnostics, Label};
 use crate::port::{LabelledPort, select_port};
 
-pub(crate) type Drafts<'a> = BTreeMap<ObjectKey, Draft<'a>>;
+pub(crate) type ObjectDrafts<'a> = BTreeMap<ObjectKey, ObjectDraft<'a>>;
 
 /// The fields that were set so far. One invalid label makes the whole object invalid, because it may have
 /// been the one that restricts access.
-pub(crate) struct Draft<'a> {
+pub(crate) struct ObjectDraft<'a> {
     key: ObjectKey,
     pub(super) first_label: Label<'a>,
-    settings: BTreeMap<Vec<Segment>, Setting<'a>>,
+    settings: BTreeMap<Vec<PathSegment>, Setting<'a>>,
     errors: Vec<String>,
     is_valid: bool,
 }
@@ -38,9 +38,9 @@ struct Setting<'a> {
     requirements: Requirements,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> ObjectDraft<'a> {
     pub(crate) fn get_or_insert<'d>(
-        drafts: &'d mut Drafts<'a>,
+        drafts: &'d mut ObjectDrafts<'a>,
         key: ObjectKey,
         first_label: Label<'a>,
     ) -> &'d mut Self {
@@ -61,7 +61,7 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn reject(&mut self, label: Label<'a>, error: &LabelError) {
-        self.errors.push(label.rejection(&self.key, error));
+        self.errors.push(label.rejection_message(&self.key, error));
         self.invalidate();
     }
 
@@ -80,7 +80,7 @@ impl<'a> Draft<'a> {
         mut self,
         ports: &[LabelledPort<'_>],
         diagnostics: &mut Diagnostics,
-    ) -> Object {
+    ) -> TraefikObject {
         self.remove_switched_off(diagnostics);
         if self.key.name.len() > MAX_NAME_BYTES {
             self.reject(self.first_label, &LabelError::InvalidName(MAX_NAME_BYTES));
@@ -105,24 +105,24 @@ impl<'a> Draft<'a> {
             _ => None,
         };
         diagnostics.errors.append(&mut self.errors);
-        let http_rule = self
-            .settings
-            .get(&path("rule"))
-            .filter(|_| self.key.protocol == Protocol::Http);
-        // The barrier stands in for a router that is invalid or refused, and answers its requests with 503.
-        let barrier = http_rule.and_then(|rule| Barrier::new(&settings, &rule.requirements));
+        let stand_in = match self.settings.get(&path("rule")) {
+            Some(rule) if self.key.protocol == Protocol::Http => {
+                StandInRouter::new(&settings, &rule.requirements)
+            }
+            _ => None,
+        };
         let requirements = self
             .settings
             .into_values()
             .map(|setting| setting.requirements);
-        Object {
+        TraefikObject {
             label: self.first_label.to_string(),
             is_valid: self.is_valid,
             settings,
             requirements: requirements
                 .filter(|requirements| !requirements.is_empty())
                 .collect(),
-            barrier,
+            stand_in,
             server_template,
             backend,
         }
@@ -164,13 +164,13 @@ impl<'a> Draft<'a> {
     }
 
     fn set_default(&mut self, field: &str, text: &str) {
-        if !self.has(field) {
+        if !self.has_field(field) {
             self.set(self.first_label, field, text);
         }
     }
 
     /// Whether this field, or one below it, is set.
-    fn has(&self, field: &str) -> bool {
+    fn has_field(&self, field: &str) -> bool {
         let prefix = path(field);
         self.settings.keys().any(|path| path.starts_with(&prefix))
     }
@@ -178,13 +178,13 @@ impl<'a> Draft<'a> {
     /// Removes each switch that is off, with the fields below it: `tls=false` also removes `tls.options`. A
     /// switch that is off has the value null.
     fn remove_switched_off(&mut self, diagnostics: &mut Diagnostics) {
-        let mut switch: Option<(Vec<Segment>, Label<'a>)> = None;
+        let mut switch: Option<(Vec<PathSegment>, Label<'a>)> = None;
         // The paths are sorted, so the fields below a switch follow it directly.
         self.settings.retain(|path, setting| {
             if let Some((prefix, label)) = &switch
                 && path.starts_with(prefix)
             {
-                diagnostics.ignore(setting.label, format!("{label} turns it off"));
+                diagnostics.warn_no_effect(setting.label, format!("{label} turns it off"));
                 return false;
             }
             if setting.value.is_null() {
@@ -196,7 +196,7 @@ impl<'a> Draft<'a> {
 
     fn complete_router(&mut self) {
         if self.key.protocol == Protocol::Udp {
-            // It has no rule, and takes all traffic of its entry points.
+            // A UDP router has no rule, and takes all traffic of its entry points.
             for setting in self.settings.values_mut() {
                 setting.requirements.privilege = Some(Privilege::AnyHost);
             }
@@ -207,11 +207,11 @@ impl<'a> Draft<'a> {
         };
         let rule =
             Rule::parse(self.key.protocol, text).expect("the rule was parsed when it was set");
-        if rule.needs_v2 {
+        if rule.needs_syntax_v2 {
             self.set_default("ruleSyntax", "v2");
         }
         let names_host = rule.hosts.iter().any(|host| host != "*");
-        if self.key.protocol == Protocol::Tcp && names_host && !self.has("tls") {
+        if self.key.protocol == Protocol::Tcp && names_host && !self.has_field("tls") {
             self.reject(
                 label,
                 &LabelError::Expected(
@@ -227,7 +227,7 @@ impl<'a> Draft<'a> {
         types.dedup();
         if types.len() != 1 {
             self.reject(self.first_label, &LabelError::MiddlewareType);
-        } else if self.has("basicAuth") && !self.has_basic_auth_users() {
+        } else if self.has_field("basicAuth") && !self.has_basic_auth_users() {
             // Traefik 3.7.1 would panic and apply none of the document (`NewBasic` in `pkg/middlewares/auth`).
             self.reject(self.first_label, &LabelError::MissingUsers);
         }
@@ -245,13 +245,13 @@ impl<'a> Draft<'a> {
     /// if the service has a fixed URL, or names an unknown port.
     fn complete_service(&mut self, ports: &[LabelledPort<'_>]) -> Option<RouteBackend> {
         let is_http = self.key.protocol == Protocol::Http;
-        if is_http && self.has("loadBalancer.healthCheck") {
+        if is_http && self.has_field("loadBalancer.healthCheck") {
             // By Traefik's default, an instance could redirect the check to any address.
             self.set_default("loadBalancer.healthCheck.followRedirects", "false");
         }
         let port = self.settings.remove(&path("loadBalancer.server.port"));
         let scheme = self.settings.remove(&path("loadBalancer.server.scheme"));
-        if self.has("loadBalancer.server.url") {
+        if self.has_field("loadBalancer.server.url") {
             if let Some(setting) = port.or(scheme) {
                 self.reject(
                     setting.label,

@@ -14,7 +14,7 @@ use crate::error::LabelError;
 
 /// A step of a path in the settings.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Segment {
+pub(super) enum PathSegment {
     Key(String),
     /// A position in a list. It only orders the items: `[0]` and `[5]` make a list of two.
     Index(u16),
@@ -30,7 +30,7 @@ pub(super) enum FieldType {
 
 pub(super) struct Field {
     /// In Traefik's spelling.
-    pub(super) path: Vec<Segment>,
+    pub(super) path: Vec<PathSegment>,
     pub(super) field_type: FieldType,
     /// The privilege that an app needs to set this field.
     pub(super) privilege: Option<Privilege>,
@@ -50,8 +50,8 @@ impl Field {
                 privilege = Some(needed);
                 shape = *inner;
             }
-            path.push(Segment::Key(name.to_owned()));
-            path.extend(index.map(Segment::Index));
+            path.push(PathSegment::Key(name.to_owned()));
+            path.extend(index.map(PathSegment::Index));
             let field_type = match (shape, index) {
                 (Shape::Switch(_), None) if parts.peek().is_none() => FieldType::Switch,
                 (Shape::Group(inner) | Shape::Switch(inner), None)
@@ -68,7 +68,7 @@ impl Field {
                         .next()
                         .filter(|key| is_word(key) && key.len() <= MAX_NAME_BYTES);
                     let key = key.ok_or(LabelError::InvalidName(MAX_NAME_BYTES))?;
-                    path.push(Segment::Key(key.to_owned()));
+                    path.push(PathSegment::Key(key.to_owned()));
                     FieldType::One(scalar)
                 }
                 (Shape::Groups(_), None) => {
@@ -118,22 +118,22 @@ fn find_name(fields: Fields, written_name: &str) -> Result<(&'static str, Shape)
 }
 
 /// The path of a field in Traefik's spelling, without indexes.
-pub(super) fn path(text: &str) -> Vec<Segment> {
+pub(super) fn path(text: &str) -> Vec<PathSegment> {
     text.split('.')
-        .map(|key| Segment::Key(key.to_owned()))
+        .map(|key| PathSegment::Key(key.to_owned()))
         .collect()
 }
 
 /// Builds JSON from pairs of a path and a value: `a.b = 1` and `a.c = 2` become `{"a": {"b": 1, "c": 2}}`.
 /// The pairs must be sorted by path, and agree in the first `depth` segments.
-pub(super) fn nest(values: &[(&[Segment], &Value)], depth: usize) -> Value {
+pub(super) fn nest(values: &[(&[PathSegment], &Value)], depth: usize) -> Value {
     let mut nested = json!({});
     for group in values.chunk_by(|(left, _), (right, _)| left.get(depth) == right.get(depth)) {
         let (path, value) = group[0];
         match path.get(depth) {
             None => nested = value.clone(),
-            Some(Segment::Key(key)) => nested[key] = nest(group, depth + 1),
-            Some(Segment::Index(_)) => match &mut nested {
+            Some(PathSegment::Key(key)) => nested[key] = nest(group, depth + 1),
+            Some(PathSegment::Index(_)) => match &mut nested {
                 Value::Array(items) => items.push(nest(group, depth + 1)),
                 _ => nested = Value::Array(vec![nest(group, depth + 1)]),
             },

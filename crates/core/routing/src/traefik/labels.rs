@@ -3,7 +3,7 @@
 //! A key has the form `traefik.PROTOCOL.KIND.NAME.FIELD`, such as `traefik.http.routers.web.rule`. Protocol,
 //! kind and name identify an *object*: a router, service or middleware. Its *draft* collects its fields.
 
-use super::draft::{Draft, Drafts};
+use super::draft::{ObjectDraft, ObjectDrafts};
 use super::key::{MAX_NAME_BYTES, ObjectKey, ObjectKind, Protocol};
 use super::value::parse_boolean;
 use crate::dns::is_word;
@@ -30,7 +30,7 @@ pub(crate) fn is_enabled(labels: &[Label<'_>], diagnostics: &mut Diagnostics) ->
     for label in labels.iter().copied().filter(is_enable) {
         match parse_boolean(label.value) {
             Ok(true) if labels.len() == 1 => {
-                diagnostics.ignore(label, "add traefik.http.routers.NAME.rule")
+                diagnostics.warn_no_effect(label, "add traefik.http.routers.NAME.rule")
             }
             Ok(true) => {}
             Ok(false) => return false,
@@ -47,16 +47,16 @@ pub(crate) fn read<'a>(
     app_name: &str,
     labels: &[Label<'a>],
     diagnostics: &mut Diagnostics,
-) -> Drafts<'a> {
-    let mut drafts = Drafts::new();
+) -> ObjectDrafts<'a> {
+    let mut drafts = ObjectDrafts::new();
     let mut has_malformed_key = false;
     for &label in labels.iter().filter(|label| !is_enable(label)) {
-        match (split_key(label.key), advice(label.key)) {
+        match (split_key(label.key), advice_for_foreign_label(label.key)) {
             (Ok((key, field)), _) => {
                 warn_of_former_provider(label, diagnostics);
-                Draft::get_or_insert(&mut drafts, key, label).set(label, field, label.value);
+                ObjectDraft::get_or_insert(&mut drafts, key, label).set(label, field, label.value);
             }
-            (Err(_), Some(advice)) => diagnostics.ignore(label, advice),
+            (Err(_), Some(advice)) => diagnostics.warn_no_effect(label, advice),
             (Err(error), None) => {
                 diagnostics.reject("each route of traefik.* labels", label, &error);
                 has_malformed_key = true;
@@ -64,11 +64,11 @@ pub(crate) fn read<'a>(
         }
     }
     for protocol in Protocol::ALL {
-        link_routers(app_name, protocol, &mut drafts);
+        assign_default_services(app_name, protocol, &mut drafts);
     }
     // A typo such as `traefik.http.router.web.middlewares` must not publish `web` without its middlewares.
     if has_malformed_key {
-        drafts.values_mut().for_each(Draft::invalidate);
+        drafts.values_mut().for_each(ObjectDraft::invalidate);
     }
     drafts
 }
@@ -99,8 +99,8 @@ fn split_key(key: &str) -> Result<(ObjectKey, &str), LabelError> {
     Ok((object, field))
 }
 
-/// What to do about a label that Traefik knows elsewhere.
-fn advice(key: &str) -> Option<&'static str> {
+/// Advice for a label that is meant for Traefik 1, for another provider, or for a file of Traefik.
+fn advice_for_foreign_label(key: &str) -> Option<&'static str> {
     let key = key.to_ascii_lowercase();
     let parts: Vec<&str> = key.split('.').skip(1).collect();
     match parts[..] {
@@ -125,7 +125,7 @@ fn advice(key: &str) -> Option<&'static str> {
 }
 
 /// Gives each router without a service the app's only one, which is created if there is none.
-fn link_routers(app_name: &str, protocol: Protocol, drafts: &mut Drafts<'_>) {
+fn assign_default_services(app_name: &str, protocol: Protocol, drafts: &mut ObjectDrafts<'_>) {
     let is_in = |key: &ObjectKey, kind| key.protocol == protocol && key.kind == kind;
     let services: Vec<String> = drafts
         .keys()
@@ -158,6 +158,6 @@ fn link_routers(app_name: &str, protocol: Protocol, drafts: &mut Drafts<'_>) {
             kind: ObjectKind::Service,
             name: app_name.to_owned(),
         };
-        Draft::get_or_insert(drafts, key, label);
+        ObjectDraft::get_or_insert(drafts, key, label);
     }
 }

@@ -3,7 +3,6 @@
 //! [`labels`] sorts labels into a [`draft`] for each object. A draft checks each [`field`] and [`value`] against the
 //! [`schema`], and becomes an [`object`]. Those that are published form the [`document`].
 
-pub(crate) mod barrier;
 pub(crate) mod document;
 pub(crate) mod draft;
 mod field;
@@ -12,4 +11,5 @@ pub(crate) mod labels;
 pub(crate) mod object;
 pub(crate) mod rule;
 mod schema;
+pub(crate) mod stand_in;
 mod value;

@@ -9,14 +9,14 @@ use std::fmt;
 use regency_api::endpoints::{RouteBackend, RouteObject};
 use serde_json::{Value, json};
 
-use super::barrier::Barrier;
 use super::key::{ObjectKey, ObjectKind};
+use super::stand_in::StandInRouter;
 
 /// The key in published settings for what each server of the app gets, such as a weight. Traefik never sees it.
 pub(super) const SERVER_TEMPLATE: &str = "server";
 
 #[derive(Debug)]
-pub(crate) struct Object {
+pub(crate) struct TraefikObject {
     /// Its first label, as messages display it.
     pub(crate) label: String,
     pub(crate) is_valid: bool,
@@ -24,7 +24,7 @@ pub(crate) struct Object {
     pub(crate) settings: Value,
     pub(crate) requirements: Vec<Requirements>,
     /// For a router, the stand-in that answers with 503 if the router is not published.
-    pub(crate) barrier: Option<Barrier>,
+    pub(crate) stand_in: Option<StandInRouter>,
     /// For a service, the fields that each server of this app gets.
     pub(super) server_template: Option<Value>,
     /// For a service, the port of the app that gets the requests.
@@ -32,16 +32,16 @@ pub(crate) struct Object {
 }
 
 /// The fields by which Traefik selects a router, as one text; `None` for other objects. Routers with equal
-/// selectors compete for the same requests.
-pub(crate) fn selector(key: &ObjectKey, settings: &Value) -> Option<String> {
-    (key.kind == ObjectKind::Router).then(|| {
-        let fields =
-            ["rule", "entryPoints", "priority", "parentRefs"].map(|field| &settings[field]);
-        json!([key.protocol.name(), fields, settings["tls"].is_object()]).to_string()
-    })
+/// criteria compete for the same requests.
+pub(crate) fn match_criteria(key: &ObjectKey, settings: &Value) -> Option<String> {
+    if key.kind != ObjectKind::Router {
+        return None;
+    }
+    let fields = ["rule", "entryPoints", "priority", "parentRefs"].map(|field| &settings[field]);
+    Some(json!([key.protocol.name(), fields, settings["tls"].is_object()]).to_string())
 }
 
-impl Object {
+impl TraefikObject {
     pub(crate) fn route(&self, key: &ObjectKey) -> RouteObject {
         self.route_with(key, self.settings.clone())
     }

@@ -3,9 +3,9 @@
 //! Traefik parses a rule as an expression of Go (`pkg/rules/parser.go`). This grammar is a subset without comments and
 //! numeric escapes, so that both see the same hosts.
 //!
-//! A rule joins *matchers* with `&&`, `||` and `!`, as in `Host("shop.example") && Path("/cart")`. It is
-//! *confined* if it matches only requests for the hosts that it names: `a && b` is if either side is, and
-//! `a || b` if both are. Syntax v2 and v3 are those of Traefik 2 and 3.
+//! A rule joins *matchers* with `&&`, `||` and `!`, as in `Host("shop.example") && Path("/cart")`. The parser also
+//! finds whether the rule matches only the hosts that it names: `a && b` does if either side does, and
+//! `a || b` if both do. Syntax v2 and v3 are those of Traefik 2 and 3.
 
 use thiserror::Error;
 
@@ -58,9 +58,9 @@ pub(super) struct Rule {
     /// them (`Tree.ParseMatchers`).
     pub(super) hosts: Vec<String>,
     /// Whether it matches only requests for `hosts`.
-    pub(super) is_confined: bool,
+    pub(super) matches_only_named_hosts: bool,
     /// Whether it has a form that only syntax v2 knows.
-    pub(super) needs_v2: bool,
+    pub(super) needs_syntax_v2: bool,
 }
 
 impl Rule {
@@ -74,7 +74,7 @@ impl Rule {
                 ..Self::default()
             },
         };
-        parser.rule.is_confined = parser.alternatives(0)?;
+        parser.rule.matches_only_named_hosts = parser.parse_alternatives(0)?;
         if !parser.rest.is_empty() {
             return Err(parser.expected("&& or ||"));
         }
@@ -96,52 +96,53 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn alternatives(&mut self, depth: usize) -> Result<bool, RuleError> {
-        let mut is_confined = self.conjunction(depth)?;
-        while self.accept("||") {
-            is_confined &= self.conjunction(depth)?;
+    fn parse_alternatives(&mut self, depth: usize) -> Result<bool, RuleError> {
+        let mut matches_only_named_hosts = self.parse_conjunction(depth)?;
+        while self.skip_if_next("||") {
+            matches_only_named_hosts &= self.parse_conjunction(depth)?;
         }
-        Ok(is_confined)
+        Ok(matches_only_named_hosts)
     }
 
-    fn conjunction(&mut self, depth: usize) -> Result<bool, RuleError> {
-        let mut is_confined = self.operand(depth)?;
-        while self.accept("&&") {
-            is_confined |= self.operand(depth)?;
+    fn parse_conjunction(&mut self, depth: usize) -> Result<bool, RuleError> {
+        let mut matches_only_named_hosts = self.parse_operand(depth)?;
+        while self.skip_if_next("&&") {
+            matches_only_named_hosts |= self.parse_operand(depth)?;
         }
-        Ok(is_confined)
+        Ok(matches_only_named_hosts)
     }
 
-    fn operand(&mut self, depth: usize) -> Result<bool, RuleError> {
+    fn parse_operand(&mut self, depth: usize) -> Result<bool, RuleError> {
         if depth > MAX_DEPTH {
             return Err(RuleError::TooDeep);
         }
-        if self.accept("!") {
-            self.operand(depth + 1)?;
+        if self.skip_if_next("!") {
+            self.parse_operand(depth + 1)?;
             return Ok(false);
         }
-        if self.accept("(") {
-            let is_confined = self.alternatives(depth + 1)?;
+        if self.skip_if_next("(") {
+            let matches_only_named_hosts = self.parse_alternatives(depth + 1)?;
             self.require(")")?;
-            return Ok(is_confined);
+            return Ok(matches_only_named_hosts);
         }
-        self.matcher()
+        self.parse_matcher()
     }
 
-    fn matcher(&mut self) -> Result<bool, RuleError> {
-        let (name, max_arguments) = self.matcher_name()?;
+    fn parse_matcher(&mut self) -> Result<bool, RuleError> {
+        let (name, max_arguments) = self.parse_matcher_name()?;
         self.require("(")?;
-        let mut arguments = vec![self.string()?];
-        while self.accept(",") {
-            arguments.push(self.string()?);
+        let mut arguments = vec![self.parse_string()?];
+        while self.skip_if_next(",") {
+            arguments.push(self.parse_string()?);
         }
         if name.starts_with("Header") && arguments.len() % 2 == 1 {
             return Err(self.expected("the value of the header"));
         }
         self.require(")")?;
-        self.rule.needs_v2 |= arguments.len() > max_arguments;
+        self.rule.needs_syntax_v2 |= arguments.len() > max_arguments;
         let has_templates = matches!(name, "HostRegexp" | "HostSNIRegexp" | "Path" | "PathPrefix");
-        self.rule.needs_v2 |= has_templates && arguments.iter().any(|it| has_named_pattern(it));
+        self.rule.needs_syntax_v2 |=
+            has_templates && arguments.iter().any(|argument| has_named_pattern(argument));
         let is_host = matches!(name, "Host" | "HostHeader" | "HostSNI");
         if is_host {
             self.rule.hosts.append(&mut arguments);
@@ -149,7 +150,7 @@ impl Parser<'_> {
         Ok(is_host)
     }
 
-    fn matcher_name(&mut self) -> Result<(&'static str, usize), RuleError> {
+    fn parse_matcher_name(&mut self) -> Result<(&'static str, usize), RuleError> {
         let (matchers, expected) = match self.protocol {
             Protocol::Http => (HTTP_MATCHERS, "a matcher such as Host or PathPrefix"),
             Protocol::Tcp | Protocol::Udp => (TCP_MATCHERS, "a matcher such as HostSNI"),
@@ -170,10 +171,10 @@ impl Parser<'_> {
         Ok((name, max_arguments))
     }
 
-    fn string(&mut self) -> Result<String, RuleError> {
-        let delimiter = if self.accept("`") {
+    fn parse_string(&mut self) -> Result<String, RuleError> {
+        let delimiter = if self.skip_if_next("`") {
             '`'
-        } else if self.accept("\"") {
+        } else if self.skip_if_next("\"") {
             '"'
         } else {
             return Err(self.expected("a text in backticks"));
@@ -199,7 +200,7 @@ impl Parser<'_> {
     }
 
     /// Skips spaces, and then the token if it is next.
-    fn accept(&mut self, token: &str) -> bool {
+    fn skip_if_next(&mut self, token: &str) -> bool {
         self.rest = self.rest.trim_start_matches(' ');
         let Some(rest) = self.rest.strip_prefix(token) else {
             return false;
@@ -209,7 +210,7 @@ impl Parser<'_> {
     }
 
     fn require(&mut self, token: &'static str) -> Result<(), RuleError> {
-        if self.accept(token) {
+        if self.skip_if_next(token) {
             Ok(())
         } else {
             Err(self.expected(token))

@@ -52,10 +52,12 @@ impl ValueParser<'_> {
 
     fn parse_scalar(&mut self, scalar: Scalar, untrimmed: &str) -> Result<Value, LabelError> {
         let text = untrimmed.trim();
-        let text_if = |is_valid: bool, expected| {
-            is_valid
-                .then(|| Value::from(text))
-                .ok_or(LabelError::Expected(expected))
+        let accept_text_if = |is_valid: bool, expected| {
+            if is_valid {
+                Ok(Value::from(text))
+            } else {
+                Err(LabelError::Expected(expected))
+            }
         };
         match scalar {
             Scalar::Text => Ok(untrimmed.into()),
@@ -69,11 +71,11 @@ impl ValueParser<'_> {
                     .map(Value::from)
                     .ok_or(LabelError::OutOfRange(min, max))
             }
-            Scalar::Duration => text_if(
+            Scalar::Duration => accept_text_if(
                 parse_seconds(text.strip_prefix('-').unwrap_or(text)).is_some(),
                 "a duration such as 500ms or 1m30s, of at most a year",
             ),
-            Scalar::Interval => text_if(
+            Scalar::Interval => accept_text_if(
                 parse_seconds(text).is_some_and(|seconds| seconds >= MIN_INTERVAL_SECONDS),
                 "a duration from 100ms to a year",
             ),
@@ -85,7 +87,7 @@ impl ValueParser<'_> {
                     .map(|choice| Value::from(*choice))
                     .ok_or(LabelError::UnknownChoice(choices))
             }
-            Scalar::Path => text_if(
+            Scalar::Path => accept_text_if(
                 text.starts_with('/') && !text.starts_with("//"),
                 "a path that begins with one /",
             ),
@@ -97,7 +99,7 @@ impl ValueParser<'_> {
             Scalar::External => {
                 self.requirements.privilege = Some(Privilege::OtherProvider);
                 let (_, provider) = split_provider(text)?;
-                text_if(
+                accept_text_if(
                     provider != OWN_PROVIDER,
                     "NAME@PROVIDER, such as modern@file: labels cannot define it",
                 )
@@ -107,8 +109,7 @@ impl ValueParser<'_> {
 
     fn parse_rule(&mut self, text: &str) -> Result<Value, LabelError> {
         let rule = Rule::parse(self.protocol, text)?;
-        // The rule may match other hosts than those that it names.
-        if !rule.is_confined {
+        if !rule.matches_only_named_hosts {
             self.requirements.privilege = Some(Privilege::AnyHost);
         }
         for host in &rule.hosts {

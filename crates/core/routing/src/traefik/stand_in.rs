@@ -1,4 +1,4 @@
-//! The *barrier*: a stand-in for a Traefik router that is invalid or refused. It matches the same requests,
+//! The stand-in for a Traefik router that is invalid or refused. It matches the same requests,
 //! and answers them with 503.
 //!
 //! Otherwise they would reach a router with a wider rule: `/admin` would be served without its
@@ -11,19 +11,19 @@ use super::key::Protocol;
 use super::object::Requirements;
 use super::rule::Rule;
 
-/// The end of the names of its router and its service.
-pub(super) const BARRIER_SUFFIX: &str = "~closed";
+/// The end of the names of a stand-in's router and service.
+pub(super) const STAND_IN_SUFFIX: &str = "~closed";
 
 #[derive(Debug)]
-pub(crate) struct Barrier {
+pub(crate) struct StandInRouter {
     /// The fields of the original router that decide which requests it gets.
     settings: Map<String, Value>,
-    /// The hosts and the privilege that the router's rule requires. The barrier needs them too.
+    /// The hosts and the privilege that the router's rule requires. The stand-in needs them too.
     pub(crate) requirements: Requirements,
 }
 
-impl Barrier {
-    /// Builds the barrier from the valid fields of an HTTP router. Returns `None` unless its rule selects
+impl StandInRouter {
+    /// Builds the stand-in from the valid fields of an HTTP router. Returns `None` unless its rule selects
     /// only some requests of a host, by a path or a second condition.
     pub(super) fn new(router: &Value, requirements: &Requirements) -> Option<Self> {
         let rule = router["rule"].as_str()?;
@@ -42,7 +42,7 @@ impl Barrier {
             // Traefik needs equal options in all routers of a host ("Conflicting TLS Options" in its manual).
             tls.retain(|field, _| field == "options");
         }
-        if Rule::parse(Protocol::Http, rule).is_ok_and(|rule| rule.needs_v2) {
+        if Rule::parse(Protocol::Http, rule).is_ok_and(|rule| rule.needs_syntax_v2) {
             settings.entry("ruleSyntax").or_insert("v2".into());
         }
         Some(Self {
@@ -51,9 +51,9 @@ impl Barrier {
         })
     }
 
-    /// A router, and a service without servers. `number` distinguishes the barriers of one app.
+    /// A router, and a service without servers. `number` distinguishes the stand-ins of one app.
     pub(crate) fn routes(&self, app_name: &str, number: usize) -> [RouteObject; 2] {
-        let name = format!("{app_name}~{number}{BARRIER_SUFFIX}");
+        let name = format!("{app_name}~{number}{STAND_IN_SUFFIX}");
         let mut router = Value::Object(self.settings.clone());
         router["service"] = name.as_str().into();
         [
