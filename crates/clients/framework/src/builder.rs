@@ -234,7 +234,7 @@ impl FrameworkBuilder {
         let subscription = Subscription {
             framework_id,
             content_type: self.content_type,
-            masters: LeaderFinder::new(&masters, http.clone()),
+            leader_finder: LeaderFinder::new(&masters, http.clone()),
             http,
             session,
             events: event_sender,

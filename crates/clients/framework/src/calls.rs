@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::builder::FrameworkBuilder;
-use crate::session::{ActiveSubscription, Description, Session, State};
+use crate::session::{ActiveSubscription, Description, Session, SessionState};
 use regency_http::{Http, RequestError};
 
 /// Path of the v1 scheduler API.
@@ -379,7 +379,7 @@ impl Framework {
     /// [`suppress`](Self::suppress), [`revive`](Self::revive) or update is answered.
     ///
     /// # Errors
-    /// See [`CallError`]; refused with the status 400 and a reason when it cannot be.
+    /// See [`CallError`]; refused with the status 400 and a reason when the change is not allowed.
     pub async fn update(&self, change: impl FnOnce(&mut Description)) -> Result<(), CallError> {
         let _update_lock = self.session.lock_for_update().await;
         let mut description = self.session.description();
@@ -433,7 +433,7 @@ impl Framework {
             sent: was_sent,
         };
         loop {
-            let subscription = timeout_at(deadline, subscribed(&mut states, name))
+            let subscription = timeout_at(deadline, wait_for_subscription(&mut states, name))
                 .await
                 .map_err(|_elapsed| unanswered(was_sent))??;
             call.framework_id = Some(subscription.framework_id.clone());
@@ -446,19 +446,19 @@ impl Framework {
                     let may_have_arrived = true;
                     response.map_err(|_elapsed| unanswered(may_have_arrived))?
                 }
-                () = superseded(&mut states, &subscription) => {
-                    Ok(Reply::TryAgain("the subscription was replaced".to_owned()))
+                () = wait_for_later_subscription(&mut states, &subscription) => {
+                    Ok(CallReply::TryAgain("the subscription was replaced".to_owned()))
                 }
             };
             let reason = match response {
-                Ok(Reply::Done) => return Ok(()),
-                Ok(Reply::TryAgain(reason)) => {
+                Ok(CallReply::Done) => return Ok(()),
+                Ok(CallReply::TryAgain(reason)) => {
                     was_sent = true;
                     reason
                 }
-                Ok(Reply::Refused { status, message }) => {
+                Ok(CallReply::Refused { status, message }) => {
                     // The refusal may be due to a subscription that has ended; then the call is retried with the next.
-                    let replaced = !is_current(&states, &subscription);
+                    let replaced = !is_connected_with(&states.borrow(), &subscription);
                     n_refusals += 1;
                     // Masters respond with 403 to a framework that is not subscribed.
                     let may_be_subscribing =
@@ -481,7 +481,7 @@ impl Framework {
             tracing::debug!(call = name, master = %subscription.leader, %reason, "retrying call");
             // Back off, but retry immediately if the subscription changes.
             let pause = backoff.next_delay().min(deadline - Instant::now());
-            let replaced = states.wait_for(|state| !is_live(state, &subscription));
+            let replaced = states.wait_for(|state| !is_connected_with(state, &subscription));
             if tokio::time::timeout(pause, replaced).await.is_ok() {
                 backoff.reset();
             }
@@ -495,7 +495,7 @@ impl Framework {
         &self,
         subscription: &ActiveSubscription,
         call: &Call,
-    ) -> Result<Reply, RequestError> {
+    ) -> Result<CallReply, RequestError> {
         let response = self
             .http
             .post(
@@ -514,15 +514,15 @@ impl Framework {
         let message = response.text();
         Ok(
             if status == StatusCode::ACCEPTED || status == StatusCode::OK {
-                Reply::Done
+                CallReply::Done
             } else if status.is_redirection()
                 || status.is_server_error()
                 || status == StatusCode::TOO_MANY_REQUESTS
             {
-                // It is no longer the leader, has no quorum, does not know the outcome, or a proxy limits the rate.
-                Reply::TryAgain(format!("{status}: {message}"))
+                // The master is no longer the leader, has no quorum, does not know the outcome, or a proxy limits the rate.
+                CallReply::TryAgain(format!("{status}: {message}"))
             } else {
-                Reply::Refused { status, message }
+                CallReply::Refused { status, message }
             },
         )
     }
@@ -537,7 +537,7 @@ impl Framework {
 }
 
 /// Response of a master.
-enum Reply {
+enum CallReply {
     Done,
     TryAgain(String),
     Refused { status: StatusCode, message: String },
@@ -550,34 +550,36 @@ fn empty_call(call_type: Type) -> Call {
     }
 }
 
-fn is_live(state: &State, subscription: &ActiveSubscription) -> bool {
-    matches!(state, State::Up(current) if current.generation == subscription.generation)
-}
-
-fn is_current(states: &watch::Receiver<State>, subscription: &ActiveSubscription) -> bool {
-    is_live(&states.borrow(), subscription)
+fn is_connected_with(state: &SessionState, subscription: &ActiveSubscription) -> bool {
+    matches!(state, SessionState::Connected(current) if current.generation == subscription.generation)
 }
 
 /// Waits for a later subscription. The end of `subscription` is not enough: a TEARDOWN is answered after it.
-async fn superseded(states: &mut watch::Receiver<State>, subscription: &ActiveSubscription) {
-    let is_later = |state: &State| matches!(state, State::Up(_)) && !is_live(state, subscription);
+async fn wait_for_later_subscription(
+    states: &mut watch::Receiver<SessionState>,
+    subscription: &ActiveSubscription,
+) {
+    let is_later = |state: &SessionState| {
+        matches!(state, SessionState::Connected(_)) && !is_connected_with(state, subscription)
+    };
     // The framework holds the sender, so that waiting cannot fail.
     let _later = states.wait_for(is_later).await;
 }
 
-/// Waits for a subscription.
-async fn subscribed(
-    states: &mut watch::Receiver<State>,
+async fn wait_for_subscription(
+    states: &mut watch::Receiver<SessionState>,
     call: &'static str,
 ) -> Result<ActiveSubscription, CallError> {
-    let state = states.wait_for(|state| *state != State::Down).await;
+    let state = states
+        .wait_for(|state| *state != SessionState::Disconnected)
+        .await;
     match state.as_deref() {
-        Ok(State::Up(subscription)) => Ok(subscription.clone()),
-        Ok(State::Over(reason)) => Err(CallError::Over {
+        Ok(SessionState::Connected(subscription)) => Ok(subscription.clone()),
+        Ok(SessionState::Ended(reason)) => Err(CallError::Over {
             call,
             why: reason.clone(),
         }),
-        Ok(State::Down) | Err(_) => Err(CallError::Over {
+        Ok(SessionState::Disconnected) | Err(_) => Err(CallError::Over {
             call,
             why: "the subscription stopped".to_owned(),
         }),

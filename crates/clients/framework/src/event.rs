@@ -128,7 +128,7 @@ pub struct Events {
     acknowledge: Option<mpsc::Sender<TaskStatus>>,
     /// The last returned update. It is acknowledged when the next event is requested, because then the
     /// framework has processed it.
-    handed_out: Option<TaskStatus>,
+    update_to_acknowledge: Option<TaskStatus>,
 }
 
 impl Events {
@@ -139,7 +139,7 @@ impl Events {
         Self {
             events,
             acknowledge,
-            handed_out: None,
+            update_to_acknowledge: None,
         }
     }
 
@@ -150,7 +150,9 @@ impl Events {
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        if let (Some(status), Some(acknowledge)) = (self.handed_out.take(), &self.acknowledge) {
+        if let (Some(status), Some(acknowledge)) =
+            (self.update_to_acknowledge.take(), &self.acknowledge)
+        {
             // A full queue means that the master has long taken no acknowledgements. Dropping this one is safe: the
             // master repeats the update, and it is acknowledged then.
             if acknowledge.try_send(status).is_err() {
@@ -162,7 +164,7 @@ impl Events {
             && self.acknowledge.is_some()
             && status.uuid.is_some()
         {
-            self.handed_out = Some(status.clone());
+            self.update_to_acknowledge = Some(status.clone());
         }
         Poll::Ready(event)
     }

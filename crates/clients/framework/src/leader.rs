@@ -41,12 +41,12 @@ impl LeaderFinder {
     }
 
     /// Records that the subscription at this leader ended or failed.
-    pub(crate) fn leader_failed(&mut self, address: &str) {
+    pub(crate) fn record_failure(&mut self, address: &str) {
         self.failed_leader = Some(address.to_owned());
     }
 
     /// Records that a leader was found and serves.
-    pub(crate) fn leader_works(&mut self) {
+    pub(crate) fn record_success(&mut self) {
         self.failed_leader = None;
         self.backoff.reset();
     }
@@ -59,7 +59,7 @@ impl LeaderFinder {
     /// Repeats until a master names a leader. Fails if the TLS settings match no master, unless
     /// `retries_tls_mismatch` is set.
     pub(crate) async fn find(&mut self, retries_tls_mismatch: bool) -> Result<Leader, TlsMismatch> {
-        if !self.cluster.is_identified() {
+        if !self.cluster.knows_cluster_id() {
             self.identify_cluster().await;
         }
         let cluster = self.cluster.clone();
@@ -100,7 +100,7 @@ impl LeaderFinder {
             if !retries_tls_mismatch && mismatches.len() == self.cluster.addresses().len() {
                 return Err(mismatches.swap_remove(0));
             }
-            if let Some(error) = mismatches.first().filter(|_| !has_warned) {
+            if !has_warned && let Some(error) = mismatches.first() {
                 tracing::warn!(%error, "cannot connect to master");
                 has_warned = true;
             }
@@ -119,7 +119,7 @@ impl LeaderFinder {
                 address,
             ));
         }
-        let mut has_foreign = false;
+        let mut found_other_cluster = false;
         while let Some(response) = queries.join_next().await {
             match response {
                 Ok(Some(LeaderHint::FromLeader(leader))) => return Some(leader),
@@ -129,12 +129,12 @@ impl LeaderFinder {
                     return Some(leader);
                 }
                 Ok(Some(LeaderHint::TlsMismatch(mismatch))) => mismatches.push(mismatch),
-                Ok(Some(LeaderHint::Foreign)) => has_foreign = true,
+                Ok(Some(LeaderHint::OtherCluster)) => found_other_cluster = true,
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "cannot ask master for the leader"),
             }
         }
-        if has_foreign {
+        if found_other_cluster {
             // It may be this cluster, restored from a backup.
             self.identify_cluster().await;
         }
@@ -147,7 +147,7 @@ enum LeaderHint {
     FromLeader(Leader),
     FromOther(Leader),
     /// No information, because the master is of another cluster.
-    Foreign,
+    OtherCluster,
     /// No information, because the TLS settings of master and client do not match.
     TlsMismatch(TlsMismatch),
 }
@@ -165,34 +165,37 @@ async fn query_leader(cluster: ClusterView, http: Http, address: String) -> Opti
         .clone()
         .probe(address.clone(), STATUS.to_owned(), ANSWER_TIMEOUT)
         .await;
-    if cluster.is_foreign(&probe) {
-        return Some(LeaderHint::Foreign);
+    if cluster.is_from_other_cluster(&probe) {
+        return Some(LeaderHint::OtherCluster);
     }
-    let code = probe.result.as_ref().map(|it| it.status);
-    let leader = match (cluster.observe(&probe), Denial::of(&probe.result), code) {
-        (Some(status), ..) => Leader::from_status(&address, status)?,
-        (_, Some(denial @ (Denial::NeedsTls | Denial::Tls(_))), _) => {
-            return Some(LeaderHint::TlsMismatch(TlsMismatch { address, denial }));
-        }
-        // A Mesos master has no status route, and a framework may not be allowed to read it. The redirect works for
-        // all.
-        (_, Some(_), _) | (_, _, Ok(StatusCode::NOT_FOUND)) => {
-            let response = http
-                .get(&address, "/master/redirect", ANSWER_TIMEOUT)
-                .await
-                .ok()?;
-            Leader {
-                address: redirected_to(&response.headers)?,
-                ..Leader::default()
+    let leader = if let Some(status) = cluster.learn_from(&probe) {
+        Leader::from_status(&address, status)?
+    } else {
+        let result = probe.result.as_ref().map(|response| response.status);
+        let is_denied = match Denial::of(&probe.result) {
+            Some(denial @ (Denial::NeedsTls | Denial::Tls(_))) => {
+                return Some(LeaderHint::TlsMismatch(TlsMismatch { address, denial }));
             }
-        }
-        (_, _, result) => {
+            Some(_) => true,
+            None => false,
+        };
+        if !is_denied && !matches!(result, Ok(StatusCode::NOT_FOUND)) {
             tracing::debug!(%address, ?result, "master returned no status");
             return None;
         }
+        // A Mesos master has no status route, and a framework may not be allowed to read it. The redirect works in both cases.
+        let response = http
+            .get(&address, "/master/redirect", ANSWER_TIMEOUT)
+            .await
+            .ok()?;
+        Leader {
+            address: redirected_to(&response.headers)?,
+            ..Leader::default()
+        }
     };
-    Some(match leader.address == address {
-        true => LeaderHint::FromLeader(leader),
-        false => LeaderHint::FromOther(leader),
+    Some(if leader.address == address {
+        LeaderHint::FromLeader(leader)
+    } else {
+        LeaderHint::FromOther(leader)
     })
 }

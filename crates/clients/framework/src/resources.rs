@@ -28,9 +28,9 @@ pub trait OfferExt {
     /// The amount of a resource, reserved or not; 0 where there is none. Resources that may be taken
     /// away at any moment do not count.
     fn amount(&self, name: &str) -> f64 {
-        let of_name = |resource: &&Resource| resource.name == name && resource.revocable.is_none();
-        let of_name = self.resources().iter().filter(of_name);
-        of_name
+        self.resources()
+            .iter()
+            .filter(|resource| resource.name == name && resource.revocable.is_none())
             .filter_map(|resource| resource.scalar.as_ref())
             .map(|scalar| scalar.value)
             .sum()

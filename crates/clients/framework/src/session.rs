@@ -49,12 +49,12 @@ pub(crate) struct ActiveSubscription {
 
 /// State of the subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum SessionState {
     /// Searching for a leader.
-    Down,
-    Up(ActiveSubscription),
+    Disconnected,
+    Connected(ActiveSubscription),
     /// Removed, refused, or the events are no longer read. Final.
-    Over(String),
+    Ended(String),
 }
 
 /// The settings that a framework sends in SUBSCRIBE and UPDATE_FRAMEWORK.
@@ -71,7 +71,7 @@ pub struct Description {
 /// State shared by the subscription and the calls of a framework.
 #[derive(Debug)]
 pub(crate) struct Session {
-    state: watch::Sender<State>,
+    state: watch::Sender<SessionState>,
     description: Mutex<Description>,
     /// Held by a call that changes the description, until it is answered.
     update_lock: tokio::sync::Mutex<()>,
@@ -80,32 +80,32 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(description: Description) -> Self {
         Self {
-            state: watch::Sender::new(State::Down),
+            state: watch::Sender::new(SessionState::Disconnected),
             description: Mutex::new(description),
             update_lock: tokio::sync::Mutex::new(()),
         }
     }
 
-    pub(crate) fn watch(&self) -> watch::Receiver<State> {
+    pub(crate) fn watch(&self) -> watch::Receiver<SessionState> {
         self.state.subscribe()
     }
 
     pub(crate) fn set_connected(&self, subscription: ActiveSubscription) {
-        self.replace(State::Up(subscription));
+        self.set_unless_ended(SessionState::Connected(subscription));
     }
 
     pub(crate) fn set_disconnected(&self) {
-        self.replace(State::Down);
+        self.set_unless_ended(SessionState::Disconnected);
     }
 
     pub(crate) fn end(&self, reason: impl Into<String>) {
-        self.replace(State::Over(reason.into()));
+        self.set_unless_ended(SessionState::Ended(reason.into()));
     }
 
     /// The end is final, whatever a subscription in progress reports.
-    fn replace(&self, next: State) {
+    fn set_unless_ended(&self, next: SessionState) {
         self.state.send_if_modified(|state| {
-            if matches!(state, State::Over(_)) {
+            if matches!(state, SessionState::Ended(_)) {
                 return false;
             }
             *state = next;
@@ -118,14 +118,14 @@ impl Session {
         let mut state = self.watch();
         // The sender is part of `self`, so that waiting cannot fail.
         let _ended = state
-            .wait_for(|state| matches!(state, State::Over(_)))
+            .wait_for(|state| matches!(state, SessionState::Ended(_)))
             .await;
     }
 
     pub(crate) fn framework_id(&self) -> Option<FrameworkId> {
         match &*self.state.borrow() {
-            State::Up(subscription) => Some(subscription.framework_id.clone()),
-            State::Down | State::Over(_) => None,
+            SessionState::Connected(subscription) => Some(subscription.framework_id.clone()),
+            SessionState::Disconnected | SessionState::Ended(_) => None,
         }
     }
 
@@ -185,7 +185,10 @@ mod tests {
         session.end("torn down");
         session.set_disconnected();
         session.wait_for_end().await;
-        assert_eq!(*session.watch().borrow(), State::Over("torn down".into()));
+        assert_eq!(
+            *session.watch().borrow(),
+            SessionState::Ended("torn down".into())
+        );
     }
 
     #[test]

@@ -35,7 +35,7 @@ const HEARTBEATS_MISSED_MAX: f64 = 3.0;
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(crate) content_type: ContentType,
-    pub(crate) masters: LeaderFinder,
+    pub(crate) leader_finder: LeaderFinder,
     pub(crate) http: Http,
     pub(crate) session: Arc<Session>,
     pub(crate) events: mpsc::Sender<Event>,
@@ -89,27 +89,27 @@ impl Subscription {
             // asked.
             let leader = match successor.take() {
                 Some(leader) => leader,
-                None => match self.masters.find(retries_tls_mismatch).await {
+                None => match self.leader_finder.find(retries_tls_mismatch).await {
                     Ok(leader) => leader,
                     Err(mismatch) => return Some(mismatch.to_string()),
                 },
             };
-            let opened = self.open(leader.clone()).await;
+            let opened = self.open_stream(leader.clone()).await;
             let (leader, stream, stream_id) = match opened {
                 Ok(opened) => opened,
                 Err(SubscribeError::Refused(reason)) => return Some(reason),
                 Err(SubscribeError::Retryable(reason)) => {
                     tracing::debug!(master = %leader.address, %reason, "not subscribed yet");
-                    self.masters.leader_failed(&leader.address);
-                    self.masters.pause().await;
+                    self.leader_finder.record_failure(&leader.address);
+                    self.leader_finder.pause().await;
                     continue;
                 }
             };
-            let end = self.read(&leader, stream, stream_id).await;
+            let end = self.deliver_events(&leader, stream, stream_id).await;
             // The session has an id only while it is connected, that is, if this stream delivered SUBSCRIBED.
-            let was_up = self.session.framework_id().is_some();
+            let was_subscribed = self.session.framework_id().is_some();
             self.session.set_disconnected();
-            self.masters.leader_failed(&leader.address);
+            self.leader_finder.record_failure(&leader.address);
             let cause = match end {
                 StreamEnd::Refused(reason) => return Some(reason),
                 StreamEnd::Broken(cause) => cause,
@@ -120,8 +120,8 @@ impl Subscription {
                 }
             };
             tracing::info!(master = %leader.address, why = %cause, "subscription lost");
-            if !was_up {
-                self.masters.pause().await;
+            if !was_subscribed {
+                self.leader_finder.pause().await;
             } else if self.events.send(Event::Disconnected(cause)).await.is_err() {
                 return None;
             }
@@ -129,7 +129,7 @@ impl Subscription {
     }
 
     /// Sends SUBSCRIBE, following redirects. Returns the master that accepted it, its stream, and the stream id.
-    async fn open(
+    async fn open_stream(
         &self,
         mut leader: Leader,
     ) -> Result<(Leader, EventStream, String), SubscribeError> {
@@ -146,7 +146,7 @@ impl Subscription {
                 body.clone(),
                 SUBSCRIBE_TIMEOUT,
             );
-            let newer = newer_leader(self.masters.cluster.clone(), leader.clone());
+            let newer = newer_leader(self.leader_finder.cluster.clone(), leader.clone());
             let response = tokio::select! {
                 biased;
                 response = request => response.map_err(retryable)?,
@@ -209,13 +209,13 @@ impl Subscription {
     }
 
     /// Delivers events until the stream ends or is abandoned.
-    async fn read(
+    async fn deliver_events(
         &mut self,
         leader: &Leader,
         mut stream: EventStream,
         stream_id: String,
     ) -> StreamEnd {
-        let newer = newer_leader(self.masters.cluster.clone(), leader.clone());
+        let newer = newer_leader(self.leader_finder.cluster.clone(), leader.clone());
         tokio::pin!(newer);
         let mut silence_max = SUBSCRIBE_TIMEOUT;
         loop {
@@ -237,7 +237,7 @@ impl Subscription {
                 Ok(Ok(StreamRecord::Event(event))) => event,
                 Ok(Ok(StreamRecord::Subscribed(subscribed))) => {
                     silence_max = silence_timeout(&subscribed);
-                    self.subscribed(leader, stream_id.clone(), subscribed)
+                    self.on_subscribed(leader, stream_id.clone(), subscribed)
                 }
             };
             if self.events.send(event).await.is_err() {
@@ -246,7 +246,7 @@ impl Subscription {
         }
     }
 
-    fn subscribed(
+    fn on_subscribed(
         &mut self,
         leader: &Leader,
         stream_id: String,
@@ -255,7 +255,7 @@ impl Subscription {
         let framework_id = subscribed.framework_id;
         let resumed = self.framework_id.replace(framework_id.clone()).is_some();
         self.generation += 1;
-        self.masters.leader_works();
+        self.leader_finder.record_success();
         // Connect the session before the event is delivered, so that the framework can make calls in response to it.
         self.session.set_connected(ActiveSubscription {
             generation: self.generation,

@@ -10,10 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use regency_client::cluster::{ClusterView, HEDGE_DELAY};
-use regency_http::{Answer, Denial, Http};
+use regency_http::{Answer, Http};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use crate::attempt_history::AttemptHistory;
 use crate::denied::Denied;
 use crate::request::{JSON, Request, V1_PATH, is_success, redirect_target};
 use crate::search::RequestKind;
@@ -28,7 +29,7 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of one attempt: a write waits for its commit.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait for further masters after one has responded.
-const PATIENCE_MAX: Duration = Duration::from_secs(2);
+const FURTHER_MASTERS_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 /// For how long a request is retried after the first 502 of a master that forwards it to a peer cluster.
 const PEER_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// More than one, because a redirect can be outdated during an election.
@@ -135,7 +136,7 @@ impl OperatorClient {
         }
     }
 
-    /// Returns a copy of this client for what only one master knows.
+    /// Returns a copy of this client that sends requests only to `master`, for data that no other master has.
     #[must_use]
     pub fn pinned_to(&self, master: &str) -> Self {
         Self {
@@ -231,22 +232,19 @@ impl OperatorClient {
             .header("idempotency-key", &self.idempotency_key)
             .header("regency-request-id", &request_id)
             .wait_for_rate_limit();
-        let is_write = request.kind() == RequestKind::Write;
         let start = Instant::now();
-        // The timeout becomes `leader_timeout` as soon as any master shows that it runs.
-        let mut timeout = NO_RESPONSE_TIMEOUT;
-        let mut reason = "no masters given".to_owned();
-        // For the error message, a response takes precedence over later connection errors.
-        let mut last_response = None;
-        // Whether any attempt so far may have been carried out.
-        let mut may_be_done = false;
-        let mut peer_unreachable_since = None;
+        let mut history = AttemptHistory {
+            last_error: "no masters given".to_owned(),
+            ..AttemptHistory::default()
+        };
         loop {
-            let mut tls_mismatches = Vec::new();
+            history.tls_mismatches.clear();
             let mut search = self.search(request.kind());
             // The wait for further masters starts short, so that a frozen one does not delay the next round. It grows,
             // so that a distant one gets its turn.
-            search.patience = start.elapsed().clamp(HEDGE_DELAY, PATIENCE_MAX);
+            search.further_masters_timeout = start
+                .elapsed()
+                .clamp(HEDGE_DELAY, FURTHER_MASTERS_TIMEOUT_MAX);
             while let Some(master) = search.next_master().await {
                 let send = |master: String| async move {
                     request
@@ -254,99 +252,94 @@ impl OperatorClient {
                         .await
                 };
                 let hedged = self
-                    .hedge(&master, request.kind(), send, |it| is_success(&it.result))
+                    .hedge(&master, request.kind(), send, |delivery| {
+                        is_success(&delivery.result)
+                    })
                     .await;
-                may_be_done |= hedged.was_repeated;
-                let delivery = hedged.result;
-                let address = delivery.address;
-                let denial = Denial::of(&delivery.result);
-                let was_admitted = delivery.result.is_ok() && denial.is_none();
-                if hedged.was_repeated || delivery.was_redirected || was_admitted {
-                    // A master runs, and may have a leader soon.
-                    timeout = self.leader_timeout;
+                let Some((address, response)) = history.record_delivery(hedged)? else {
+                    continue;
+                };
+                if matches!(response.status, StatusCode::OK | StatusCode::CREATED) {
+                    self.refuse_empty_read(request, &response.body)?;
+                    return Ok((address, response.body));
                 }
-                let response = delivery.result.as_ref().ok();
-                let denied = denial.map(|it| Denied::new(&address, it).with_response(response));
-                match (denied, delivery.result) {
-                    // While a cluster is switched to TLS, another master may fit.
-                    (Some(denied), _) if denied.is_about_tls() => {
-                        reason = denied.to_string();
-                        tls_mismatches.push(denied);
-                    }
-                    (Some(denied), _) => return Err(denied.into()),
-                    (None, Err(error)) => {
-                        if delivery.was_redirected {
-                            last_response = Some((
-                                hedged.master,
-                                format!("its leader does not respond ({error})"),
-                            ));
-                        }
-                        // A refused connection does not replace an earlier timeout as the reason.
-                        if !may_be_done || !error.was_not_sent() {
-                            reason = error.to_string();
-                        }
-                        may_be_done |= !error.was_not_sent();
-                    }
-                    (None, Ok(response)) => match response.status {
-                        StatusCode::OK | StatusCode::CREATED => {
-                            self.refuse_empty_read(request, &response.body)?;
-                            return Ok((address, response.body));
-                        }
-                        StatusCode::TEMPORARY_REDIRECT => {
-                            let text = match redirect_target(&response) {
-                                Some(_) => "the masters name different leaders",
-                                None => "it knows no leader",
-                            };
-                            last_response = Some((address, text.to_owned()));
-                        }
-                        StatusCode::SERVICE_UNAVAILABLE => {
-                            // This is also the response to a write with an unknown outcome.
-                            may_be_done = true;
-                            last_response = Some((address, error_message(&response)));
-                        }
-                        StatusCode::BAD_GATEWAY if self.is_for_peer() => {
-                            let message = error_message(&response);
-                            let since = peer_unreachable_since.get_or_insert_with(Instant::now);
-                            if since.elapsed() >= PEER_RETRY_TIMEOUT {
-                                return Err(peer_unreachable(request, message));
-                            }
-                            may_be_done = true;
-                            last_response = Some((address, message));
-                        }
-                        _ if body.is_none() && is_unknown_route(&response) => {
-                            return Err(CallError::UnexpectedResponse(address));
-                        }
-                        _ => {
-                            let reason = response.text();
-                            return Err(CallError::Refused {
-                                reason,
-                                may_be_done: may_be_done && is_write,
-                            });
-                        }
-                    },
+                if body.is_none() && is_unknown_route(&response) {
+                    return Err(CallError::UnexpectedResponse(address));
                 }
+                let reason = self.reason_to_retry(request, &response, &mut history)?;
+                history.last_response = Some((address, reason));
             }
             // A possible delivery or a TLS mismatch says more than the error of the search.
-            if !may_be_done
-                && tls_mismatches.is_empty()
+            if !history.may_be_done
+                && history.tls_mismatches.is_empty()
                 && let Some(failure) = search.failure
             {
-                reason = failure;
+                history.last_error = failure;
             }
-            let fits_no_master = tls_mismatches.len() >= self.masters.len();
-            if fits_no_master && let Some(denied) = tls_mismatches.pop() {
+            let fits_no_master = history.tls_mismatches.len() >= self.masters.len();
+            if fits_no_master && let Some(denied) = history.tls_mismatches.pop() {
                 return Err(denied.into());
             }
+            let timeout = if history.has_found_master {
+                self.leader_timeout
+            } else {
+                NO_RESPONSE_TIMEOUT
+            };
             if start.elapsed() >= timeout {
-                return Err(match last_response {
-                    Some((master, reason)) => CallError::Unavailable { master, reason },
-                    None if may_be_done && is_write => {
-                        self.no_response(format!("{reason}; the change may still take effect"))
-                    }
-                    None => self.no_response(reason),
-                });
+                return Err(self.timeout_error(request, history));
             }
             sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Describes an unsuccessful response that is worth another attempt. Fails if the response is final.
+    fn reason_to_retry(
+        &self,
+        request: &Request<'_>,
+        response: &Answer,
+        history: &mut AttemptHistory,
+    ) -> Result<String, CallError> {
+        match response.status {
+            StatusCode::TEMPORARY_REDIRECT => {
+                let text = match redirect_target(response) {
+                    Some(_) => "the masters name different leaders",
+                    None => "it knows no leader",
+                };
+                Ok(text.to_owned())
+            }
+            StatusCode::SERVICE_UNAVAILABLE => {
+                // This is also the response to a write with an unknown outcome.
+                history.may_be_done = true;
+                Ok(error_message(response))
+            }
+            StatusCode::BAD_GATEWAY if self.is_for_peer() => {
+                let message = error_message(response);
+                let since = history
+                    .peer_unreachable_since
+                    .get_or_insert_with(Instant::now);
+                if since.elapsed() >= PEER_RETRY_TIMEOUT {
+                    return Err(peer_unreachable(request, message));
+                }
+                history.may_be_done = true;
+                Ok(message)
+            }
+            _ => Err(CallError::Refused {
+                reason: response.text(),
+                may_be_done: history.may_be_done && request.kind() == RequestKind::Write,
+            }),
+        }
+    }
+
+    fn timeout_error(&self, request: &Request<'_>, history: AttemptHistory) -> CallError {
+        // A response takes precedence over later connection errors.
+        if let Some((master, reason)) = history.last_response {
+            return CallError::Unavailable { master, reason };
+        }
+        let reason = history.last_error;
+        if history.may_be_done && request.kind() == RequestKind::Write {
+            self.no_response(format!("{reason}; the change may still take effect"))
+        } else {
+            self.no_response(reason)
         }
     }
 

@@ -42,9 +42,9 @@ pub struct LeaderReplaced(String);
 pub struct Hedged<T> {
     /// The master that the result is from.
     pub master: String,
-    /// A success, if either had one.
+    /// The successful result, if either copy of the request had one.
     pub result: T,
-    /// Whether the other may have carried the request out.
+    /// Whether a second copy was sent, so that the copy without a result here may also have been carried out.
     pub was_repeated: bool,
 }
 
@@ -65,7 +65,7 @@ impl OperatorClient {
         let other = tokio::select! {
             biased;
             result = &mut first => return Hedged { master: master.to_owned(), result, was_repeated: false },
-            other = Box::pin(self.alternative(master, kind)) => other,
+            other = Box::pin(self.wait_for_alternative(master, kind)) => other,
         };
         let mut second = Box::pin(send(other.clone()));
         let (mut source, mut result, slower_source, slower) = tokio::select! {
@@ -73,8 +73,8 @@ impl OperatorClient {
             result = &mut first => (master, result, other.as_str(), second),
             result = &mut second => (other.as_str(), result, master, first),
         };
-        // After a failure the slower copy is awaited if it went to the alternative master, whose result counts
-        // more. For a write it always is: one copy can be refused because the other was carried out.
+        // After a failure, the slower copy is awaited in two cases. The result of the alternative master replaces a
+        // failure of the original master. And one copy of a write can be refused because the other was carried out.
         let is_alternative_pending = source == master;
         let is_worth_waiting = kind == RequestKind::Write || is_alternative_pending;
         if !is_success(&result)
@@ -96,29 +96,33 @@ impl OperatorClient {
     /// Refreshes the list of masters in the background. A command that polls needs this, because each of its requests
     /// ends before the watch begins.
     fn schedule_refresh(&self, master: &str) {
-        if self.is_pinned || self.is_refresh_scheduled.swap(true, Relaxed) {
+        if self.is_pinned {
+            return;
+        }
+        let was_scheduled = self.is_refresh_scheduled.swap(true, Relaxed);
+        if was_scheduled {
             return;
         }
         let cluster = self.cluster.clone();
         let master = master.to_owned();
         let is_scheduled = Arc::clone(&self.is_refresh_scheduled);
         tokio::spawn(async move {
-            cluster.refresh_members(&master).await;
+            cluster.refresh_members_after_interval(&master).await;
             is_scheduled.store(false, Relaxed);
         });
     }
 
     /// Waits for a reason to send a request elsewhere, and returns where.
-    async fn alternative(&self, master: &str, kind: RequestKind) -> String {
+    async fn wait_for_alternative(&self, master: &str, kind: RequestKind) -> String {
         if self.is_pinned {
             return pending().await;
         }
         let mut leader = self.cluster.leader();
         let term = leader.term;
         // Others would forward a write to the same leader, and double its load.
-        let is_avoidable = kind == RequestKind::Read || leader.address != master;
+        let may_use_other_master = kind == RequestKind::Read || leader.address != master;
         // Pings say nothing about the master that a load balancer chose for the request.
-        let is_balanced = self.cluster.may_be_load_balancer(master);
+        let may_be_load_balancer = self.cluster.may_be_load_balancer(master);
         sleep(WATCH_DELAY).await;
         let newer = async {
             loop {
@@ -134,13 +138,12 @@ impl OperatorClient {
         tokio::select! {
             biased;
             leader = newer => leader,
-            // Another master responds to a ping, and `master` does not.
-            other = self.cluster.overtaken(master, HEDGE_DELAY), if is_avoidable => other,
+            other = self.cluster.wait_for_faster_master(master, HEDGE_DELAY), if may_use_other_master => other,
             // The load balancer passes some requests to a silent master.
-            leader = self.cluster.bypass(master), if is_balanced => leader,
-            route = self.cluster.newer_leader_behind(master, term), if is_balanced => route,
+            leader = self.cluster.wait_for_balancer_bypass(master), if may_be_load_balancer => leader,
+            route = self.cluster.wait_for_newer_leader_via_balancer(master, term), if may_be_load_balancer => route,
             // The same address again: the load balancer may choose another master.
-            () = sleep(SILENCE_MAX), if is_balanced && kind == RequestKind::Read => master.to_owned(),
+            () = sleep(SILENCE_MAX), if may_be_load_balancer && kind == RequestKind::Read => master.to_owned(),
         }
     }
 
@@ -152,20 +155,23 @@ impl OperatorClient {
             .cluster
             .addresses()
             .first()
-            .is_some_and(|it| it == master);
-        let was_passed_over = is_first_address && self.preferred().is_some_and(|it| it != master);
-        let patience = if was_passed_over {
+            .is_some_and(|first| first == master);
+        let was_passed_over = is_first_address
+            && self
+                .preferred()
+                .is_some_and(|preferred| preferred != master);
+        let silence_max = if was_passed_over {
             HEDGE_DELAY
         } else {
             SILENCE_MAX
         };
         // A new connection with TLS to a distant master takes three round trips.
-        let patience = patience.max(self.cluster.election_timeout());
+        let silence_max = silence_max.max(self.cluster.election_timeout());
         let leader = self.cluster.leader();
         // This runs only if `master` is a follower. For a leader, `successor` refreshes the members.
         let refreshes = async {
             loop {
-                self.cluster.refresh_members(master).await;
+                self.cluster.refresh_members_after_interval(master).await;
             }
         };
         let successor = async {
@@ -180,7 +186,7 @@ impl OperatorClient {
             newer.address
         };
         let other = tokio::select! {
-            other = self.cluster.overtaken(master, patience) => other,
+            other = self.cluster.wait_for_faster_master(master, silence_max) => other,
             other = successor, if leader.address == master => other,
             never = refreshes, if leader.address != master => never,
         };

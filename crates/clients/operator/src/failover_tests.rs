@@ -269,9 +269,10 @@ async fn the_refusal_of_a_repetition_does_not_hide_the_success_of_the_original()
     let first = &own[0].address;
     let refused = &tokio::sync::Notify::new();
     let send = |master: String| async move {
-        match master == *first {
-            true => refused.notified().await,
-            false => refused.notify_one(),
+        if master == *first {
+            refused.notified().await
+        } else {
+            refused.notify_one()
         }
         master == *first
     };

@@ -8,11 +8,12 @@
 //!   and retry there until the outcome is known.
 //! - [`write_once`] follows redirects and repeats nothing, for callers that record the outcome of each attempt.
 //!
-//! The first two leave a frozen master. Streams and downloads do so with [`OperatorClient::search`] and
+//! The first two stop waiting for a frozen master. Streams and downloads do so with [`OperatorClient::search`] and
 //! [`OperatorClient::unless_silent`].
 //!
 //! Errors name the flags of the `regency` commands that help.
 
+mod attempt_history;
 mod client;
 mod denied;
 mod failover;

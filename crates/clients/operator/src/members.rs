@@ -97,7 +97,7 @@ enum LeaderSearch {
 }
 
 /// The result of one attempt that did not fail permanently.
-enum Attempt {
+enum AttemptOutcome {
     Succeeded(Value),
     /// To this address.
     Redirected(String),
@@ -142,10 +142,11 @@ impl OperatorClient {
 
     /// The leader's health report.
     pub async fn health(&self) -> Result<Parsed<Health>, MembersError> {
-        let timeout = match self.is_for_peer() {
+        let timeout = if self.is_for_peer() {
             // The forwarding master has its own timeout, with a more exact error.
-            true => ATTEMPT_TIMEOUT,
-            false => ATTEMPT_TIMEOUT.min(self.leader_timeout),
+            ATTEMPT_TIMEOUT
+        } else {
+            ATTEMPT_TIMEOUT.min(self.leader_timeout)
         };
         let request = Request::new(Method::GET, routes::MEMBERS_HEALTH, timeout);
         let report = self.send_to_leader(request).await?;
@@ -222,8 +223,8 @@ impl OperatorClient {
                 LeaderSearch::Leader(address) => {
                     let send = |master: String| async move { self.attempt(&master, request).await };
                     let hedged = self
-                        .hedge(&address, request.kind(), send, |it| {
-                            matches!(it, Ok(Attempt::Succeeded(_)))
+                        .hedge(&address, request.kind(), send, |attempt| {
+                            matches!(attempt, Ok(AttemptOutcome::Succeeded(_)))
                         })
                         .await;
                     if hedged.was_repeated && !request.is_read() {
@@ -232,16 +233,18 @@ impl OperatorClient {
                     hedged.result
                 }
                 LeaderSearch::Denied(address, denial) => retry_if_rate_limited(&address, denial),
-                LeaderSearch::NoLeader => Ok(Attempt::NotApplied("no known leader".to_owned())),
+                LeaderSearch::NoLeader => {
+                    Ok(AttemptOutcome::NotApplied("no known leader".to_owned()))
+                }
                 LeaderSearch::NoResponse(reason)
                     if start.elapsed() >= NO_RESPONSE_TIMEOUT && unknown_outcome.is_none() =>
                 {
                     return Err(self.no_leader(reason));
                 }
-                LeaderSearch::NoResponse(reason) => Ok(Attempt::NotApplied(reason)),
+                LeaderSearch::NoResponse(reason) => Ok(AttemptOutcome::NotApplied(reason)),
             };
             let reason = match attempt {
-                Ok(Attempt::Succeeded(body)) => return Ok(body),
+                Ok(AttemptOutcome::Succeeded(body)) => return Ok(body),
                 // The member was removed by an attempt whose response was lost.
                 Err(error) if unknown_outcome.is_some() && error.has_code(code::UNKNOWN_MEMBER) => {
                     return Ok(self.members().await?.json);
@@ -251,11 +254,16 @@ impl OperatorClient {
                     error.to_string()
                 }
                 Err(error) => return Err(error),
-                Ok(Attempt::Redirected(address)) => {
-                    format!("leadership is moving to {}", redirect.insert(address))
+                Ok(AttemptOutcome::Redirected(address)) => {
+                    let reason = format!("leadership is moving to {address}");
+                    redirect = Some(address);
+                    reason
                 }
-                Ok(Attempt::NotApplied(reason)) => reason,
-                Ok(Attempt::OutcomeUnknown(reason)) => unknown_outcome.insert(reason).clone(),
+                Ok(AttemptOutcome::NotApplied(reason)) => reason,
+                Ok(AttemptOutcome::OutcomeUnknown(reason)) => {
+                    unknown_outcome = Some(reason.clone());
+                    reason
+                }
             };
             if start.elapsed() >= self.leader_timeout {
                 return Err(match unknown_outcome {
@@ -269,33 +277,39 @@ impl OperatorClient {
         }
     }
 
-    async fn attempt(&self, address: &str, request: &Request<'_>) -> Result<Attempt, MembersError> {
+    async fn attempt(
+        &self,
+        address: &str,
+        request: &Request<'_>,
+    ) -> Result<AttemptOutcome, MembersError> {
         let result = request.send(&self.http, address).await;
         if let Some(denial) = Denial::of(&result) {
             return retry_if_rate_limited(address, denial);
         }
         // The result if the response is lost: a read has changed nothing, but a write may have.
-        let unconfirmed = match request.is_read() {
-            true => Attempt::NotApplied,
-            false => Attempt::OutcomeUnknown,
+        let unconfirmed = if request.is_read() {
+            AttemptOutcome::NotApplied
+        } else {
+            AttemptOutcome::OutcomeUnknown
         };
         let response = match result {
             Ok(response) => response,
             Err(error @ (RequestError::Lost { .. } | RequestError::Timeout { .. })) => {
                 return Ok(unconfirmed(error.to_string()));
             }
-            Err(error) => return Ok(Attempt::NotApplied(error.to_string())),
+            Err(error) => return Ok(AttemptOutcome::NotApplied(error.to_string())),
         };
         if response.status == StatusCode::BAD_GATEWAY && self.is_for_peer() {
-            return Err(match request.is_read() {
-                true => MembersError::PeerUnreachable(error_message(&response)),
-                false => MembersError::OutcomeUnknown(error_message(&response)),
+            return Err(if request.is_read() {
+                MembersError::PeerUnreachable(error_message(&response))
+            } else {
+                MembersError::OutcomeUnknown(error_message(&response))
             });
         }
         if response.status == StatusCode::TEMPORARY_REDIRECT {
             return Ok(match redirect_target(&response) {
-                Some(target) => Attempt::Redirected(target),
-                None => Attempt::NotApplied(format!("{address} knows no leader")),
+                Some(target) => AttemptOutcome::Redirected(target),
+                None => AttemptOutcome::NotApplied(format!("{address} knows no leader")),
             });
         }
         if response.status == StatusCode::SERVICE_UNAVAILABLE
@@ -305,12 +319,12 @@ impl OperatorClient {
             return Ok(unconfirmed(response.text()));
         }
         match success_body(address, request.path(), &response) {
-            Ok(body) => Ok(Attempt::Succeeded(body)),
+            Ok(body) => Ok(AttemptOutcome::Succeeded(body)),
             Err(error) if error.has_code(code::NO_LEADER) => {
-                Ok(Attempt::NotApplied(error.to_string()))
+                Ok(AttemptOutcome::NotApplied(error.to_string()))
             }
             Err(error) if error.has_code(code::OUTCOME_UNKNOWN) => {
-                Ok(Attempt::OutcomeUnknown(error.to_string()))
+                Ok(AttemptOutcome::OutcomeUnknown(error.to_string()))
             }
             Err(error) => Err(error),
         }
@@ -329,21 +343,22 @@ impl OperatorClient {
         if probe.has_response() {
             self.prefer(&address);
         }
-        match (probe.status, Denial::of(&probe.result), probe.result) {
-            // Any master passes a request on to a peer cluster.
-            (Some(status), ..) if status.leads() || self.is_for_peer() => {
-                return LeaderSearch::Leader(address);
+        let Some(status) = &probe.status else {
+            if let Some(denial) = Denial::of(&probe.result) {
+                return LeaderSearch::Denied(address, denial);
             }
-            (Some(_), ..) => {}
-            (_, Some(denial), _) => return LeaderSearch::Denied(address, denial),
-            (_, _, Err(error)) => return LeaderSearch::NoResponse(error.to_string()),
-            (_, _, Ok(response)) => {
-                return LeaderSearch::NoResponse(format!(
+            return LeaderSearch::NoResponse(match &probe.result {
+                Err(error) => error.to_string(),
+                Ok(response) => format!(
                     "{address} returned {} and no status for {}",
                     response.status,
                     routes::STATUS
-                ));
-            }
+                ),
+            });
+        };
+        // Any master passes a request on to a peer cluster.
+        if status.leads() || self.is_for_peer() {
+            return LeaderSearch::Leader(address);
         }
         // The master that responded does not lead. Wait briefly for any other to report that it does.
         let any = Leader::default();
@@ -357,9 +372,9 @@ impl OperatorClient {
             .first_response(std::slice::from_ref(&address), READ_TIMEOUT)
             .await;
         let status = probe
-            .and_then(|it| it.status)
-            .filter(|it| it.leader.is_some());
-        match status.and_then(|it| it.last_leader_contact_ms) {
+            .and_then(|probe| probe.status)
+            .filter(|status| status.leader.is_some());
+        match status.and_then(|status| status.last_leader_contact_ms) {
             Some(ms) if Duration::from_millis(ms) < READ_TIMEOUT => LeaderSearch::Leader(address),
             _ => LeaderSearch::NoLeader,
         }
@@ -374,10 +389,10 @@ impl OperatorClient {
 }
 
 /// Turns a rate limit into an attempt to repeat, and any other denial into an error.
-fn retry_if_rate_limited(address: &str, denial: Denial) -> Result<Attempt, MembersError> {
+fn retry_if_rate_limited(address: &str, denial: Denial) -> Result<AttemptOutcome, MembersError> {
     let reason = denial.to_string();
     Denied::check(address, Some(denial))?;
-    Ok(Attempt::NotApplied(reason))
+    Ok(AttemptOutcome::NotApplied(reason))
 }
 
 /// The body of a successful response, or the error in another.

@@ -57,17 +57,19 @@ impl<T: DeserializeOwned> Parsed<T> {
 /// Requests the status of one master, once. `None` if it does not respond with one.
 pub async fn master_status(http: &Http, address: &str, timeout: Duration) -> Option<Status> {
     let response = http.get(address, routes::STATUS, timeout).await.ok()?;
-    serde_json::from_slice(&response.body)
-        .ok()
-        .filter(|_| response.status.is_success())
+    if !response.status.is_success() {
+        return None;
+    }
+    serde_json::from_slice(&response.body).ok()
 }
 
 impl OperatorClient {
     /// The status of the first master that responds, with or without a leader. Tries each master once.
     pub async fn status(&self) -> Result<Parsed<Status>, CallError> {
-        match self.is_for_peer() {
-            true => Box::pin(self.get_parsed(routes::STATUS)).await,
-            false => self.home_status().await,
+        if self.is_for_peer() {
+            Box::pin(self.get_parsed(routes::STATUS)).await
+        } else {
+            self.home_status().await
         }
     }
 
@@ -118,7 +120,12 @@ impl OperatorClient {
     /// Only when TLS does not fit: a caller that may not read the status may still be allowed other requests.
     pub async fn member_addresses(&self) -> Result<Vec<String>, Denied> {
         match self.home_status().await {
-            Ok(status) => Ok(status.body.members.into_iter().map(|it| it.http).collect()),
+            Ok(status) => Ok(status
+                .body
+                .members
+                .into_iter()
+                .map(|member| member.http)
+                .collect()),
             Err(CallError::Denied(denied)) if denied.is_about_tls() => Err(denied),
             Err(_) => Ok(Vec::new()),
         }
@@ -132,7 +139,7 @@ impl OperatorClient {
             .retain(|master| addresses.insert(master.clone()));
         let preferred = self.preferred();
         self.masters
-            .sort_by_key(|it| Some(it) != preferred.as_ref());
+            .sort_by_key(|master| Some(master) != preferred.as_ref());
         Ok(self)
     }
 

@@ -26,7 +26,7 @@ pub struct Request<'a> {
     path: &'a str,
     headers: Vec<(&'static str, &'a str)>,
     body: Bytes,
-    /// For each time that it is sent.
+    /// The timeout of each single attempt.
     timeout: Duration,
     waits_for_rate_limit: bool,
 }
@@ -91,9 +91,10 @@ impl<'a> Request<'a> {
     }
 
     pub(crate) fn kind(&self) -> RequestKind {
-        match self.is_read() {
-            true => RequestKind::Read,
-            false => RequestKind::Write,
+        if self.is_read() {
+            RequestKind::Read
+        } else {
+            RequestKind::Write
         }
     }
 
@@ -114,9 +115,10 @@ impl<'a> Request<'a> {
                 self.timeout,
             )
         };
-        match self.waits_for_rate_limit {
-            true => retry_rate_limited(send).await,
-            false => send().await,
+        if self.waits_for_rate_limit {
+            retry_rate_limited(send).await
+        } else {
+            send().await
         }
     }
 
@@ -151,12 +153,17 @@ impl<'a> Request<'a> {
 }
 
 pub(crate) fn is_success(result: &Result<Answer, RequestError>) -> bool {
-    result.as_ref().is_ok_and(|it| it.status.is_success())
+    result
+        .as_ref()
+        .is_ok_and(|response| response.status.is_success())
 }
 
 /// The `host:port` that a response redirects to, if it is a 307 that names one.
 pub(crate) fn redirect_target(response: &Answer) -> Option<String> {
-    redirected_to(&response.headers).filter(|_| response.status == StatusCode::TEMPORARY_REDIRECT)
+    if response.status != StatusCode::TEMPORARY_REDIRECT {
+        return None;
+    }
+    redirected_to(&response.headers)
 }
 
 /// Sends a request again after each 429, as `Retry-After` specifies. Returns the 429 if the total wait would exceed 20
@@ -174,7 +181,7 @@ where
         let seconds = response
             .headers
             .get("retry-after")
-            .and_then(|it| it.to_str().ok()?.parse().ok());
+            .and_then(|value| value.to_str().ok()?.parse().ok());
         let pause = Duration::from_secs(seconds.unwrap_or(1).max(1));
         if response.denial() != Some(Denial::RateLimited)
             || pause > RATE_LIMIT_WAIT_MAX.saturating_sub(start.elapsed())

@@ -27,10 +27,10 @@ pub struct MasterSearch<'a> {
     kind: RequestKind,
     remaining: Vec<String>,
     /// Whether this round has tried no master yet.
-    is_first: bool,
+    is_first_attempt: bool,
     /// Timeout for further masters after one was tried.
-    pub(crate) patience: Duration,
-    /// The error of the masters that were left out.
+    pub(crate) further_masters_timeout: Duration,
+    /// The reason why the search found no further master that responds.
     pub failure: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl MasterSearch<'_> {
     /// The next master to try.
     pub async fn next_master(&mut self) -> Option<String> {
         let master = Box::pin(self.find()).await?;
-        self.remaining.retain(|it| *it != master);
+        self.remaining.retain(|address| *address != master);
         self.client.prefer(&master);
         if self.kind == RequestKind::Write {
             Box::pin(self.client.cluster.await_responsive_leader(&master)).await;
@@ -49,28 +49,29 @@ impl MasterSearch<'_> {
     /// Returns the preferred master, which responded last, or else the first remaining one that responds.
     async fn find(&mut self) -> Option<String> {
         let cluster = &self.client.cluster;
-        let is_first = std::mem::take(&mut self.is_first);
-        if is_first && let Some(master) = self.client.preferred() {
+        let is_first_attempt = self.is_first_attempt;
+        self.is_first_attempt = false;
+        if is_first_attempt && let Some(master) = self.client.preferred() {
             if self.kind == RequestKind::Read
                 || timeout(HEDGE_DELAY, cluster.ping(&master)).await == Ok(true)
             {
                 return Some(master);
             }
             // The preferred master did not answer the ping, so it moves to the end.
-            self.remaining.sort_by_key(|it| *it == master);
+            self.remaining.sort_by_key(|address| *address == master);
         }
-        let limit = if is_first {
+        let limit = if is_first_attempt {
             ATTEMPT_TIMEOUT
         } else {
-            self.patience
+            self.further_masters_timeout
         };
         let probe = cluster.first_response(&self.remaining, limit).await;
         match probe {
             Some(probe) if probe.has_response() => return Some(probe.address),
-            Some(probe) => self.failure = probe.result.err().map(|it| it.to_string()),
-            None => self.failure = is_first.then(|| NO_MASTER.to_owned()),
+            Some(probe) => self.failure = probe.result.err().map(|error| error.to_string()),
+            None => self.failure = is_first_attempt.then(|| NO_MASTER.to_owned()),
         }
-        // None served the request, so the next round asks all of them.
+        // No master served the request, so the next round asks all of them.
         self.client.set_preferred(None);
         None
     }
@@ -84,8 +85,8 @@ impl OperatorClient {
             client: self,
             kind,
             remaining: self.candidates(),
-            is_first: true,
-            patience: Duration::from_secs(1),
+            is_first_attempt: true,
+            further_masters_timeout: Duration::from_secs(1),
             failure: None,
         }
     }
@@ -95,10 +96,10 @@ impl OperatorClient {
         let mut addresses = self.masters.clone();
         if !self.is_pinned {
             let members = self.cluster.addresses().into_iter();
-            addresses.extend(members.filter(|it| !self.masters.contains(it)));
+            addresses.extend(members.filter(|address| !self.masters.contains(address)));
         }
         let preferred = self.preferred();
-        addresses.sort_by_key(|it| Some(it) != preferred.as_ref());
+        addresses.sort_by_key(|address| Some(address) != preferred.as_ref());
         addresses
     }
 

@@ -1,17 +1,20 @@
-//! A client's view of its cluster, by which it leaves a frozen or unplugged master.
+//! A client's view of its cluster, by which it stops waiting for a frozen or unplugged master.
 //!
 //! Such a master keeps its connections, so only other masters can end the wait for it. `probe` finds a master that
-//! responds, and `term_watch` a newer leader. Both are hints where to send a request; the master there decides.
+//! responds, `silent_master` detects one that does not, and `term_watch` finds a newer leader. Their results are only
+//! hints where to send a request; the master there decides.
 //!
 //! Shared with the operator client, and no stable part of the SDK.
 
 mod probe;
+mod silent_master;
 mod term_watch;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use regency_api::routes::STATUS;
 use regency_api::status::Status;
 use regency_http::{Answer, Http, RequestError};
 
@@ -98,7 +101,7 @@ impl ClusterView {
         let mut addresses = self.configured.to_vec();
         addresses.extend_from_slice(&self.observations().members);
         let mut seen = BTreeSet::new();
-        addresses.retain(|it| seen.insert(it.clone()));
+        addresses.retain(|address| seen.insert(address.clone()));
         addresses
     }
 
@@ -126,8 +129,11 @@ impl ClusterView {
 
     pub(crate) async fn probe(self, address: String, path: String, timeout: Duration) -> Probe {
         let result = self.http.get(&address, &path, timeout).await;
-        let success = result.as_ref().ok().filter(|it| it.status.is_success());
-        let status = success.and_then(|it| serde_json::from_slice(&it.body).ok());
+        let success = result
+            .as_ref()
+            .ok()
+            .filter(|response| response.status.is_success());
+        let status = success.and_then(|response| serde_json::from_slice(&response.body).ok());
         Probe {
             address,
             result,
@@ -135,13 +141,22 @@ impl ClusterView {
         }
     }
 
-    pub(crate) fn is_identified(&self) -> bool {
+    async fn probe_status(&self, address: &str, timeout: Duration) -> Probe {
+        self.clone()
+            .probe(address.to_owned(), STATUS.to_owned(), timeout)
+            .await
+    }
+
+    pub(crate) fn knows_cluster_id(&self) -> bool {
         self.observations().cluster_id.is_some()
     }
 
     /// Whether the response is of another cluster, whose terms and leaders mean nothing here.
-    pub(crate) fn is_foreign(&self, probe: &Probe) -> bool {
-        let reported = probe.status.as_ref().and_then(|it| it.cluster_id.as_ref());
+    pub(crate) fn is_from_other_cluster(&self, probe: &Probe) -> bool {
+        let reported = probe
+            .status
+            .as_ref()
+            .and_then(|status| status.cluster_id.as_ref());
         let observations = self.observations();
         match (&observations.cluster_id, reported) {
             (Some(own), Some(other)) => own != other,
@@ -150,8 +165,11 @@ impl ClusterView {
     }
 
     /// Learns from a status and returns it, unless it is of another cluster.
-    pub(crate) fn observe<'a>(&self, probe: &'a Probe) -> Option<&'a Status> {
-        let status = probe.status.as_ref().filter(|_| !self.is_foreign(probe))?;
+    pub(crate) fn learn_from<'a>(&self, probe: &'a Probe) -> Option<&'a Status> {
+        let status = probe.status.as_ref()?;
+        if self.is_from_other_cluster(probe) {
+            return None;
+        }
         let mut observations = self.observations();
         if status.cluster_id.is_some() {
             observations.cluster_id.clone_from(&status.cluster_id);
@@ -161,7 +179,7 @@ impl ClusterView {
         }
         if status.term >= observations.leader.term {
             let members = status.members.iter().take(MEMBERS_MAX);
-            observations.members = members.map(|it| it.http.clone()).collect();
+            observations.members = members.map(|member| member.http.clone()).collect();
             observations.election_timeout =
                 Duration::from_millis(status.timing.election_timeout_min_ms);
             if let Some(leader) = Leader::from_status(&probe.address, status) {

@@ -31,7 +31,7 @@ struct TermPoll {
     /// The master holds the request until it has a leader of a later term than this.
     after_term: u64,
     /// The time at which the request is sent.
-    start: Instant,
+    send_at: Instant,
     repeats: bool,
 }
 
@@ -39,7 +39,7 @@ impl TermPoll {
     fn repeating(after_term: u64) -> Self {
         Self {
             after_term,
-            start: Instant::now(),
+            send_at: Instant::now(),
             repeats: true,
         }
     }
@@ -52,7 +52,7 @@ impl TermPoll {
     }
 
     async fn send(self, cluster: ClusterView, address: String) -> (Self, Probe) {
-        sleep_until(self.start).await;
+        sleep_until(self.send_at).await;
         let path = format!("{STATUS}?after_term={}", self.after_term);
         (self, cluster.probe(address, path, POLL_TIMEOUT).await)
     }
@@ -64,7 +64,7 @@ impl Leader {
         let advertised = status
             .leader
             .as_ref()
-            .map_or(address, |it| it.http.as_str());
+            .map_or(address, |leader| leader.http.as_str());
         let is_same_master = match self.node {
             Some(node) => node == status.node_id,
             None => self.address == address || self.address == advertised,
@@ -75,12 +75,10 @@ impl Leader {
 
 impl ClusterView {
     /// Waits for the interval of refreshes, and then reads the members from the master at `address`.
-    pub async fn refresh_members(&self, address: &str) {
+    pub async fn refresh_members_after_interval(&self, address: &str) {
         sleep(MEMBERS_INTERVAL).await;
-        let probe = self
-            .clone()
-            .probe(address.to_owned(), STATUS.to_owned(), POLL_TIMEOUT);
-        self.observe(&probe.await);
+        let probe = self.probe_status(address, POLL_TIMEOUT);
+        self.learn_from(&probe.await);
     }
 
     /// Waits until another master of this cluster itself reports that it serves in a later term than `current`.
@@ -92,7 +90,7 @@ impl ClusterView {
             watched.insert(current.address.clone());
         }
         let mut reported_leader = current.clone();
-        let mut refresh = Box::pin(self.refresh_members(&current.address));
+        let mut refresh = Box::pin(self.refresh_members_after_interval(&current.address));
         loop {
             let mut addresses = self.addresses();
             if reported_leader.term > current.term {
@@ -100,7 +98,8 @@ impl ClusterView {
             }
             for address in addresses {
                 let has_room = watched.len() <= self.configured.len() + MEMBERS_MAX;
-                if has_room && watched.insert(address.clone()) {
+                if has_room && !watched.contains(&address) {
+                    watched.insert(address.clone());
                     polls.spawn(TermPoll::repeating(current.term).send(self.clone(), address));
                 }
             }
@@ -109,7 +108,7 @@ impl ClusterView {
                 Some(finished) = polls.join_next() => finished,
                 // The address is empty if the caller knows no leader yet.
                 () = &mut refresh, if !current.address.is_empty() => {
-                    refresh.set(self.refresh_members(&current.address));
+                    refresh.set(self.refresh_members_after_interval(&current.address));
                     continue;
                 }
                 else => return std::future::pending().await,
@@ -121,13 +120,14 @@ impl ClusterView {
                     continue;
                 }
             };
-            let status = self.observe(&probe);
-            let leader = status.and_then(|it| Leader::from_status(&probe.address, it));
-            match (status, leader) {
-                (Some(status), Some(leader)) if current.is_replaced_by(&probe.address, status) => {
-                    return leader;
-                }
-                (_, Some(leader)) if leader.term > poll.after_term => {
+            let status = self.learn_from(&probe);
+            let leader = status.and_then(|status| Leader::from_status(&probe.address, status));
+            let is_replaced =
+                status.is_some_and(|status| current.is_replaced_by(&probe.address, status));
+            let was_refused = status.is_none() && probe.has_response();
+            match leader {
+                Some(leader) if is_replaced => return leader,
+                Some(leader) if leader.term > poll.after_term => {
                     poll.after_term = leader.term;
                     if leader.term > reported_leader.term {
                         // Ask the reported leader now: its regular poll may be paused, or on a dead connection. Given
@@ -137,8 +137,8 @@ impl ClusterView {
                         reported_leader = leader;
                     }
                 }
-                (None, _) if probe.has_response() => poll.start += REFUSED_INTERVAL,
-                _ => poll.start += POLL_INTERVAL,
+                _ if was_refused => poll.send_at += REFUSED_INTERVAL,
+                _ => poll.send_at += POLL_INTERVAL,
             }
             if !poll.repeats {
                 continue;
@@ -146,7 +146,7 @@ impl ClusterView {
             let is_still_known = probe.address == reported_leader.address
                 || self.addresses().contains(&probe.address);
             if is_still_known {
-                poll.start = poll.start.max(Instant::now());
+                poll.send_at = poll.send_at.max(Instant::now());
                 polls.spawn(poll.send(self.clone(), probe.address));
             } else {
                 watched.remove(&probe.address);

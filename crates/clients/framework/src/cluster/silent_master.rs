@@ -1,0 +1,112 @@
+//! The detection of a master that does not respond while others do, also behind a load balancer.
+//!
+//! Callers race most of these waits against a request, and send the request again to the address that is returned. A
+//! *probe* requests the status of a master; a *ping* only shows whether its process responds.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{ClusterView, HEDGE_DELAY};
+
+/// Every release serves this route, without credentials, rate limit or leader.
+const HEALTH: &str = "/health";
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl ClusterView {
+    /// Whether the process at an address responds.
+    pub async fn ping(&self, address: &str) -> bool {
+        self.http.get(address, HEALTH, PING_TIMEOUT).await.is_ok()
+    }
+
+    /// Waits until a ping to `master` has had no answer for `delay`, and another master, asked later, responds
+    /// first. Returns the other's address. This singles out a silent master: a slow client or link would delay
+    /// both responses, and a slow request would delay neither.
+    pub async fn wait_for_faster_master(&self, master: &str, delay: Duration) -> String {
+        loop {
+            let other = async {
+                sleep(delay).await;
+                let mut others = self.addresses();
+                others.retain(|address| address != master);
+                let probe = self.first_response(&others, PING_TIMEOUT).await?;
+                probe.status.is_some().then_some(probe.address)
+            };
+            tokio::select! {
+                biased;
+                true = self.ping(master) => {}
+                Some(other) = other => return other,
+                else => {}
+            }
+            sleep(HEDGE_DELAY).await;
+        }
+    }
+
+    /// Waits until the load balancer at `address` passes some requests to a silent master and others to several that
+    /// respond. Returns the leader's address, if that responds too. Never completes for the alias of one master.
+    pub async fn wait_for_balancer_bypass(&self, address: &str) -> String {
+        let mut has_timed_out = false;
+        let mut responders = BTreeSet::new();
+        for _ in 0..2 * self.addresses().len() {
+            let probe = self.probe_status(address, PING_TIMEOUT);
+            let Ok(probe) = timeout(HEDGE_DELAY, probe).await else {
+                has_timed_out = true;
+                continue;
+            };
+            if let Some(status) = self.learn_from(&probe) {
+                responders.insert(status.node_id);
+            }
+            if responders.len() > 1 && has_timed_out {
+                let leader = self.leader().address;
+                if timeout(HEDGE_DELAY, self.ping(&leader)).await == Ok(true) {
+                    return leader;
+                }
+            }
+            sleep(HEDGE_DELAY / 4).await;
+        }
+        std::future::pending().await
+    }
+
+    /// Waits until a master behind the load balancer at `address` has a leader of a term after `term`. Returns that
+    /// leader's address if this client can reach it, and otherwise `address`.
+    pub async fn wait_for_newer_leader_via_balancer(&self, address: &str, term: u64) -> String {
+        // Long polling is of no use here: the balancer may pass the request to the silent master.
+        while self.leader().term <= term {
+            sleep(HEDGE_DELAY).await;
+            let probe = self.probe_status(address, 2 * HEDGE_DELAY);
+            self.learn_from(&probe.await);
+        }
+        let leader = self.leader().address;
+        match timeout(HEDGE_DELAY, self.ping(&leader)).await {
+            Ok(true) => leader,
+            Ok(false) | Err(_) => address.to_owned(),
+        }
+    }
+
+    /// Waits while `master` would forward to a leader that responds neither to it nor to this client.
+    pub async fn await_responsive_leader(&self, master: &str) {
+        let started_at = Instant::now();
+        while started_at.elapsed() < PING_TIMEOUT {
+            let leader = self.leader();
+            let would_forward = leader.node.is_some() && leader.address != master;
+            if !would_forward {
+                return;
+            }
+            // A ping that fails quickly ends the wait too: only silence would stall a request.
+            let ping = timeout(HEDGE_DELAY, self.ping(&leader.address)).await;
+            if ping.is_ok() {
+                return;
+            }
+            let silence = started_at.elapsed();
+            let probe = self.probe_status(master, HEDGE_DELAY).await;
+            let follower = self
+                .learn_from(&probe)
+                .filter(|status| status.leader.is_some());
+            let contact_ms = follower.and_then(|status| status.last_leader_contact_ms);
+            // Stop if `master` reports no leader, or has heard from it since this wait began.
+            if contact_ms.is_none_or(|ms| Duration::from_millis(ms) < silence) {
+                return;
+            }
+        }
+    }
+}
