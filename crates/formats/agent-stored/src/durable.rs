@@ -2,7 +2,7 @@
 
 use regency_agent_core::{Drain, DurableState, Task};
 use regency_stored_field::{
-    Stored, StoredError, id, load_all, load_optional, load_optional_u128, store_all,
+    Stored, StoredError, load_all, load_id, load_optional, load_optional_u128, store_all,
     store_optional_u128,
 };
 use regency_types::{BootId, ClusterId, DurationMs, Term, WallTime};
@@ -59,7 +59,7 @@ impl Stored<proto::Snapshot> for DurableState {
             boot: store_optional_u128(boot.map(|boot| boot.0)),
             report_seq: *report_seq,
             command_seq: *command_seq,
-            // Each is kept under the id of its launch.
+            // The keys are not stored: each task contains its own key, the id of its launch.
             tasks: store_all(tasks.values()),
             executors: executors
                 .map(|(id, executor)| executor::store(id, executor))
@@ -72,16 +72,17 @@ impl Stored<proto::Snapshot> for DurableState {
     fn load(message: proto::Snapshot) -> Result<Self, StoredError> {
         let cluster = load_optional_u128(&message.cluster, "Snapshot.cluster")?;
         let boot = load_optional_u128(&message.boot, "Snapshot.boot")?;
-        let agent_id = match message.agent_id.is_empty() {
-            true => None,
-            false => Some(id(message.agent_id, "Snapshot.agent_id")?),
+        let agent_id = if message.agent_id.is_empty() {
+            None
+        } else {
+            Some(load_id(message.agent_id, "Snapshot.agent_id")?)
         };
         let tasks: Vec<Task> = load_all(message.tasks)?;
         let tasks = tasks.into_iter().map(|task| (task.launch.id.clone(), task));
         let executors = message.executors.into_iter().map(executor::load);
         let frameworks = message.frameworks.into_iter();
         let frameworks = frameworks
-            .map(|framework| Ok((id(framework.id, "Framework.id")?, framework.info)))
+            .map(|framework| Ok((load_id(framework.id, "Framework.id")?, framework.info)))
             .collect::<Result<_, StoredError>>()?;
         Ok(Self {
             cluster: cluster.map(ClusterId),

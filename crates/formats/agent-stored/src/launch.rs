@@ -4,7 +4,7 @@ use regency_agent_core::{
     CheckStatus, ContainerId, Exit, HealthRule, Launch, LaunchId, ProcessRef,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_optional, load_optional_u128, load_u128, required,
+    Stored, StoredError, load_id, load_optional, load_optional_u128, load_u128, required,
     store_optional_u128, store_u128,
 };
 use regency_types::{BootId, DurationMs, Generation, TaskKey};
@@ -27,8 +27,8 @@ impl Stored<proto::LaunchId> for LaunchId {
     fn load(message: proto::LaunchId) -> Result<Self, StoredError> {
         Ok(Self {
             key: TaskKey {
-                framework: id(message.framework, "LaunchId.framework")?,
-                task: id(message.task, "LaunchId.task")?,
+                framework: load_id(message.framework, "LaunchId.framework")?,
+                task: load_id(message.task, "LaunchId.task")?,
             },
             generation: Generation(message.generation),
         })

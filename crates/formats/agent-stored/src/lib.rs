@@ -35,7 +35,7 @@ pub use error::CheckpointError;
 /// Version of what this program writes, and the highest that it reads.
 pub const VERSION: u32 = 7;
 /// The first version in the form of the .proto file.
-const FIRST_VERSION: u32 = 6;
+const FIRST_PROTOBUF_VERSION: u32 = 6;
 
 /// The stored form of records that become durable together. `release` is the program that writes them.
 #[must_use]
@@ -54,20 +54,20 @@ pub fn encode(records: &[Record], release: &str) -> Vec<u8> {
 pub fn decode(version: u32, bytes: &[u8]) -> Result<Vec<Record>, CheckpointError> {
     match version {
         released::VERSION => Ok(released::decode(bytes)?),
-        FIRST_VERSION..=VERSION => {
+        FIRST_PROTOBUF_VERSION..=VERSION => {
             let batch =
                 proto::Batch::decode(bytes).map_err(|e| StoredError::malformed("Batch", e))?;
             Ok(load_all(batch.records)?)
         }
         _ => Err(CheckpointError::Version {
             version,
-            release: release(bytes),
+            release: writer_release(bytes),
         }),
     }
 }
 
 /// The release that wrote a batch of an unknown version.
-fn release(bytes: &[u8]) -> Option<String> {
+fn writer_release(bytes: &[u8]) -> Option<String> {
     /// The field that all versions of the format share.
     #[derive(Clone, PartialEq, Message)]
     struct Batch {

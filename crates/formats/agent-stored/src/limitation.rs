@@ -4,21 +4,21 @@ use regency_agent_core::{Limitation, LimitationKind};
 use regency_stored_field::{Stored, StoredError};
 
 use crate::proto;
-use crate::task::unknown;
+use crate::task::unknown_enum_number;
 
 impl Stored<proto::Limitation> for Limitation {
     fn store(&self) -> proto::Limitation {
-        use proto::LimitationKind as Number;
+        use proto::LimitationKind as ProtoEnum;
         let Self {
             kind,
             message,
             resources,
         } = self;
         let kind = match kind {
-            LimitationKind::Memory => Number::Memory,
-            LimitationKind::Disk => Number::Disk,
-            LimitationKind::Other => Number::Other,
-            LimitationKind::Setup => Number::Setup,
+            LimitationKind::Memory => ProtoEnum::Memory,
+            LimitationKind::Disk => ProtoEnum::Disk,
+            LimitationKind::Other => ProtoEnum::Other,
+            LimitationKind::Setup => ProtoEnum::Setup,
         };
         proto::Limitation {
             kind: kind.into(),
@@ -28,13 +28,15 @@ impl Stored<proto::Limitation> for Limitation {
     }
 
     fn load(message: proto::Limitation) -> Result<Self, StoredError> {
-        use proto::LimitationKind as Number;
+        use proto::LimitationKind as ProtoEnum;
         let kind = match message.kind() {
-            Number::Memory => LimitationKind::Memory,
-            Number::Disk => LimitationKind::Disk,
-            Number::Other => LimitationKind::Other,
-            Number::Setup => LimitationKind::Setup,
-            Number::Unspecified => return Err(unknown(message.kind, "Limitation.kind")),
+            ProtoEnum::Memory => LimitationKind::Memory,
+            ProtoEnum::Disk => LimitationKind::Disk,
+            ProtoEnum::Other => LimitationKind::Other,
+            ProtoEnum::Setup => LimitationKind::Setup,
+            ProtoEnum::Unspecified => {
+                return Err(unknown_enum_number(message.kind, "Limitation.kind"));
+            }
         };
         Ok(Self {
             kind,

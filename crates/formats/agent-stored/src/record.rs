@@ -5,7 +5,7 @@ use regency_agent_core::{
     Update,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_optional, load_u128, required, store_u128,
+    Stored, StoredError, load_id, load_optional, load_u128, required, store_u128,
 };
 use regency_types::{BootId, ClusterId, DurationMs, Term, UpdateUuid};
 
@@ -13,11 +13,11 @@ use crate::task::{load_kill_cause, load_reason, store_kill_cause, store_reason};
 use crate::{executor, proto};
 
 /// The launch that a record refers to.
-fn launch_id(message: Option<proto::LaunchId>) -> Result<LaunchId, StoredError> {
+fn load_launch_id(message: Option<proto::LaunchId>) -> Result<LaunchId, StoredError> {
     LaunchId::load(required(message, "Record.id")?)
 }
 
-fn started(id: &LaunchId, process: &ProcessRef) -> proto::Started {
+fn store_started(id: &LaunchId, process: &ProcessRef) -> proto::Started {
     proto::Started {
         id: Some(id.store()),
         process: Some(process.store()),
@@ -26,7 +26,7 @@ fn started(id: &LaunchId, process: &ProcessRef) -> proto::Started {
 
 fn load_started(message: proto::Started) -> Result<(LaunchId, ProcessRef), StoredError> {
     let process = ProcessRef::load(required(message.process, "Started.process")?)?;
-    Ok((launch_id(message.id)?, process))
+    Ok((load_launch_id(message.id)?, process))
 }
 
 impl Stored<proto::Record> for Record {
@@ -81,7 +81,7 @@ impl Stored<proto::Record> for Record {
                 launch: Some(launch.store()),
                 framework_info: framework_info.clone(),
             }),
-            Self::Started(id, process) => Kind::Started(started(id, process)),
+            Self::Started(id, process) => Kind::Started(store_started(id, process)),
             Self::Progressed(id, progress) => Kind::Progressed(proto::Progressed {
                 id: Some(id.store()),
                 progress: Some(progress.store()),
@@ -129,7 +129,7 @@ impl Stored<proto::Record> for Record {
                 framework_info: framework_info.clone(),
             }),
             Self::ExecutorReady(id) => Kind::ExecutorReady(id.store()),
-            Self::ExecutorStarted(id, process) => Kind::ExecutorStarted(started(id, process)),
+            Self::ExecutorStarted(id, process) => Kind::ExecutorStarted(store_started(id, process)),
             Self::ExecutorEnding(id, cause) => Kind::ExecutorEnding(proto::ExecutorEnding {
                 id: Some(id.store()),
                 cause: store_reason(*cause),
@@ -157,12 +157,12 @@ impl Stored<proto::Record> for Record {
             Kind::Booted(booted) => Self::Booted(BootId(load_u128(&booted.boot, "Booted.boot")?)),
             Kind::Attached(attached) => Self::Attached {
                 cluster: ClusterId(load_u128(&attached.cluster, "Attached.cluster")?),
-                agent_id: id(attached.agent_id, "Attached.agent_id")?,
+                agent_id: load_id(attached.agent_id, "Attached.agent_id")?,
                 term: Term(attached.term),
             },
             Kind::Adopted(adopted) => Self::Adopted {
                 cluster: ClusterId(load_u128(&adopted.cluster, "Adopted.cluster")?),
-                agent_id: id(adopted.agent_id, "Adopted.agent_id")?,
+                agent_id: load_id(adopted.agent_id, "Adopted.agent_id")?,
                 term: Term(adopted.term),
                 command_seq: adopted.command_seq,
             },
@@ -174,11 +174,11 @@ impl Stored<proto::Record> for Record {
                 described.description,
             ),
             Kind::LimitExceeded(exceeded) => Self::LimitExceeded(
-                launch_id(exceeded.id)?,
+                load_launch_id(exceeded.id)?,
                 Limitation::load(required(exceeded.limitation, "LimitExceeded.limitation")?)?,
             ),
             Kind::FrameworkGone(gone) => Self::FrameworkGone(
-                id(gone.framework, "FrameworkGone.framework")?,
+                load_id(gone.framework, "FrameworkGone.framework")?,
                 DurationMs(gone.grace_ms),
             ),
             Kind::Launched(launched) => Self::Launched {
@@ -190,31 +190,31 @@ impl Stored<proto::Record> for Record {
                 Self::Started(id, process)
             }
             Kind::Progressed(message) => Self::Progressed(
-                launch_id(message.id)?,
+                load_launch_id(message.id)?,
                 MemberProgress::load(required(message.progress, "Progressed.progress")?)?,
             ),
             Kind::Waiting(id) => Self::Waiting(LaunchId::load(id)?),
             Kind::HandedOver(id) => Self::HandedOver(LaunchId::load(id)?),
             Kind::KillRequested(kill) => {
-                Self::KillRequested(launch_id(kill.id)?, DurationMs(kill.grace_ms))
+                Self::KillRequested(load_launch_id(kill.id)?, DurationMs(kill.grace_ms))
             }
             Kind::KillDecided(kill) => Self::KillDecided(
-                launch_id(kill.id)?,
+                load_launch_id(kill.id)?,
                 DurationMs(kill.grace_ms),
                 load_kill_cause(kill.cause, "KillDecided.cause")?,
             ),
             Kind::Updated(updated) => Self::Updated {
-                id: launch_id(updated.id)?,
+                id: load_launch_id(updated.id)?,
                 update: Update::load(required(updated.update, "Updated.update")?)?,
                 report_seq: updated.report_seq,
             },
             Kind::Acknowledged(acknowledged) => Self::Acknowledged {
-                id: launch_id(acknowledged.id)?,
+                id: load_launch_id(acknowledged.id)?,
                 uuid: UpdateUuid(load_u128(&acknowledged.uuid, "Acknowledged.uuid")?),
                 report_seq: acknowledged.report_seq,
             },
             Kind::Renumbered(renumbered) => {
-                Self::Renumbered(launch_id(renumbered.id)?, renumbered.report_seq)
+                Self::Renumbered(load_launch_id(renumbered.id)?, renumbered.report_seq)
             }
             Kind::Forgotten(id) => Self::Forgotten(LaunchId::load(id)?),
             Kind::ExecutorLaunched(launched) => {
@@ -232,11 +232,11 @@ impl Stored<proto::Record> for Record {
                 Self::ExecutorStarted(id, process)
             }
             Kind::ExecutorEnding(ending) => Self::ExecutorEnding(
-                launch_id(ending.id)?,
+                load_launch_id(ending.id)?,
                 load_reason(ending.cause, "ExecutorEnding.cause")?,
             ),
             Kind::ExecutorEnded(ended) => Self::ExecutorEnded {
-                id: launch_id(ended.id)?,
+                id: load_launch_id(ended.id)?,
                 exit: Exit::load(required(ended.exit, "ExecutorEnded.exit")?)?,
                 report_seq: ended.report_seq,
             },

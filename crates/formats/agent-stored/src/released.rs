@@ -9,7 +9,7 @@ mod convert;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use regency_agent_core as live;
+use regency_agent_core as current;
 use regency_stored_field::StoredError;
 use regency_types::{
     AgentId, BootId, ClusterId, DurationMs, FrameworkId, Generation, TaskKey, TaskState, Term,
@@ -23,7 +23,7 @@ pub(crate) const VERSION: u32 = 5;
 /// Most bytes that a damaged length can allocate.
 const BYTES_MAX: usize = 256 * 1024 * 1024;
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<live::Record>, StoredError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<current::Record>, StoredError> {
     let malformed = |reason: &dyn ToString| StoredError::malformed("Record", reason.to_string());
     let encoding = bincode::config::standard().with_limit::<BYTES_MAX>();
     let (records, used): (Vec<Record>, usize) =

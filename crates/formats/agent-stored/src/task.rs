@@ -48,7 +48,7 @@ impl Stored<proto::Update> for Update {
             proto::Source::Agent => Source::Agent,
             proto::Source::Executor => Source::Executor,
             proto::Source::Unspecified => {
-                return Err(unknown(message.source, "Update.source"));
+                return Err(unknown_enum_number(message.source, "Update.source"));
             }
         };
         Ok(Self {
@@ -69,86 +69,86 @@ impl Stored<proto::Update> for Update {
 
 /// The number of a reason; 0 for none.
 pub(crate) fn store_reason(reason: Option<Reason>) -> i32 {
-    use proto::Reason as Number;
+    use proto::Reason as ProtoEnum;
     let reason = match reason {
-        None => Number::Unspecified,
-        Some(Reason::AgentDraining) => Number::AgentDraining,
-        Some(Reason::AgentRestarted) => Number::AgentRestarted,
-        Some(Reason::ContainerLaunchFailed) => Number::ContainerLaunchFailed,
-        Some(Reason::ContainerLimitation) => Number::ContainerLimitation,
-        Some(Reason::ContainerLimitationDisk) => Number::ContainerLimitationDisk,
-        Some(Reason::ContainerLimitationMemory) => Number::ContainerLimitationMemory,
-        Some(Reason::ExecutorRegistrationTimeout) => Number::ExecutorRegistrationTimeout,
-        Some(Reason::ExecutorReregistrationTimeout) => Number::ExecutorReregistrationTimeout,
-        Some(Reason::ExecutorTerminated) => Number::ExecutorTerminated,
-        Some(Reason::Reconciliation) => Number::Reconciliation,
-        Some(Reason::TaskInvalid) => Number::TaskInvalid,
-        Some(Reason::TaskGroupInvalid) => Number::TaskGroupInvalid,
-        Some(Reason::TaskKilledDuringLaunch) => Number::TaskKilledDuringLaunch,
-        Some(Reason::TaskHealthCheckStatusUpdated) => Number::TaskHealthCheckStatusUpdated,
-        Some(Reason::TaskCheckStatusUpdated) => Number::TaskCheckStatusUpdated,
-        Some(Reason::MaxCompletionTimeReached) => Number::MaxCompletionTimeReached,
+        None => ProtoEnum::Unspecified,
+        Some(Reason::AgentDraining) => ProtoEnum::AgentDraining,
+        Some(Reason::AgentRestarted) => ProtoEnum::AgentRestarted,
+        Some(Reason::ContainerLaunchFailed) => ProtoEnum::ContainerLaunchFailed,
+        Some(Reason::ContainerLimitation) => ProtoEnum::ContainerLimitation,
+        Some(Reason::ContainerLimitationDisk) => ProtoEnum::ContainerLimitationDisk,
+        Some(Reason::ContainerLimitationMemory) => ProtoEnum::ContainerLimitationMemory,
+        Some(Reason::ExecutorRegistrationTimeout) => ProtoEnum::ExecutorRegistrationTimeout,
+        Some(Reason::ExecutorReregistrationTimeout) => ProtoEnum::ExecutorReregistrationTimeout,
+        Some(Reason::ExecutorTerminated) => ProtoEnum::ExecutorTerminated,
+        Some(Reason::Reconciliation) => ProtoEnum::Reconciliation,
+        Some(Reason::TaskInvalid) => ProtoEnum::TaskInvalid,
+        Some(Reason::TaskGroupInvalid) => ProtoEnum::TaskGroupInvalid,
+        Some(Reason::TaskKilledDuringLaunch) => ProtoEnum::TaskKilledDuringLaunch,
+        Some(Reason::TaskHealthCheckStatusUpdated) => ProtoEnum::TaskHealthCheckStatusUpdated,
+        Some(Reason::TaskCheckStatusUpdated) => ProtoEnum::TaskCheckStatusUpdated,
+        Some(Reason::MaxCompletionTimeReached) => ProtoEnum::MaxCompletionTimeReached,
     };
     reason.into()
 }
 
 pub(crate) fn load_reason(number: i32, field: &'static str) -> Result<Option<Reason>, StoredError> {
-    use proto::Reason as Number;
-    let reason = Number::try_from(number).map_err(|_| unknown(number, field))?;
+    use proto::Reason as ProtoEnum;
+    let reason = ProtoEnum::try_from(number).map_err(|_| unknown_enum_number(number, field))?;
     Ok(match reason {
-        Number::Unspecified => None,
-        Number::AgentDraining => Some(Reason::AgentDraining),
-        Number::AgentRestarted => Some(Reason::AgentRestarted),
-        Number::ContainerLaunchFailed => Some(Reason::ContainerLaunchFailed),
-        Number::ContainerLimitation => Some(Reason::ContainerLimitation),
-        Number::ContainerLimitationDisk => Some(Reason::ContainerLimitationDisk),
-        Number::ContainerLimitationMemory => Some(Reason::ContainerLimitationMemory),
-        Number::ExecutorRegistrationTimeout => Some(Reason::ExecutorRegistrationTimeout),
-        Number::ExecutorReregistrationTimeout => Some(Reason::ExecutorReregistrationTimeout),
-        Number::ExecutorTerminated => Some(Reason::ExecutorTerminated),
-        Number::Reconciliation => Some(Reason::Reconciliation),
-        Number::TaskInvalid => Some(Reason::TaskInvalid),
-        Number::TaskGroupInvalid => Some(Reason::TaskGroupInvalid),
-        Number::TaskKilledDuringLaunch => Some(Reason::TaskKilledDuringLaunch),
-        Number::TaskHealthCheckStatusUpdated => Some(Reason::TaskHealthCheckStatusUpdated),
-        Number::TaskCheckStatusUpdated => Some(Reason::TaskCheckStatusUpdated),
-        Number::MaxCompletionTimeReached => Some(Reason::MaxCompletionTimeReached),
+        ProtoEnum::Unspecified => None,
+        ProtoEnum::AgentDraining => Some(Reason::AgentDraining),
+        ProtoEnum::AgentRestarted => Some(Reason::AgentRestarted),
+        ProtoEnum::ContainerLaunchFailed => Some(Reason::ContainerLaunchFailed),
+        ProtoEnum::ContainerLimitation => Some(Reason::ContainerLimitation),
+        ProtoEnum::ContainerLimitationDisk => Some(Reason::ContainerLimitationDisk),
+        ProtoEnum::ContainerLimitationMemory => Some(Reason::ContainerLimitationMemory),
+        ProtoEnum::ExecutorRegistrationTimeout => Some(Reason::ExecutorRegistrationTimeout),
+        ProtoEnum::ExecutorReregistrationTimeout => Some(Reason::ExecutorReregistrationTimeout),
+        ProtoEnum::ExecutorTerminated => Some(Reason::ExecutorTerminated),
+        ProtoEnum::Reconciliation => Some(Reason::Reconciliation),
+        ProtoEnum::TaskInvalid => Some(Reason::TaskInvalid),
+        ProtoEnum::TaskGroupInvalid => Some(Reason::TaskGroupInvalid),
+        ProtoEnum::TaskKilledDuringLaunch => Some(Reason::TaskKilledDuringLaunch),
+        ProtoEnum::TaskHealthCheckStatusUpdated => Some(Reason::TaskHealthCheckStatusUpdated),
+        ProtoEnum::TaskCheckStatusUpdated => Some(Reason::TaskCheckStatusUpdated),
+        ProtoEnum::MaxCompletionTimeReached => Some(Reason::MaxCompletionTimeReached),
     })
 }
 
 pub(crate) fn store_kill_cause(cause: KillCause) -> i32 {
-    use proto::KillCause as Number;
+    use proto::KillCause as ProtoEnum;
     let cause = match cause {
-        KillCause::Requested => Number::Asked,
-        KillCause::Unhealthy => Number::Unhealthy,
-        KillCause::TooLong => Number::TooLong,
-        KillCause::Group => Number::Group,
-        KillCause::Draining { gone: false } => Number::Draining,
-        KillCause::Draining { gone: true } => Number::DrainingGone,
+        KillCause::Requested => ProtoEnum::Asked,
+        KillCause::Unhealthy => ProtoEnum::Unhealthy,
+        KillCause::TooLong => ProtoEnum::TooLong,
+        KillCause::Group => ProtoEnum::Group,
+        KillCause::Draining { gone: false } => ProtoEnum::Draining,
+        KillCause::Draining { gone: true } => ProtoEnum::DrainingGone,
     };
     cause.into()
 }
 
 pub(crate) fn load_kill_cause(number: i32, field: &'static str) -> Result<KillCause, StoredError> {
-    use proto::KillCause as Number;
-    match Number::try_from(number) {
-        Ok(Number::Asked) => Ok(KillCause::Requested),
-        Ok(Number::Unhealthy) => Ok(KillCause::Unhealthy),
-        Ok(Number::TooLong) => Ok(KillCause::TooLong),
-        Ok(Number::Group) => Ok(KillCause::Group),
-        Ok(Number::Draining) => Ok(KillCause::Draining { gone: false }),
-        Ok(Number::DrainingGone) => Ok(KillCause::Draining { gone: true }),
-        Ok(Number::Unspecified) | Err(_) => Err(unknown(number, field)),
+    use proto::KillCause as ProtoEnum;
+    match ProtoEnum::try_from(number) {
+        Ok(ProtoEnum::Asked) => Ok(KillCause::Requested),
+        Ok(ProtoEnum::Unhealthy) => Ok(KillCause::Unhealthy),
+        Ok(ProtoEnum::TooLong) => Ok(KillCause::TooLong),
+        Ok(ProtoEnum::Group) => Ok(KillCause::Group),
+        Ok(ProtoEnum::Draining) => Ok(KillCause::Draining { gone: false }),
+        Ok(ProtoEnum::DrainingGone) => Ok(KillCause::Draining { gone: true }),
+        Ok(ProtoEnum::Unspecified) | Err(_) => Err(unknown_enum_number(number, field)),
     }
 }
 
-pub(crate) fn unknown(number: i32, field: &'static str) -> StoredError {
+pub(crate) fn unknown_enum_number(number: i32, field: &'static str) -> StoredError {
     StoredError::malformed(field, format!("{number} has no meaning"))
 }
 
 impl Stored<proto::Task> for Task {
     fn store(&self) -> proto::Task {
-        use proto::task::Phase as Stage;
+        use proto::task::Phase as ProtoPhase;
         let Self {
             launch,
             phase,
@@ -170,11 +170,11 @@ impl Stored<proto::Task> for Task {
             report_seq,
         } = self;
         let phase = match phase {
-            TaskPhase::Intended => Stage::Intended(proto::Nothing {}),
-            TaskPhase::Started(process) => Stage::Started(process.store()),
-            TaskPhase::Waiting => Stage::Waiting(proto::Nothing {}),
-            TaskPhase::HandedOver => Stage::HandedOver(proto::Nothing {}),
-            TaskPhase::Ended => Stage::Ended(proto::Nothing {}),
+            TaskPhase::Intended => ProtoPhase::Intended(proto::Nothing {}),
+            TaskPhase::Started(process) => ProtoPhase::Started(process.store()),
+            TaskPhase::Waiting => ProtoPhase::Waiting(proto::Nothing {}),
+            TaskPhase::HandedOver => ProtoPhase::HandedOver(proto::Nothing {}),
+            TaskPhase::Ended => ProtoPhase::Ended(proto::Nothing {}),
         };
         proto::Task {
             launch: Some(launch.store()),
@@ -199,13 +199,13 @@ impl Stored<proto::Task> for Task {
     }
 
     fn load(message: proto::Task) -> Result<Self, StoredError> {
-        use proto::task::Phase as Stage;
+        use proto::task::Phase as ProtoPhase;
         let phase = match required(message.phase, "Task.phase")? {
-            Stage::Intended(proto::Nothing {}) => TaskPhase::Intended,
-            Stage::Started(process) => TaskPhase::Started(ProcessRef::load(process)?),
-            Stage::HandedOver(proto::Nothing {}) => TaskPhase::HandedOver,
-            Stage::Waiting(proto::Nothing {}) => TaskPhase::Waiting,
-            Stage::Ended(proto::Nothing {}) => TaskPhase::Ended,
+            ProtoPhase::Intended(proto::Nothing {}) => TaskPhase::Intended,
+            ProtoPhase::Started(process) => TaskPhase::Started(ProcessRef::load(process)?),
+            ProtoPhase::HandedOver(proto::Nothing {}) => TaskPhase::HandedOver,
+            ProtoPhase::Waiting(proto::Nothing {}) => TaskPhase::Waiting,
+            ProtoPhase::Ended(proto::Nothing {}) => TaskPhase::Ended,
         };
         let seen = message.seen.iter();
         let seen = seen.map(|uuid| load_u128(uuid, "Task.seen").map(UpdateUuid));

@@ -23,9 +23,9 @@ pub fn json(layout: &'static Layout, bytes: &[u8], limit: usize) -> usize {
     };
     // The text counts twice: once as the input, and once for the strings that are copied out of it.
     let mut total = 2 * bytes.len();
-    let value = Value {
+    let value = ValueCounter {
         field: &root,
-        is_first: true,
+        is_first_element: true,
         total: &mut total,
         limit,
     };
@@ -38,51 +38,52 @@ pub fn json(layout: &'static Layout, bytes: &[u8], limit: usize) -> usize {
 }
 
 /// The value of a field, or one element of it: a single value counts as a list of one.
-struct Value<'a> {
+struct ValueCounter<'a> {
     field: &'a Field,
     /// Whether it is the first element of its list, which causes the list's initial allocation.
-    is_first: bool,
+    is_first_element: bool,
     /// The bytes counted so far, for the whole message.
     total: &'a mut usize,
     limit: usize,
 }
 
-impl Value<'_> {
+impl ValueCounter<'_> {
     /// Adds this value to the total. Fails above the limit, which ends the walk.
     fn count<E: Error>(&mut self) -> Result<(), E> {
-        *self.total += self.field.value_bytes(self.is_first);
-        match *self.total <= self.limit {
-            true => Ok(()),
-            false => Err(E::custom("above the limit")),
+        *self.total += self.field.value_bytes(self.is_first_element);
+        if *self.total <= self.limit {
+            Ok(())
+        } else {
+            Err(E::custom("above the limit"))
         }
     }
 
-    fn child<'b>(&'b mut self, field: &'b Field, is_first: bool) -> Value<'b> {
-        Value {
+    fn child<'b>(&'b mut self, field: &'b Field, is_first_element: bool) -> ValueCounter<'b> {
+        ValueCounter {
             field,
-            is_first,
+            is_first_element,
             total: self.total,
             limit: self.limit,
         }
     }
 
     /// Counts the value of an object's member, or skips it if the layout has no such field.
-    fn member<'de, A: MapAccess<'de>>(
+    fn count_member<'de, A: MapAccess<'de>>(
         &mut self,
         field: Option<&Field>,
         map: &mut A,
     ) -> Result<(), A::Error> {
         match field {
             Some(field) => {
-                let is_first = true;
-                map.next_value_seed(self.child(field, is_first))
+                let is_first_element = true;
+                map.next_value_seed(self.child(field, is_first_element))
             }
             None => map.next_value::<IgnoredAny>().map(drop),
         }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Value<'_> {
+impl<'de> DeserializeSeed<'de> for ValueCounter<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<(), D::Error> {
@@ -90,7 +91,7 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Value<'_> {
+impl<'de> Visitor<'de> for ValueCounter<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -124,12 +125,12 @@ impl<'de> Visitor<'de> for Value<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<(), A::Error> {
         let field = self.field;
-        let mut is_first = true;
+        let mut is_first_element = true;
         while list
-            .next_element_seed(self.child(field, is_first))?
+            .next_element_seed(self.child(field, is_first_element))?
             .is_some()
         {
-            is_first = false;
+            is_first_element = false;
         }
         Ok(())
     }
@@ -138,17 +139,17 @@ impl<'de> Visitor<'de> for Value<'_> {
         self.count()?;
         match self.field.kind {
             Kind::Message(layout) => {
-                while let Some(field) = map.next_key_seed(Key(layout))? {
-                    self.member(field, &mut map)?;
+                while let Some(field) = map.next_key_seed(FieldLookup(layout))? {
+                    self.count_member(field, &mut map)?;
                 }
             }
             Kind::MapEntry(entry) => {
                 // The `count` above has included the initial allocation.
-                self.is_first = false;
-                let value = entry.fields.iter().find(|it| it.number == MAP_VALUE);
+                self.is_first_element = false;
+                let value = entry.fields.iter().find(|field| field.number == MAP_VALUE);
                 while map.next_key::<IgnoredAny>()?.is_some() {
                     self.count()?;
-                    self.member(value, &mut map)?;
+                    self.count_member(value, &mut map)?;
                 }
             }
             Kind::Number | Kind::Text | Kind::Bytes => {
@@ -160,9 +161,9 @@ impl<'de> Visitor<'de> for Value<'_> {
 }
 
 /// Finds the field that a key names, also by the older name with `slave` for `agent`.
-struct Key(&'static Layout);
+struct FieldLookup(&'static Layout);
 
-impl<'de> DeserializeSeed<'de> for Key {
+impl<'de> DeserializeSeed<'de> for FieldLookup {
     type Value = Option<&'static Field>;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Self::Value, D::Error> {
@@ -170,7 +171,7 @@ impl<'de> DeserializeSeed<'de> for Key {
     }
 }
 
-impl Visitor<'_> for Key {
+impl Visitor<'_> for FieldLookup {
     type Value = Option<&'static Field>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -178,7 +179,7 @@ impl Visitor<'_> for Key {
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<Self::Value, E> {
-        let find = |name: &str| self.0.fields.iter().find(|it| it.name == name);
+        let find = |name: &str| self.0.fields.iter().find(|field| field.name == name);
         Ok(match find(key) {
             None if key.contains("slave") => find(&key.replace("slave", "agent")),
             field => field,

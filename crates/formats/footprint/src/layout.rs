@@ -7,6 +7,10 @@ const SHORT_TEXT_BYTES_MAX: usize = 256;
 /// A string gets copied into commands, errors and events, where a control character is six bytes of JSON.
 pub(crate) const LONG_TEXT_FACTOR: usize = 16;
 
+/// The growth of a `Vec` (`RawVecInner::grow_amortized` in Rust's `alloc`).
+const VEC_INITIAL_CAPACITY: usize = 4;
+const VEC_GROWTH_FACTOR: usize = 2;
+
 /// A message as prost holds it.
 pub struct Layout {
     /// The size of its struct.
@@ -56,18 +60,19 @@ impl std::fmt::Debug for Layout {
 }
 
 impl Field {
-    /// The memory of one value. A `Vec` begins with room for four and doubles (`RawVecInner::grow_amortized` in Rust's
-    /// `alloc`). Every single message counts as boxed.
+    /// The memory of one value, including the spare capacity of its list. A message outside a list counts as boxed.
     pub(crate) fn value_bytes(&self, is_first: bool) -> usize {
         let size = match self.kind {
             Kind::Text if !self.is_repeated => 0,
             Kind::Number | Kind::Text | Kind::Bytes => SCALAR_BYTES,
             Kind::Message(layout) | Kind::MapEntry(layout) => layout.size,
         };
-        match (self.is_repeated, is_first) {
-            (false, _) => size,
-            (true, true) => 4 * size,
-            (true, false) => 2 * size,
+        if !self.is_repeated {
+            size
+        } else if is_first {
+            VEC_INITIAL_CAPACITY * size
+        } else {
+            VEC_GROWTH_FACTOR * size
         }
     }
 

@@ -6,7 +6,7 @@ use crate::layout::{Kind, Layout};
 
 /// prost decodes no deeper (`RECURSION_LIMIT`).
 const DEPTH_MAX: usize = 100;
-/// The most memory for one byte of any message. It counts for malformed ones: prost decodes a field that overruns its
+/// The most memory for one byte of any message. It is assumed for a malformed message: prost decodes a field that overruns its
 /// message before it fails (`merge_loop` in `src/encoding.rs`).
 const MALFORMED_FACTOR: usize = 1024;
 /// For each byte of a packed list: a number of eight bytes, in a `Vec` that doubles.
@@ -15,9 +15,9 @@ const PACKED_FACTOR: usize = 16;
 /// The memory of `bytes` and of the message that is decoded from them.
 #[must_use]
 pub fn protobuf(layout: &Layout, bytes: &[u8], limit: usize) -> usize {
-    // Strings are copied.
+    // The bytes count twice: once as the input, and once for the strings that are copied out of it.
     let mut total = 2 * bytes.len() + layout.size;
-    match walk(layout, bytes, 0, &mut total, limit) {
+    match count_fields(layout, bytes, 0, &mut total, limit) {
         Some(()) => total,
         None => total.max(bytes.len().saturating_mul(MALFORMED_FACTOR)),
     }
@@ -25,7 +25,7 @@ pub fn protobuf(layout: &Layout, bytes: &[u8], limit: usize) -> usize {
 
 /// Adds the memory of a message's fields to `total`, until that exceeds `limit`. Returns `None` if the message is
 /// malformed.
-fn walk(
+fn count_fields(
     layout: &Layout,
     mut bytes: &[u8],
     depth: usize,
@@ -33,23 +33,27 @@ fn walk(
     limit: usize,
 ) -> Option<()> {
     // One bit for each field that has occurred, because the first element of a list costs more than later ones.
-    let mut seen = 0_u128;
+    let mut occurred_fields = 0_u128;
     while !bytes.is_empty() && *total <= limit {
         let (number, content) = next_field(&mut bytes)?;
-        let Some(at) = layout.fields.iter().position(|it| it.number == number) else {
+        let Some(position) = layout
+            .fields
+            .iter()
+            .position(|field| field.number == number)
+        else {
             continue;
         };
-        let field = &layout.fields[at];
-        let bit = 1 << (at % 128);
-        let is_first = seen & bit == 0;
+        let field = &layout.fields[position];
+        let bit = 1 << (position % 128);
+        let is_first = occurred_fields & bit == 0;
         *total += field.value_bytes(is_first);
-        seen |= bit;
+        occurred_fields |= bit;
         match field.kind {
             Kind::Number => *total += PACKED_FACTOR * content.len(),
             Kind::Text | Kind::Bytes => *total += field.copies_bytes(content.len()),
             Kind::Message(_) | Kind::MapEntry(_) if depth == DEPTH_MAX => return None,
             Kind::Message(inner) | Kind::MapEntry(inner) => {
-                walk(inner, content, depth + 1, total, limit)?;
+                count_fields(inner, content, depth + 1, total, limit)?;
             }
         }
     }
@@ -64,10 +68,14 @@ fn next_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
             let length = usize::try_from(decode_varint(bytes).ok()?).ok()?;
             return Some((number, bytes.split_off(..length)?));
         }
-        WireType::Varint => decode_varint(bytes).map(|_| 0).ok()?,
+        WireType::Varint => {
+            decode_varint(bytes).ok()?;
+            0
+        }
         WireType::SixtyFourBit => 8,
         WireType::ThirtyTwoBit => 4,
         WireType::StartGroup | WireType::EndGroup => 0,
     };
-    bytes.split_off(..length).map(|_| (number, &[][..]))
+    let _skipped = bytes.split_off(..length)?;
+    Some((number, &[]))
 }

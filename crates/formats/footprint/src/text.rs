@@ -11,12 +11,13 @@ const ELEMENT_BYTES: usize = 256;
 /// percent-encoded, since forms hold JSON.
 #[must_use]
 pub fn text(bytes: &[u8], limit: usize) -> usize {
-    // All of it may be one string.
+    // The whole input may be one string.
     let mut total = LONG_TEXT_FACTOR * bytes.len();
     let mut rest = bytes;
     while let [first, after @ ..] = rest
         && total <= limit
     {
+        // `%7B`, `%5B` and `%2C` are the percent-encoded `{`, `[` and `,`.
         total += match (first, after) {
             (b'{', _) | (b'%', [b'7', b'B' | b'b', ..]) => OBJECT_BYTES,
             (b'[', _) | (b'%', [b'5', b'B' | b'b', ..]) => LIST_BYTES,

@@ -63,22 +63,22 @@ pub fn required_oneof<T>(choice: Option<T>, what: &'static str) -> Result<T, Sto
 ///
 /// # Errors
 /// When it is not a valid one.
-pub fn id<T: TryFrom<String, Error = IdError>>(
+pub fn load_id<T: TryFrom<String, Error = IdError>>(
     text: String,
     field: &'static str,
 ) -> Result<T, StoredError> {
     T::try_from(text).map_err(|e| StoredError::malformed(field, e))
 }
 
-/// Like [`id`], for an optional id.
+/// Like [`load_id`], for an optional id.
 ///
 /// # Errors
 /// When the id is present and invalid.
-pub fn optional_id<T: TryFrom<String, Error = IdError>>(
+pub fn load_optional_id<T: TryFrom<String, Error = IdError>>(
     text: Option<String>,
     field: &'static str,
 ) -> Result<Option<T>, StoredError> {
-    text.map(|text| id(text, field)).transpose()
+    text.map(|text| load_id(text, field)).transpose()
 }
 
 /// Stores a 128-bit id as 16 big-endian bytes.
@@ -125,7 +125,7 @@ pub fn store_task_state(state: TaskState) -> u32 {
 /// # Errors
 /// When it is missing, or not known to this version.
 pub fn load_task_state(number: u32, field: &'static str) -> Result<TaskState, StoredError> {
-    optional_task_state(number, field)?
+    load_optional_task_state(number, field)?
         .ok_or_else(|| StoredError::malformed(field, "it is missing"))
 }
 
@@ -133,7 +133,7 @@ pub fn load_task_state(number: u32, field: &'static str) -> Result<TaskState, St
 ///
 /// # Errors
 /// When the state is unknown to this version.
-pub fn optional_task_state(
+pub fn load_optional_task_state(
     number: u32,
     field: &'static str,
 ) -> Result<Option<TaskState>, StoredError> {

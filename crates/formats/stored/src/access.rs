@@ -2,10 +2,10 @@
 
 use regency_state::model::{AuditRecord, OwnedId};
 use regency_state::{Audited, RemoveSecrets, SetOwner};
-use regency_stored_field::{Stored, StoredError, id, required_oneof};
+use regency_stored_field::{Stored, StoredError, load_id, required_oneof};
 use regency_types::{Generation, TaskKey, WallTime};
 
-use crate::proto::owner::Owned as Choice;
+use crate::proto::owner::Owned as ProtoOwnedId;
 use crate::{command, proto};
 
 impl Stored<proto::Audited> for Audited {
@@ -59,8 +59,8 @@ impl Stored<proto::AuditRecord> for AuditRecord {
 
 pub(crate) fn store_owner(owned: &OwnedId, principal: &str) -> proto::Owner {
     let owned = match owned {
-        OwnedId::Agent(agent) => Choice::Agent(agent.as_str().to_owned()),
-        OwnedId::Framework(framework) => Choice::Framework(framework.as_str().to_owned()),
+        OwnedId::Agent(agent) => ProtoOwnedId::Agent(agent.as_str().to_owned()),
+        OwnedId::Framework(framework) => ProtoOwnedId::Framework(framework.as_str().to_owned()),
     };
     proto::Owner {
         owned: Some(owned),
@@ -75,8 +75,10 @@ impl Stored<proto::Owner> for SetOwner {
 
     fn load(message: proto::Owner) -> Result<Self, StoredError> {
         let owned = match required_oneof(message.owned, "Owner.owned")? {
-            Choice::Agent(agent) => OwnedId::Agent(id(agent, "Owner.agent")?),
-            Choice::Framework(framework) => OwnedId::Framework(id(framework, "Owner.framework")?),
+            ProtoOwnedId::Agent(agent) => OwnedId::Agent(load_id(agent, "Owner.agent")?),
+            ProtoOwnedId::Framework(framework) => {
+                OwnedId::Framework(load_id(framework, "Owner.framework")?)
+            }
         };
         Ok(Self {
             owned,
@@ -97,8 +99,8 @@ impl Stored<proto::RemoveSecrets> for RemoveSecrets {
 
     fn load(message: proto::RemoveSecrets) -> Result<Self, StoredError> {
         let task = TaskKey {
-            framework: id(message.framework, "RemoveSecrets.framework")?,
-            task: id(message.task, "RemoveSecrets.task")?,
+            framework: load_id(message.framework, "RemoveSecrets.framework")?,
+            task: load_id(message.task, "RemoveSecrets.task")?,
         };
         Ok(Self {
             task,

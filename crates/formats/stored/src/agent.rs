@@ -6,7 +6,7 @@ use regency_state::model::{
     Agent, AgentCommand, AgentPhase, AgentSpec, Drain, Evacuation, ExecutorKey,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_u128, required, required_oneof, store_u128,
+    Stored, StoredError, load_id, load_u128, required, required_oneof, store_u128,
 };
 use regency_types::{
     AgentEpoch, BootId, ClusterTime, DurationMs, Generation, TaskKey, UpdateUuid, WallTime,
@@ -42,7 +42,7 @@ impl Stored<proto::AgentSpec> for AgentSpec {
 
 impl Stored<proto::Agent> for Agent {
     fn store(&self) -> proto::Agent {
-        // The sums and lists are derived from tasks and offers when the state is loaded.
+        // The ignored fields are derived from tasks and offers when the state is loaded.
         let Self {
             id,
             epoch,
@@ -89,9 +89,9 @@ impl Stored<proto::Agent> for Agent {
                     proto::agent::Phase::Down(proto::agent::Down { since_ms: since.0 })
                 }
             }),
-            suspect_since_ms: suspect_since.map(|t| t.0),
+            suspect_since_ms: suspect_since.map(|time| time.0),
             registered_wall_ms: registered.0,
-            reregistered_wall_ms: reregistered.map(|t| t.0),
+            reregistered_wall_ms: reregistered.map(|time| time.0),
             report_seq: *report_seq,
             command_seq: *command_seq,
             confirmed_seq: *confirmed_seq,
@@ -112,16 +112,16 @@ impl Stored<proto::Agent> for Agent {
     fn load(message: proto::Agent) -> Result<Self, StoredError> {
         let phase = match required_oneof(message.phase, "Agent.phase")? {
             proto::agent::Phase::Registered(_) => AgentPhase::Registered,
-            proto::agent::Phase::Unreachable(p) => AgentPhase::Unreachable {
-                since: ClusterTime(p.since_ms),
-                wall: WallTime(p.wall_ms),
+            proto::agent::Phase::Unreachable(phase) => AgentPhase::Unreachable {
+                since: ClusterTime(phase.since_ms),
+                wall: WallTime(phase.wall_ms),
             },
-            proto::agent::Phase::Down(p) => AgentPhase::Down {
-                since: ClusterTime(p.since_ms),
+            proto::agent::Phase::Down(phase) => AgentPhase::Down {
+                since: ClusterTime(phase.since_ms),
             },
         };
         Ok(Self {
-            id: id(message.id, "Agent.id")?,
+            id: load_id(message.id, "Agent.id")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "Agent.epoch")?),
             boot: BootId(load_u128(&message.boot, "Agent.boot")?),
             spec: AgentSpec::load(required(message.spec, "Agent.spec")?)?,
@@ -209,7 +209,7 @@ fn store_command(seq: u64, command: &AgentCommand) -> proto::AgentCommand {
         } => stored::Command::Kill(stored::Kill {
             task: Some(task.store()),
             generation: generation.0,
-            grace_ms: grace.map(|g| g.0),
+            grace_ms: grace.map(|grace| grace.0),
         }),
         AgentCommand::DrainTask {
             task,
@@ -219,7 +219,7 @@ fn store_command(seq: u64, command: &AgentCommand) -> proto::AgentCommand {
         } => stored::Command::DrainTask(stored::DrainTask {
             task: Some(task.store()),
             generation: generation.0,
-            max_grace_ms: max_grace.map(|g| g.0),
+            max_grace_ms: max_grace.map(|grace| grace.0),
             gone: *gone,
         }),
         AgentCommand::Acknowledge {
@@ -280,49 +280,58 @@ fn load_group(
 fn load_command(message: proto::AgentCommand) -> Result<(u64, AgentCommand), StoredError> {
     use proto::agent_command as stored;
     let command = match required_oneof(message.command, "AgentCommand.command")? {
-        stored::Command::Launch(m) => {
-            let (task, generation) = load_launch(m)?;
+        stored::Command::Launch(fields) => {
+            let (task, generation) = load_launch(fields)?;
             AgentCommand::Launch { task, generation }
         }
-        stored::Command::LaunchGroup(m) => AgentCommand::LaunchGroup {
-            tasks: load_group(m)?,
+        stored::Command::LaunchGroup(fields) => AgentCommand::LaunchGroup {
+            tasks: load_group(fields)?,
         },
-        stored::Command::DropLaunch(m) => {
-            let (task, generation) = load_launch(m)?;
+        stored::Command::DropLaunch(fields) => {
+            let (task, generation) = load_launch(fields)?;
             AgentCommand::DropLaunch { task, generation }
         }
-        stored::Command::DropGroup(m) => AgentCommand::DropGroup {
-            tasks: load_group(m)?,
+        stored::Command::DropGroup(fields) => AgentCommand::DropGroup {
+            tasks: load_group(fields)?,
         },
-        stored::Command::Kill(m) => AgentCommand::Kill {
-            task: TaskKey::load(required(m.task, "AgentCommand.Kill.task")?)?,
-            generation: Generation(m.generation),
-            grace: m.grace_ms.map(DurationMs),
+        stored::Command::Kill(fields) => AgentCommand::Kill {
+            task: TaskKey::load(required(fields.task, "AgentCommand.Kill.task")?)?,
+            generation: Generation(fields.generation),
+            grace: fields.grace_ms.map(DurationMs),
         },
-        stored::Command::DrainTask(m) => AgentCommand::DrainTask {
-            task: TaskKey::load(required(m.task, "AgentCommand.DrainTask.task")?)?,
-            generation: Generation(m.generation),
-            max_grace: m.max_grace_ms.map(DurationMs),
-            gone: m.gone,
+        stored::Command::DrainTask(fields) => AgentCommand::DrainTask {
+            task: TaskKey::load(required(fields.task, "AgentCommand.DrainTask.task")?)?,
+            generation: Generation(fields.generation),
+            max_grace: fields.max_grace_ms.map(DurationMs),
+            gone: fields.gone,
         },
-        stored::Command::Acknowledge(m) => AgentCommand::Acknowledge {
-            task: TaskKey::load(required(m.task, "AgentCommand.Acknowledge.task")?)?,
-            generation: Generation(m.generation),
-            uuid: UpdateUuid(load_u128(&m.uuid, "AgentCommand.Acknowledge.uuid")?),
+        stored::Command::Acknowledge(fields) => AgentCommand::Acknowledge {
+            task: TaskKey::load(required(fields.task, "AgentCommand.Acknowledge.task")?)?,
+            generation: Generation(fields.generation),
+            uuid: UpdateUuid(load_u128(&fields.uuid, "AgentCommand.Acknowledge.uuid")?),
         },
-        stored::Command::LaunchExecutor(m) => AgentCommand::LaunchExecutor {
-            executor: ExecutorKey::load(required(m.executor, "AgentCommand.Executor.executor")?)?,
-            instance: Generation(m.instance),
+        stored::Command::LaunchExecutor(fields) => AgentCommand::LaunchExecutor {
+            executor: ExecutorKey::load(required(
+                fields.executor,
+                "AgentCommand.Executor.executor",
+            )?)?,
+            instance: Generation(fields.instance),
         },
-        stored::Command::ShutdownExecutor(m) => AgentCommand::ShutdownExecutor {
-            executor: ExecutorKey::load(required(m.executor, "AgentCommand.Executor.executor")?)?,
-            instance: Generation(m.instance),
+        stored::Command::ShutdownExecutor(fields) => AgentCommand::ShutdownExecutor {
+            executor: ExecutorKey::load(required(
+                fields.executor,
+                "AgentCommand.Executor.executor",
+            )?)?,
+            instance: Generation(fields.instance),
         },
-        stored::Command::ShutdownFramework(m) => AgentCommand::ShutdownFramework {
-            framework: id(m.framework, "AgentCommand.ShutdownFramework.framework")?,
+        stored::Command::ShutdownFramework(fields) => AgentCommand::ShutdownFramework {
+            framework: load_id(fields.framework, "AgentCommand.ShutdownFramework.framework")?,
         },
-        stored::Command::DestroyVolume(m) => AgentCommand::DestroyVolume {
-            volume: Resources::load(required(m.volume, "AgentCommand.DestroyVolume.volume")?)?,
+        stored::Command::DestroyVolume(fields) => AgentCommand::DestroyVolume {
+            volume: Resources::load(required(
+                fields.volume,
+                "AgentCommand.DestroyVolume.volume",
+            )?)?,
         },
     };
     Ok((message.seq, command))
@@ -339,15 +348,14 @@ pub(crate) fn store_evacuation(evacuation: Option<Evacuation>) -> i32 {
 }
 
 pub(crate) fn load_evacuation(number: i32) -> Result<Option<Evacuation>, StoredError> {
-    Ok(
-        match proto::Evacuation::try_from(number).map_err(|_| StoredError::Unknown {
-            what: "reason for an evacuation",
-        })? {
-            proto::Evacuation::None => None,
-            proto::Evacuation::Drain => Some(Evacuation::Drain),
-            proto::Evacuation::Decommission => Some(Evacuation::Decommission),
-            proto::Evacuation::ScaleIn => Some(Evacuation::ScaleIn),
-            proto::Evacuation::Maintenance => Some(Evacuation::Maintenance),
-        },
-    )
+    let evacuation = proto::Evacuation::try_from(number).map_err(|_| StoredError::Unknown {
+        what: "reason for an evacuation",
+    })?;
+    Ok(match evacuation {
+        proto::Evacuation::None => None,
+        proto::Evacuation::Drain => Some(Evacuation::Drain),
+        proto::Evacuation::Decommission => Some(Evacuation::Decommission),
+        proto::Evacuation::ScaleIn => Some(Evacuation::ScaleIn),
+        proto::Evacuation::Maintenance => Some(Evacuation::Maintenance),
+    })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use regency_resources::Resources;
 use regency_state::model::{Executor, ExecutorKey, TaskExecutor};
-use regency_stored_field::{Stored, StoredError, id, required};
+use regency_stored_field::{Stored, StoredError, load_id, required};
 use regency_types::{ClusterTime, Generation};
 
 use crate::proto;
@@ -20,8 +20,8 @@ impl Stored<proto::ExecutorKey> for ExecutorKey {
 
     fn load(message: proto::ExecutorKey) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "ExecutorKey.framework")?,
-            executor: id(message.executor, "ExecutorKey.executor")?,
+            framework: load_id(message.framework, "ExecutorKey.framework")?,
+            executor: load_id(message.executor, "ExecutorKey.executor")?,
         })
     }
 }
@@ -36,7 +36,7 @@ impl Stored<proto::task::Executor> for TaskExecutor {
 
     fn load(message: proto::task::Executor) -> Result<Self, StoredError> {
         Ok(Self {
-            executor: id(message.executor, "Task.Executor.executor")?,
+            executor: load_id(message.executor, "Task.Executor.executor")?,
             instance: Generation(message.instance),
         })
     }
@@ -80,7 +80,7 @@ impl Stored<proto::Executor> for Executor {
     }
 }
 
-/// The executors of an agent, in strictly ascending order so that none takes another's place.
+/// Loads the executors of an agent. Their keys must be strictly ascending, which rules out duplicates.
 pub(crate) fn load_executors(
     messages: Vec<proto::Executor>,
 ) -> Result<OrdMap<ExecutorKey, Arc<Executor>>, StoredError> {

@@ -10,7 +10,8 @@ use regency_state::model::{
     MasterStatus, RefusedOperation, Task,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_all, load_u128, required, required_oneof, store_all, store_u128,
+    Stored, StoredError, load_all, load_id, load_u128, required, required_oneof, store_all,
+    store_u128,
 };
 use regency_types::{AgentId, ClusterTime, DurationMs, StreamId, Term, WallTime};
 
@@ -98,9 +99,9 @@ impl Stored<proto::FrameworkSpec> for FrameworkSpec {
 }
 
 fn load_roles(roles: Vec<String>, field: &'static str) -> Result<BTreeSet<String>, StoredError> {
-    let n = roles.len();
+    let n_stored = roles.len();
     let roles: BTreeSet<String> = roles.into_iter().collect();
-    if roles.len() == n {
+    if roles.len() == n_stored {
         Ok(roles)
     } else {
         Err(StoredError::malformed(field, "a role is named twice"))
@@ -127,7 +128,7 @@ impl Stored<proto::Filter> for Filter {
 
 impl Stored<proto::Framework> for Framework {
     fn store(&self) -> proto::Framework {
-        // The lists and the count are derived from tasks and offers when the state is loaded.
+        // The ignored fields are derived from tasks and offers when the state is loaded.
         let Self {
             id,
             spec,
@@ -168,7 +169,7 @@ impl Stored<proto::Framework> for Framework {
             confirmed: *confirmed,
             subscribed_term: subscribed_term.0,
             registered_wall_ms: registered.0,
-            reregistered_wall_ms: reregistered.map(|t| t.0),
+            reregistered_wall_ms: reregistered.map(|time| time.0),
             filters: filters
                 .iter()
                 .map(|(agent, filters)| proto::framework::AgentFilters {
@@ -176,7 +177,7 @@ impl Stored<proto::Framework> for Framework {
                     filters: store_all(filters),
                 })
                 .collect(),
-            completed_tasks: completed_tasks.iter().map(|t| t.store()).collect(),
+            completed_tasks: completed_tasks.iter().map(|task| task.store()).collect(),
             retained: retained
                 .iter()
                 .map(|(at, status)| proto::framework::Retained {
@@ -197,16 +198,16 @@ impl Stored<proto::Framework> for Framework {
 
     fn load(message: proto::Framework) -> Result<Self, StoredError> {
         let phase = match required_oneof(message.phase, "Framework.phase")? {
-            proto::framework::Phase::Subscribed(p) => FrameworkPhase::Subscribed {
-                stream: StreamId(load_u128(&p.stream, "Framework.Subscribed.stream")?),
+            proto::framework::Phase::Subscribed(phase) => FrameworkPhase::Subscribed {
+                stream: StreamId(load_u128(&phase.stream, "Framework.Subscribed.stream")?),
             },
-            proto::framework::Phase::Disconnected(p) => FrameworkPhase::Disconnected {
-                since: ClusterTime(p.since_ms),
-                deadline: ClusterTime(p.deadline_ms),
+            proto::framework::Phase::Disconnected(phase) => FrameworkPhase::Disconnected {
+                since: ClusterTime(phase.since_ms),
+                deadline: ClusterTime(phase.deadline_ms),
             },
         };
         Ok(Self {
-            id: id(message.id, "Framework.id")?,
+            id: load_id(message.id, "Framework.id")?,
             spec: FrameworkSpec::load(required(message.spec, "Framework.spec")?)?,
             suppressed: load_roles(message.suppressed, "Framework.suppressed")?,
             described: message.described,
@@ -223,7 +224,7 @@ impl Stored<proto::Framework> for Framework {
             completed_tasks: message
                 .completed_tasks
                 .into_iter()
-                .map(|t| Task::load(t).map(Arc::new))
+                .map(|task| Task::load(task).map(Arc::new))
                 .collect::<Result<_, _>>()?,
             retained: message
                 .retained
@@ -233,10 +234,10 @@ impl Stored<proto::Framework> for Framework {
             refused_operations: message
                 .refused_operations
                 .into_iter()
-                .map(|m| {
-                    let id = m.id;
-                    let message = m.message;
-                    (ClusterTime(m.at_ms), RefusedOperation { id, message })
+                .map(|refused| {
+                    let id = refused.id;
+                    let message = refused.message;
+                    (ClusterTime(refused.at_ms), RefusedOperation { id, message })
                 })
                 .collect(),
         })
@@ -248,7 +249,7 @@ fn load_filters(
 ) -> Result<OrdMap<AgentId, Vec<Filter>>, StoredError> {
     let mut filters = OrdMap::new();
     for message in messages {
-        let agent = id(message.agent, "Framework.AgentFilters.agent")?;
+        let agent = load_id(message.agent, "Framework.AgentFilters.agent")?;
         if filters.insert(agent, load_all(message.filters)?).is_some() {
             return Err(StoredError::malformed(
                 "Framework.filters",

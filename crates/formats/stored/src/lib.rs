@@ -12,6 +12,7 @@
 mod access;
 mod agent;
 mod command;
+mod digest;
 mod document;
 mod executor;
 mod framework;
@@ -29,9 +30,10 @@ mod task;
 mod term;
 mod verdict;
 
+pub use digest::{DIGEST_VERSION, RunningDigest, StateDigester, state_digest};
 pub use proposal::{COMMAND_MIN_READER_VERSION, COMMAND_VERSION, decode_proposal, encode_proposal};
 pub use regency_stored_field::StoredError;
 pub use state::{
-    DIGEST_VERSION, RunningDigest, STATE_MIN_READER_VERSION, STATE_READER_VERSION, STATE_VERSION,
-    StateDigester, decode_state, encode_state, state_digest, write_state,
+    STATE_MIN_READER_VERSION, STATE_READER_VERSION, STATE_VERSION, decode_state, encode_state,
+    write_state,
 };

@@ -4,7 +4,7 @@ use imbl::OrdMap;
 use regency_state::model::{
     Drain, DrainProgress, InverseAnswer, InverseOffer, MachineId, MaintenanceWindow, Unavailability,
 };
-use regency_stored_field::{Stored, StoredError, id, load_all, required, store_all};
+use regency_stored_field::{Stored, StoredError, load_all, load_id, required, store_all};
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId, OfferId, WallTime};
 
 use crate::proto;
@@ -65,7 +65,7 @@ impl Stored<proto::InverseOffer> for InverseOffer {
             framework: self.framework.as_str().to_owned(),
             agent: self.agent.as_str().to_owned(),
             unavailability: Some(self.unavailability.store()),
-            deadline_ms: self.deadline.map(|t| t.0),
+            deadline_ms: self.deadline.map(|time| time.0),
             made_wall_ms: self.made.0,
         }
     }
@@ -74,8 +74,8 @@ impl Stored<proto::InverseOffer> for InverseOffer {
         let when = required(message.unavailability, "InverseOffer.unavailability")?;
         Ok(Self {
             id: OfferId(message.id),
-            framework: id(message.framework, "InverseOffer.framework")?,
-            agent: id(message.agent, "InverseOffer.agent")?,
+            framework: load_id(message.framework, "InverseOffer.framework")?,
+            agent: load_id(message.agent, "InverseOffer.agent")?,
             unavailability: Unavailability::load(when)?,
             deadline: message.deadline_ms.map(ClusterTime),
             made: WallTime(message.made_wall_ms),
@@ -93,7 +93,7 @@ impl Stored<proto::agent::Drain> for Drain {
         } = self;
         proto::agent::Drain {
             drained: *progress == DrainProgress::Drained,
-            max_grace_ms: max_grace.map(|g| g.0),
+            max_grace_ms: max_grace.map(|grace| grace.0),
             mark_gone: *mark_gone,
             since_wall_ms: since.0,
         }
@@ -137,7 +137,7 @@ pub(crate) fn load_answers(
             wall: WallTime(message.wall_ms),
             until: ClusterTime(message.until_ms),
         };
-        let framework = id(message.framework, "Agent.Answer.framework")?;
+        let framework = load_id(message.framework, "Agent.Answer.framework")?;
         if answers.insert(framework, answer).is_some() {
             return Err(StoredError::malformed(
                 "Agent.answers",
@@ -156,6 +156,6 @@ pub(crate) fn store_gone(agent: &AgentId, at: ClusterTime) -> proto::GoneAgent {
 }
 
 pub(crate) fn load_gone(message: proto::GoneAgent) -> Result<(AgentId, ClusterTime), StoredError> {
-    let agent = id(message.agent, "GoneAgent.agent")?;
+    let agent = load_id(message.agent, "GoneAgent.agent")?;
     Ok((agent, ClusterTime(message.at_ms)))
 }

@@ -3,7 +3,7 @@
 use regency_resources::Resources;
 use regency_state::Verdict;
 use regency_state::model::{ConsumedOffer, Consumption, Offer};
-use regency_stored_field::{Stored, StoredError, id, required, required_oneof};
+use regency_stored_field::{Stored, StoredError, load_id, required, required_oneof};
 use regency_types::{ClusterTime, OfferId, WallTime};
 
 use crate::proto;
@@ -16,7 +16,7 @@ impl Stored<proto::Offer> for Offer {
             role: self.role.clone(),
             agent: self.agent.as_str().to_owned(),
             resources: Some(self.resources.store()),
-            deadline_ms: self.deadline.map(|t| t.0),
+            deadline_ms: self.deadline.map(|time| time.0),
             made_wall_ms: self.made.0,
         }
     }
@@ -24,9 +24,9 @@ impl Stored<proto::Offer> for Offer {
     fn load(message: proto::Offer) -> Result<Self, StoredError> {
         Ok(Self {
             id: OfferId(message.id),
-            framework: id(message.framework, "Offer.framework")?,
+            framework: load_id(message.framework, "Offer.framework")?,
             role: message.role,
-            agent: id(message.agent, "Offer.agent")?,
+            agent: load_id(message.agent, "Offer.agent")?,
             resources: Resources::load(required(message.resources, "Offer.resources")?)?,
             deadline: message.deadline_ms.map(ClusterTime),
             made: WallTime(message.made_wall_ms),
@@ -61,14 +61,14 @@ pub(crate) fn load_consumed(
         stored::Consumption::Rescinded(_) => Consumption::Rescinded,
     };
     let consumed = ConsumedOffer {
-        framework: id(message.framework, "ConsumedOffer.framework")?,
+        framework: load_id(message.framework, "ConsumedOffer.framework")?,
         consumption,
     };
     Ok((OfferId(message.offer), consumed))
 }
 
 pub(crate) fn store_offer_ids(offers: &[OfferId]) -> Vec<u64> {
-    offers.iter().map(|o| o.0).collect()
+    offers.iter().map(|id| id.0).collect()
 }
 
 pub(crate) fn load_offer_ids(offers: Vec<u64>) -> Vec<OfferId> {

@@ -1,7 +1,7 @@
 //! Stored protobuf form of finished offer operations whose status is not yet acknowledged.
 
 use regency_state::model::FinishedOperation;
-use regency_stored_field::{Stored, StoredError, id, load_u128, store_u128};
+use regency_stored_field::{Stored, StoredError, load_id, load_u128, store_u128};
 use regency_types::{OperationKey, UpdateUuid};
 
 use crate::proto;
@@ -26,10 +26,10 @@ impl Stored<proto::FinishedOperation> for FinishedOperation {
     fn load(message: proto::FinishedOperation) -> Result<Self, StoredError> {
         Ok(Self {
             key: OperationKey {
-                framework: id(message.framework, "FinishedOperation.framework")?,
-                operation: id(message.operation, "FinishedOperation.operation")?,
+                framework: load_id(message.framework, "FinishedOperation.framework")?,
+                operation: load_id(message.operation, "FinishedOperation.operation")?,
             },
-            agent: id(message.agent, "FinishedOperation.agent")?,
+            agent: load_id(message.agent, "FinishedOperation.agent")?,
             uuid: UpdateUuid(load_u128(&message.uuid, "FinishedOperation.uuid")?),
             info: message.info,
         })

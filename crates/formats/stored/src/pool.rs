@@ -6,7 +6,7 @@
 use regency_resources::{Milli, Resources};
 use regency_state::model::{Claim, ClaimPart, PoolPolicy, Pricing, RoleConfig};
 use regency_state::{ClaimChange, ClaimRequest, UpdatePool};
-use regency_stored_field::{Stored, StoredError, id, required, required_oneof};
+use regency_stored_field::{Stored, StoredError, load_id, required, required_oneof};
 use regency_types::{AgentId, ClusterTime, DurationMs, OfferId};
 
 use crate::proto;
@@ -19,11 +19,11 @@ impl Stored<proto::PoolPolicy> for PoolPolicy {
             lend: self.lend,
             lend_after_ms: self.lend_after.0,
             min_run_time_ms: self.min_run_time.0,
-            pricing: self.pricing.map(|it| proto::pool_policy::Pricing {
-                floor: it.floor.0,
-                cap: it.cap.0,
-                mem_rate: it.mem_rate.0,
-                gpu_rate: it.gpu_rate.0,
+            pricing: self.pricing.map(|pricing| proto::pool_policy::Pricing {
+                floor: pricing.floor.0,
+                cap: pricing.cap.0,
+                mem_rate: pricing.mem_rate.0,
+                gpu_rate: pricing.gpu_rate.0,
             }),
         }
     }
@@ -34,11 +34,11 @@ impl Stored<proto::PoolPolicy> for PoolPolicy {
             lend: message.lend,
             lend_after: DurationMs(message.lend_after_ms),
             min_run_time: DurationMs(message.min_run_time_ms),
-            pricing: message.pricing.map(|it| Pricing {
-                floor: Milli(it.floor),
-                cap: Milli(it.cap),
-                mem_rate: Milli(it.mem_rate),
-                gpu_rate: Milli(it.gpu_rate),
+            pricing: message.pricing.map(|pricing| Pricing {
+                floor: Milli(pricing.floor),
+                cap: Milli(pricing.cap),
+                mem_rate: Milli(pricing.mem_rate),
+                gpu_rate: Milli(pricing.gpu_rate),
             }),
         })
     }
@@ -84,7 +84,7 @@ impl Stored<proto::Claim> for Claim {
             assured: self.is_assured,
             expires_ms: self.expires.0,
             parts: parts
-                .map(|(agent, it)| store_part(agent, &it.resources, it.offer))
+                .map(|(agent, part)| store_part(agent, &part.resources, part.offer))
                 .collect(),
         }
     }
@@ -101,11 +101,11 @@ impl Stored<proto::Claim> for Claim {
                 resources: Resources::load(required(part.resources, "Claim.parts.resources")?)?,
                 offer: part.offer.map(OfferId),
             };
-            Ok((id(part.agent, "Claim.parts.agent")?, loaded))
+            Ok((load_id(part.agent, "Claim.parts.agent")?, loaded))
         };
         Ok(Self {
             owner: message.owner,
-            framework: id(message.framework, "Claim.framework")?,
+            framework: load_id(message.framework, "Claim.framework")?,
             role: message.role,
             is_assured: message.assured,
             expires: ClusterTime(message.expires_ms),
@@ -130,7 +130,7 @@ impl Stored<proto::ClaimChange> for ClaimChange {
                 parts: request
                     .resources
                     .iter()
-                    .map(|(agent, it)| store_part(agent, it, None))
+                    .map(|(agent, resources)| store_part(agent, resources, None))
                     .collect(),
             }),
             Self::Offer(owner) => Change::Offer(owner.clone()),
@@ -154,7 +154,7 @@ impl Stored<proto::ClaimChange> for ClaimChange {
                         resources: claim
                             .parts
                             .into_iter()
-                            .map(|(agent, it)| (agent, it.resources))
+                            .map(|(agent, part)| (agent, part.resources))
                             .collect(),
                     })
                 }

@@ -49,21 +49,21 @@ pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, StoredError> {
 
 /// Checks that a reader of `reader_version` understands a message that declares these versions.
 pub(crate) fn check_version(
-    what: &'static str,
-    field: &'static str,
+    message_name: &'static str,
+    version_field: &'static str,
     version: u32,
     min_reader_version: u32,
     reader_version: u32,
 ) -> Result<(), StoredError> {
     if min_reader_version == 0 || min_reader_version > version {
         return Err(StoredError::malformed(
-            field,
+            version_field,
             format!("version {version} with least reader {min_reader_version}"),
         ));
     }
     if min_reader_version > reader_version {
         return Err(StoredError::TooNew {
-            what,
+            what: message_name,
             min_reader_version,
             reader_version,
         });

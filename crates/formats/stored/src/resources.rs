@@ -21,14 +21,15 @@ const RECENT_MAX: usize = 32;
 thread_local! {
     /// Resources that were loaded recently, by their cpus, mem, disk and gpus. Tasks come in few sizes, and equal ones
     /// share one allocation, which is larger than the rest of a task's record.
-    static RECENT: RefCell<VecDeque<([u64; 4], Resources)>> = const { RefCell::new(VecDeque::new()) };
+    static RECENTLY_LOADED: RefCell<VecDeque<([u64; 4], Resources)>> = const { RefCell::new(VecDeque::new()) };
 }
 
 impl Stored<proto::Resources> for Resources {
     fn store(&self) -> proto::Resources {
         let mut message = proto::Resources::default();
         for entry in self.entries() {
-            if !store_plain(entry, &mut message) {
+            let is_stored = store_in_own_field(entry, &mut message);
+            if !is_stored {
                 message.others.push(entry.store());
             }
         }
@@ -36,12 +37,12 @@ impl Stored<proto::Resources> for Resources {
     }
 
     fn load(message: proto::Resources) -> Result<Self, StoredError> {
-        let is_common = message.ports.is_none() && message.others.is_empty();
-        if !is_common {
+        let is_cacheable = message.ports.is_none() && message.others.is_empty();
+        if !is_cacheable {
             return load_uncached(message);
         }
         let amounts = [message.cpus, message.mem, message.disk, message.gpus];
-        RECENT.with_borrow_mut(|recent| {
+        RECENTLY_LOADED.with_borrow_mut(|recent| {
             if let Some((_, known)) = recent.iter().find(|(known, _)| *known == amounts) {
                 return Ok(known.clone());
             }
@@ -75,14 +76,14 @@ fn load_uncached(message: proto::Resources) -> Result<Resources, StoredError> {
 }
 
 /// Writes the entry to its own field; `false` when it has none.
-fn store_plain(entry: &Resource, message: &mut proto::Resources) -> bool {
+fn store_in_own_field(entry: &Resource, message: &mut proto::Resources) -> bool {
     let Resource { key, value, copies } = entry;
-    let decorated = !key.reservations.is_empty()
+    let has_properties = !key.reservations.is_empty()
         || key.disk.is_some()
         || key.provider_id.is_some()
         || key.revocable
         || key.shared;
-    if decorated || *copies != 1 {
+    if has_properties || *copies != 1 {
         return false;
     }
     match (key.name.as_str(), value) {
@@ -121,7 +122,10 @@ fn load_milli(amount: u64, field: &'static str) -> Result<Milli, StoredError> {
 
 fn store_ranges(ranges: &Ranges) -> proto::Ranges {
     proto::Ranges {
-        bounds: ranges.iter().flat_map(|r| [r.begin, r.end]).collect(),
+        bounds: ranges
+            .iter()
+            .flat_map(|range| [range.begin, range.end])
+            .collect(),
     }
 }
 
@@ -207,7 +211,10 @@ fn store_labels(labels: &[(String, Option<String>)]) -> Vec<proto::Label> {
 }
 
 fn load_labels(labels: Vec<proto::Label>) -> Vec<(String, Option<String>)> {
-    labels.into_iter().map(|l| (l.key, l.value)).collect()
+    labels
+        .into_iter()
+        .map(|label| (label.key, label.value))
+        .collect()
 }
 
 impl Stored<proto::Reservation> for Reservation {
@@ -246,14 +253,17 @@ impl Stored<proto::Reservation> for Reservation {
 impl Stored<proto::Disk> for DiskInfo {
     fn store(&self) -> proto::Disk {
         proto::Disk {
-            persistence: self.persistence.as_ref().map(|p| proto::disk::Persistence {
-                id: p.id.clone(),
-                principal: p.principal.clone(),
-            }),
-            volume: self.volume.as_ref().map(|v| proto::disk::Volume {
-                container_path: v.container_path.clone(),
-                host_path: v.host_path.clone(),
-                mode: match v.mode {
+            persistence: self
+                .persistence
+                .as_ref()
+                .map(|persistence| proto::disk::Persistence {
+                    id: persistence.id.clone(),
+                    principal: persistence.principal.clone(),
+                }),
+            volume: self.volume.as_ref().map(|volume| proto::disk::Volume {
+                container_path: volume.container_path.clone(),
+                host_path: volume.host_path.clone(),
+                mode: match volume.mode {
                     VolumeMode::ReadWrite => proto::disk::VolumeMode::ReadWrite,
                     VolumeMode::ReadOnly => proto::disk::VolumeMode::ReadOnly,
                 }
@@ -281,9 +291,9 @@ impl Stored<proto::Disk> for DiskInfo {
             }),
         };
         Ok(Self {
-            persistence: message.persistence.map(|p| Persistence {
-                id: p.id,
-                principal: p.principal,
+            persistence: message.persistence.map(|persistence| Persistence {
+                id: persistence.id,
+                principal: persistence.principal,
             }),
             volume,
             source: message.source.map(DiskSource::load).transpose()?,

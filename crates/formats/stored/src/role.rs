@@ -8,7 +8,7 @@ use regency_stored_field::{Stored, StoredError};
 
 use crate::proto;
 
-fn amount(name: &str, amount: Milli) -> proto::Amount {
+fn store_amount(name: &str, amount: Milli) -> proto::Amount {
     proto::Amount {
         name: name.to_owned(),
         amount: amount.0,
@@ -17,12 +17,13 @@ fn amount(name: &str, amount: Milli) -> proto::Amount {
 
 pub(crate) fn store_guarantees(guarantees: &Quantities) -> Vec<proto::Amount> {
     let all = guarantees.iter();
-    all.map(|(name, milli)| amount(name, milli)).collect()
+    all.map(|(name, milli)| store_amount(name, milli)).collect()
 }
 
 pub(crate) fn store_limits(limits: &BTreeMap<String, Milli>) -> Vec<proto::Amount> {
     let all = limits.iter();
-    all.map(|(name, milli)| amount(name, *milli)).collect()
+    all.map(|(name, milli)| store_amount(name, *milli))
+        .collect()
 }
 
 /// A guarantee of zero is never stored, so amounts must be positive.

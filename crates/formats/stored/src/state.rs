@@ -1,4 +1,4 @@
-//! Encoding and decoding of snapshots of the replicated state, and its digests.
+//! Encoding and decoding of snapshots of the replicated state.
 //!
 //! Records are written one by one, each made into a message and dropped again, so that a snapshot
 //! of a big state needs no second copy of it in memory. The bytes are those of one `State`
@@ -12,10 +12,9 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost::encoding::{WireType, encode_key};
 use regency_state::model::{Agent, Framework, Offer, Task};
-use regency_state::{Counters, DiffSide, FEATURE_LEVEL_FIRST, Part, Parts, State, TermRecord};
+use regency_state::{Counters, FEATURE_LEVEL_FIRST, Part, Parts, State, TermRecord};
 use regency_stored_field::{Stored, StoredError, load_all, load_u128, required, store_u128};
 use regency_types::{ClusterId, ClusterTime, OfferId, WallTime};
-use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use crate::access::store_owner;
 use crate::maintenance::{load_gone, store_gone};
@@ -36,10 +35,6 @@ const STATE_VERSION_WITH_ANCESTORS: u32 = 2;
 const STATE_VERSION_WITH_LEVEL: u32 = 3;
 /// The highest version that is read.
 pub const STATE_READER_VERSION: u32 = STATE_VERSION_WITH_LEVEL;
-
-/// The version of what [`RunningDigest`] gives. Whatever gives another digest for a state needs a higher one:
-/// those of different versions are not compared.
-pub const DIGEST_VERSION: u32 = 2;
 
 /// Field numbers of the repeated fields of `State`.
 mod tag {
@@ -72,78 +67,6 @@ pub fn encode_state(state: &State) -> Vec<u8> {
     bytes
 }
 
-/// A digest over [`encode_state`] and the version, by which a stored state is known again. Not a proof
-/// against an adversary.
-#[must_use]
-pub fn state_digest(state: &State) -> u128 {
-    let mut digester = StateDigester::default();
-    write_state(state, |piece| digester.update(piece));
-    digester.finish()
-}
-
-/// Computes [`state_digest`] from the pieces of [`write_state`], for a caller that writes a state and needs its digest
-/// from the same pass.
-pub struct StateDigester(Xxh3Default);
-
-impl std::fmt::Debug for StateDigester {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StateDigester").finish_non_exhaustive()
-    }
-}
-
-impl Default for StateDigester {
-    fn default() -> Self {
-        let mut hasher = Xxh3Default::new();
-        hasher.update(&STATE_VERSION.to_le_bytes());
-        Self(hasher)
-    }
-}
-
-impl StateDigester {
-    /// Takes the next piece; where pieces are cut does not matter.
-    pub fn update(&mut self, piece: &[u8]) {
-        self.0.update(piece);
-    }
-
-    /// The digest of the state that was given.
-    #[must_use]
-    pub fn finish(&self) -> u128 {
-        self.0.digest128()
-    }
-}
-
-/// The digests of states that follow each other, by which masters find out that they differ. The digest
-/// of a state has nothing to do with those before it, but costs only what changed since the last one.
-///
-/// It is made of the sum of the digests of all records, which is no proof against an adversary.
-#[derive(Debug, Default)]
-pub struct RunningDigest {
-    /// The state that was digested last.
-    state: State,
-    /// The wrapping sum of the digests of its parts.
-    parts: u128,
-}
-
-impl RunningDigest {
-    /// The digest of the next state.
-    pub fn digest(&mut self, state: State) -> u128 {
-        let mut buffer = Vec::new();
-        state.parts_since(&self.state, |side, part| {
-            buffer.clear();
-            append(part, &mut buffer);
-            let digest = xxh3_128(&buffer);
-            self.parts = match side {
-                DiffSide::Before => self.parts.wrapping_sub(digest),
-                DiffSide::After => self.parts.wrapping_add(digest),
-            };
-        });
-        let mut whole = head(&state);
-        whole.extend_from_slice(&self.parts.to_be_bytes());
-        self.state = state;
-        xxh3_128(&whole)
-    }
-}
-
 /// The state that was stored.
 ///
 /// # Errors
@@ -164,19 +87,20 @@ pub fn decode_state(bytes: &[u8]) -> Result<State, StoredError> {
 /// Gives the bytes of [`encode_state`] in pieces, so that a big state needs no second copy in
 /// memory.
 pub fn write_state(state: &State, mut sink: impl FnMut(&[u8])) {
-    sink(&head(state));
+    sink(&encode_head(state));
     let mut buffer = Vec::new();
+    // The difference from an empty state is every part.
     state.parts_since(&State::default(), |_, part| {
         buffer.clear();
-        append(part, &mut buffer);
+        append_part(part, &mut buffer);
         sink(&buffer);
     });
 }
 
 /// The encoding of all that is not a part.
-fn head(state: &State) -> Vec<u8> {
-    let raised = state.feature_level() > FEATURE_LEVEL_FIRST;
-    let (version, min_reader_version) = if raised {
+pub(crate) fn encode_head(state: &State) -> Vec<u8> {
+    let is_level_raised = state.feature_level() > FEATURE_LEVEL_FIRST;
+    let (version, min_reader_version) = if is_level_raised {
         (STATE_VERSION_WITH_LEVEL, STATE_VERSION_WITH_LEVEL)
     } else if state.ancestors().next().is_some() {
         (STATE_VERSION_WITH_ANCESTORS, STATE_VERSION_WITH_ANCESTORS)
@@ -191,7 +115,11 @@ fn head(state: &State) -> Vec<u8> {
         wall_ms: state.wall().0,
         term: state.term().map(Stored::store),
         counters: Some(state.counters().store()),
-        feature_level: if raised { state.feature_level() } else { 0 },
+        feature_level: if is_level_raised {
+            state.feature_level()
+        } else {
+            0
+        },
         documents_version: state.documents_version(),
         ..proto::State::default()
     };
@@ -199,7 +127,7 @@ fn head(state: &State) -> Vec<u8> {
 }
 
 /// Adds a part as a field of `State`.
-fn append(part: Part<'_>, to: &mut Vec<u8>) {
+pub(crate) fn append_part(part: Part<'_>, to: &mut Vec<u8>) {
     let mut field = |tag, message: &dyn AppendField| message.append(tag, to);
     match part {
         Part::Agent(agent) => field(tag::AGENTS, &agent.store()),
@@ -290,7 +218,7 @@ fn load_parts(message: proto::State) -> Result<Parts, StoredError> {
 }
 
 /// Lets tasks and offers share the ids of their agents and frameworks, as they did in the state
-/// that was stored: there are far more of them.
+/// that was stored: tasks and offers are numerous, so this saves many allocations.
 fn share_ids(agents: &[Agent], frameworks: &[Framework], tasks: &mut [Task], offers: &mut [Offer]) {
     let agents: BTreeSet<_> = agents.iter().map(|a| &a.id).collect();
     let frameworks: BTreeSet<_> = frameworks.iter().map(|f| &f.id).collect();
@@ -312,9 +240,9 @@ fn share_ids(agents: &[Agent], frameworks: &[Framework], tasks: &mut [Task], off
     }
 }
 
-/// Each kind is in strictly ascending order, so that no record silently takes another's place.
+/// Rules out duplicates: the keys of each kind of record must be strictly ascending, and the epochs of agents distinct.
 fn check_order(parts: &Parts) -> Result<(), StoredError> {
-    fn ascending<K: Ord>(
+    fn check_ascending<K: Ord>(
         field: &'static str,
         keys: impl Iterator<Item = K>,
     ) -> Result<(), StoredError> {
@@ -327,30 +255,30 @@ fn check_order(parts: &Parts) -> Result<(), StoredError> {
             ))
         }
     }
-    ascending("State.agents", parts.agents.iter().map(|a| &a.id))?;
-    ascending("State.frameworks", parts.frameworks.iter().map(|f| &f.id))?;
-    ascending("State.tasks", parts.tasks.iter().map(|t| &t.key))?;
-    ascending("State.offers", parts.offers.iter().map(|o| o.id))?;
-    ascending(
+    check_ascending("State.agents", parts.agents.iter().map(|a| &a.id))?;
+    check_ascending("State.frameworks", parts.frameworks.iter().map(|f| &f.id))?;
+    check_ascending("State.tasks", parts.tasks.iter().map(|t| &t.key))?;
+    check_ascending("State.offers", parts.offers.iter().map(|o| o.id))?;
+    check_ascending(
         "State.consumed",
         parts.consumed.iter().map(|(id, _): &(OfferId, _)| *id),
     )?;
-    ascending("State.operations", parts.operations.iter().map(|o| &o.key))?;
-    ascending("State.roles", parts.roles.iter().map(|c| &c.role))?;
+    check_ascending("State.operations", parts.operations.iter().map(|o| &o.key))?;
+    check_ascending("State.roles", parts.roles.iter().map(|c| &c.role))?;
     let gone = parts.gone.iter();
-    ascending("State.gone", gone.map(|(agent, _)| agent))?;
-    ascending("State.down_machines", parts.down_machines.iter())?;
+    check_ascending("State.gone", gone.map(|(agent, _)| agent))?;
+    check_ascending("State.down_machines", parts.down_machines.iter())?;
     let inverse = parts.inverse_offers.iter();
-    ascending("State.inverse_offers", inverse.map(|o| o.id))?;
-    ascending(
+    check_ascending("State.inverse_offers", inverse.map(|o| o.id))?;
+    check_ascending(
         "State.hashes",
         parts.hashes.iter().map(|h| (h.index, h.schema, h.node)),
     )?;
     let changes = parts.leader_changes.iter();
-    ascending("State.leader_changes", changes.map(|change| change.term))?;
-    ascending("State.owners", parts.owners.iter().map(|o| &o.owned))?;
-    ascending("State.documents", parts.documents.iter().map(|d| &d.key))?;
-    ascending("State.claims", parts.claims.iter().map(|c| &c.owner))?;
+    check_ascending("State.leader_changes", changes.map(|change| change.term))?;
+    check_ascending("State.owners", parts.owners.iter().map(|o| &o.owned))?;
+    check_ascending("State.documents", parts.documents.iter().map(|d| &d.key))?;
+    check_ascending("State.claims", parts.claims.iter().map(|c| &c.owner))?;
     let epochs: BTreeSet<_> = parts.agents.iter().map(|a| a.epoch).collect();
     if epochs.len() != parts.agents.len() {
         return Err(StoredError::malformed(

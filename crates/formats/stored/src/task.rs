@@ -5,8 +5,8 @@ use regency_state::model::{
     MasterStatus, PendingKill, StatusReason, StatusRecord, Task, TaskExecutor, UnackedUpdate,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_all, load_task_state, load_u128, optional_id,
-    optional_task_state, required, store_all, store_task_state, store_u128,
+    Stored, StoredError, load_all, load_id, load_optional_id, load_optional_task_state,
+    load_task_state, load_u128, required, store_all, store_task_state, store_u128,
 };
 use regency_types::{ClusterTime, DurationMs, Generation, TaskKey, UpdateUuid, WallTime};
 
@@ -22,8 +22,8 @@ impl Stored<proto::TaskKey> for TaskKey {
 
     fn load(message: proto::TaskKey) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "TaskKey.framework")?,
-            task: id(message.task, "TaskKey.task")?,
+            framework: load_id(message.framework, "TaskKey.framework")?,
+            task: load_id(message.task, "TaskKey.task")?,
         })
     }
 }
@@ -97,14 +97,14 @@ impl Stored<proto::Task> for Task {
             launch_seq: *launch_seq,
             state: store_task_state(*state),
             state_before_unreachable: state_before_unreachable.map_or(0, store_task_state),
-            unreachable_wall_ms: unreachable.map(|w| w.0),
+            unreachable_wall_ms: unreachable.map(|time| time.0),
             status: status.clone(),
             task_seq: *task_seq,
             unacked: unacked.as_ref().map(Stored::store),
-            kill: kill.as_ref().map(|k| proto::task::Kill {
-                grace_ms: k.grace.map(|g| g.0),
-                command_seq: k.command_seq,
-                signal_at_ms: k.signal_at.map(|time| time.0),
+            kill: kill.as_ref().map(|kill| proto::task::Kill {
+                grace_ms: kill.grace.map(|grace| grace.0),
+                command_seq: kill.command_seq,
+                signal_at_ms: kill.signal_at.map(|time| time.0),
             }),
             statuses: store_all(statuses),
             launched_ms: launched.0,
@@ -116,11 +116,11 @@ impl Stored<proto::Task> for Task {
     fn load(message: proto::Task) -> Result<Self, StoredError> {
         Ok(Self {
             key: TaskKey {
-                framework: id(message.framework, "Task.framework")?,
-                task: id(message.task, "Task.task")?,
+                framework: load_id(message.framework, "Task.framework")?,
+                task: load_id(message.task, "Task.task")?,
             },
             generation: Generation(message.generation),
-            agent: id(message.agent, "Task.agent")?,
+            agent: load_id(message.agent, "Task.agent")?,
             role: message.role,
             name: message.name,
             info: message.info,
@@ -128,7 +128,7 @@ impl Stored<proto::Task> for Task {
             executor: message.executor.map(TaskExecutor::load).transpose()?,
             launch_seq: message.launch_seq,
             state: load_task_state(message.state, "Task.state")?,
-            state_before_unreachable: optional_task_state(
+            state_before_unreachable: load_optional_task_state(
                 message.state_before_unreachable,
                 "Task.state_before_unreachable",
             )?,
@@ -137,10 +137,10 @@ impl Stored<proto::Task> for Task {
             task_seq: message.task_seq,
             unacked: message.unacked.map(UnackedUpdate::load).transpose()?,
             lost: message.lost,
-            kill: message.kill.map(|k| PendingKill {
-                grace: k.grace_ms.map(DurationMs),
-                command_seq: k.command_seq,
-                signal_at: k.signal_at_ms.map(ClusterTime),
+            kill: message.kill.map(|kill| PendingKill {
+                grace: kill.grace_ms.map(DurationMs),
+                command_seq: kill.command_seq,
+                signal_at: kill.signal_at_ms.map(ClusterTime),
             }),
             statuses: load_all(message.statuses)?,
             launched: ClusterTime(message.launched_ms),
@@ -187,11 +187,11 @@ impl Stored<proto::MasterStatus> for MasterStatus {
     fn store(&self) -> proto::MasterStatus {
         proto::MasterStatus {
             task_id: self.task_id.clone(),
-            agent: self.agent.as_ref().map(|a| a.as_str().to_owned()),
+            agent: self.agent.as_ref().map(|agent| agent.as_str().to_owned()),
             state: store_task_state(self.state),
             reason: store_reason(self.reason).into(),
             message: self.message.clone(),
-            unreachable_wall_ms: self.unreachable.map(|w| w.0),
+            unreachable_wall_ms: self.unreachable.map(|time| time.0),
         }
     }
 
@@ -199,7 +199,7 @@ impl Stored<proto::MasterStatus> for MasterStatus {
         Ok(Self {
             reason: load_reason(message.reason())?,
             task_id: message.task_id,
-            agent: optional_id(message.agent, "MasterStatus.agent")?,
+            agent: load_optional_id(message.agent, "MasterStatus.agent")?,
             state: load_task_state(message.state, "MasterStatus.state")?,
             message: message.message,
             unreachable: message.unreachable_wall_ms.map(WallTime),

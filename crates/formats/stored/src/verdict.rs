@@ -1,7 +1,7 @@
 //! Stored protobuf form of verdicts (the outcome or refusal of a command), which are kept with consumed offers.
 
 use regency_state::{Outcome, Refusal, Verdict};
-use regency_stored_field::{Stored, StoredError, id, load_all, required_oneof, store_all};
+use regency_stored_field::{Stored, StoredError, load_all, load_id, required_oneof, store_all};
 
 use crate::offer::{load_offer_ids, store_offer_ids};
 use crate::proto;
@@ -26,28 +26,26 @@ impl Stored<proto::Verdict> for Verdict {
 
 impl Stored<proto::Outcome> for Outcome {
     fn store(&self) -> proto::Outcome {
-        use proto::outcome::{self as stored, Outcome as Choice};
+        use proto::outcome::{self as stored, Outcome as Proto};
         let outcome = match self {
-            Self::Done => Choice::Done(stored::Nothing {}),
-            Self::AgentRegistered { agent } => Choice::AgentRegistered(agent.as_str().to_owned()),
-            Self::ReportsApplied { report_seq } => Choice::ReportsApplied(*report_seq),
-            Self::Subscribed { framework } => Choice::Subscribed(framework.as_str().to_owned()),
-            Self::OffersIssued { offers, n_skipped } => {
-                Choice::OffersIssued(stored::OffersIssued {
-                    offers: store_offer_ids(offers),
-                    n_skipped: *n_skipped,
-                })
-            }
+            Self::Done => Proto::Done(stored::Nothing {}),
+            Self::AgentRegistered { agent } => Proto::AgentRegistered(agent.as_str().to_owned()),
+            Self::ReportsApplied { report_seq } => Proto::ReportsApplied(*report_seq),
+            Self::Subscribed { framework } => Proto::Subscribed(framework.as_str().to_owned()),
+            Self::OffersIssued { offers, n_skipped } => Proto::OffersIssued(stored::OffersIssued {
+                offers: store_offer_ids(offers),
+                n_skipped: *n_skipped,
+            }),
             Self::Accepted {
                 n_launched,
                 n_refused,
-            } => Choice::Accepted(stored::Accepted {
+            } => Proto::Accepted(stored::Accepted {
                 n_launched: *n_launched,
                 n_refused: *n_refused,
             }),
-            Self::TaskUnknown => Choice::TaskUnknown(stored::Nothing {}),
-            Self::Removed { n } => Choice::Removed(*n),
-            Self::Batch(verdicts) => Choice::Batch(stored::Batch {
+            Self::TaskUnknown => Proto::TaskUnknown(stored::Nothing {}),
+            Self::Removed { n } => Proto::Removed(*n),
+            Self::Batch(verdicts) => Proto::Batch(stored::Batch {
                 verdicts: store_all(verdicts),
             }),
         };
@@ -57,71 +55,71 @@ impl Stored<proto::Outcome> for Outcome {
     }
 
     fn load(message: proto::Outcome) -> Result<Self, StoredError> {
-        use proto::outcome::Outcome as Choice;
+        use proto::outcome::Outcome as Proto;
         Ok(match required_oneof(message.outcome, "Outcome.outcome")? {
-            Choice::Done(_) => Self::Done,
-            Choice::AgentRegistered(agent) => Self::AgentRegistered {
-                agent: id(agent, "Outcome.agent_registered")?,
+            Proto::Done(_) => Self::Done,
+            Proto::AgentRegistered(agent) => Self::AgentRegistered {
+                agent: load_id(agent, "Outcome.agent_registered")?,
             },
-            Choice::ReportsApplied(report_seq) => Self::ReportsApplied { report_seq },
-            Choice::Subscribed(framework) => Self::Subscribed {
-                framework: id(framework, "Outcome.subscribed")?,
+            Proto::ReportsApplied(report_seq) => Self::ReportsApplied { report_seq },
+            Proto::Subscribed(framework) => Self::Subscribed {
+                framework: load_id(framework, "Outcome.subscribed")?,
             },
-            Choice::OffersIssued(m) => Self::OffersIssued {
+            Proto::OffersIssued(m) => Self::OffersIssued {
                 offers: load_offer_ids(m.offers),
                 n_skipped: m.n_skipped,
             },
-            Choice::Accepted(m) => Self::Accepted {
+            Proto::Accepted(m) => Self::Accepted {
                 n_launched: m.n_launched,
                 n_refused: m.n_refused,
             },
-            Choice::TaskUnknown(_) => Self::TaskUnknown,
-            Choice::Removed(n) => Self::Removed { n },
-            Choice::Batch(m) => Self::Batch(load_all(m.verdicts)?),
+            Proto::TaskUnknown(_) => Self::TaskUnknown,
+            Proto::Removed(n) => Self::Removed { n },
+            Proto::Batch(m) => Self::Batch(load_all(m.verdicts)?),
         })
     }
 }
 
 impl Stored<proto::Refusal> for Refusal {
     fn store(&self) -> proto::Refusal {
-        use proto::refusal::{Nothing, Refusal as Choice};
+        use proto::refusal::{Nothing, Refusal as Proto};
         let refusal = match self {
-            Self::WrongCluster => Choice::WrongCluster(Nothing {}),
-            Self::TermOver(term) => Choice::TermOver(*term),
-            Self::AgentUnknown(agent) => Choice::AgentUnknown(agent.as_str().to_owned()),
-            Self::AgentEpochDiffers(agent) => Choice::AgentEpochDiffers(agent.as_str().to_owned()),
-            Self::TotalBelowUsed(what) => Choice::TotalBelowUsed(what.clone()),
-            Self::AgentNotOverdue(agent) => Choice::AgentNotOverdue(agent.as_str().to_owned()),
-            Self::MachineDown(machine) => Choice::MachineDown(machine.clone()),
-            Self::MaintenanceInvalid(why) => Choice::MaintenanceInvalid(why.clone()),
-            Self::AgentScheduled(agent) => Choice::AgentScheduled(agent.as_str().to_owned()),
-            Self::AgentDraining(agent) => Choice::AgentDraining(agent.as_str().to_owned()),
+            Self::WrongCluster => Proto::WrongCluster(Nothing {}),
+            Self::TermOver(term) => Proto::TermOver(*term),
+            Self::AgentUnknown(agent) => Proto::AgentUnknown(agent.as_str().to_owned()),
+            Self::AgentEpochDiffers(agent) => Proto::AgentEpochDiffers(agent.as_str().to_owned()),
+            Self::TotalBelowUsed(reason) => Proto::TotalBelowUsed(reason.clone()),
+            Self::AgentNotOverdue(agent) => Proto::AgentNotOverdue(agent.as_str().to_owned()),
+            Self::MachineDown(machine) => Proto::MachineDown(machine.clone()),
+            Self::MaintenanceInvalid(reason) => Proto::MaintenanceInvalid(reason.clone()),
+            Self::AgentScheduled(agent) => Proto::AgentScheduled(agent.as_str().to_owned()),
+            Self::AgentDraining(agent) => Proto::AgentDraining(agent.as_str().to_owned()),
             Self::AgentNotDeactivated(agent) => {
-                Choice::AgentNotDeactivated(agent.as_str().to_owned())
+                Proto::AgentNotDeactivated(agent.as_str().to_owned())
             }
-            Self::AgentNotEmpty(agent) => Choice::AgentNotEmpty(agent.as_str().to_owned()),
+            Self::AgentNotEmpty(agent) => Proto::AgentNotEmpty(agent.as_str().to_owned()),
             Self::FrameworkUnknown(framework) => {
-                Choice::FrameworkUnknown(framework.as_str().to_owned())
+                Proto::FrameworkUnknown(framework.as_str().to_owned())
             }
-            Self::FrameworkRemoved => Choice::FrameworkRemoved(Nothing {}),
-            Self::PrincipalChanged => Choice::PrincipalChanged(Nothing {}),
-            Self::FieldImmutable(field) => Choice::FieldImmutable(field.clone()),
-            Self::StreamSuperseded => Choice::StreamSuperseded(Nothing {}),
-            Self::DeadlineNotReached => Choice::DeadlineNotReached(Nothing {}),
-            Self::RoleNotSubscribed(role) => Choice::RoleNotSubscribed(role.clone()),
-            Self::OffersInvalid(reason) => Choice::OffersInvalid(reason.clone()),
-            Self::UpdateUnknown => Choice::UpdateUnknown(Nothing {}),
-            Self::RoleConfigInvalid(what) => Choice::RoleConfigInvalid(what.clone()),
-            Self::QuotaOvercommitted(what) => Choice::QuotaOvercommitted(what.clone()),
-            Self::QuotaExceeded(what) => Choice::QuotaExceeded(what.clone()),
-            Self::PoolChanged(what) => Choice::PoolChanged(what.clone()),
-            Self::DocumentChanged(what) => Choice::DocumentChanged(what.clone()),
-            Self::DocumentLimit(what) => Choice::DocumentLimit(what.clone()),
-            Self::QuotaExists(role) => Choice::QuotaExists(role.clone()),
-            Self::QuotaUnknown(role) => Choice::QuotaUnknown(role.clone()),
-            Self::Internal(what) => Choice::Internal(what.clone()),
-            Self::OperationInvalid(what) => Choice::OperationInvalid(what.clone()),
-            Self::ResourcesInUse(what) => Choice::ResourcesInUse(what.clone()),
+            Self::FrameworkRemoved => Proto::FrameworkRemoved(Nothing {}),
+            Self::PrincipalChanged => Proto::PrincipalChanged(Nothing {}),
+            Self::FieldImmutable(field) => Proto::FieldImmutable(field.clone()),
+            Self::StreamSuperseded => Proto::StreamSuperseded(Nothing {}),
+            Self::DeadlineNotReached => Proto::DeadlineNotReached(Nothing {}),
+            Self::RoleNotSubscribed(role) => Proto::RoleNotSubscribed(role.clone()),
+            Self::OffersInvalid(reason) => Proto::OffersInvalid(reason.clone()),
+            Self::UpdateUnknown => Proto::UpdateUnknown(Nothing {}),
+            Self::RoleConfigInvalid(reason) => Proto::RoleConfigInvalid(reason.clone()),
+            Self::QuotaOvercommitted(reason) => Proto::QuotaOvercommitted(reason.clone()),
+            Self::QuotaExceeded(reason) => Proto::QuotaExceeded(reason.clone()),
+            Self::PoolChanged(reason) => Proto::PoolChanged(reason.clone()),
+            Self::DocumentChanged(reason) => Proto::DocumentChanged(reason.clone()),
+            Self::DocumentLimit(reason) => Proto::DocumentLimit(reason.clone()),
+            Self::QuotaExists(role) => Proto::QuotaExists(role.clone()),
+            Self::QuotaUnknown(role) => Proto::QuotaUnknown(role.clone()),
+            Self::Internal(reason) => Proto::Internal(reason.clone()),
+            Self::OperationInvalid(reason) => Proto::OperationInvalid(reason.clone()),
+            Self::ResourcesInUse(reason) => Proto::ResourcesInUse(reason.clone()),
         };
         proto::Refusal {
             refusal: Some(refusal),
@@ -129,54 +127,56 @@ impl Stored<proto::Refusal> for Refusal {
     }
 
     fn load(message: proto::Refusal) -> Result<Self, StoredError> {
-        use proto::refusal::Refusal as Choice;
+        use proto::refusal::Refusal as Proto;
         Ok(match required_oneof(message.refusal, "Refusal.refusal")? {
-            Choice::WrongCluster(_) => Self::WrongCluster,
-            Choice::TermOver(term) => Self::TermOver(term),
-            Choice::AgentUnknown(agent) => Self::AgentUnknown(id(agent, "Refusal.agent_unknown")?),
-            Choice::AgentEpochDiffers(agent) => {
-                Self::AgentEpochDiffers(id(agent, "Refusal.agent_epoch_differs")?)
+            Proto::WrongCluster(_) => Self::WrongCluster,
+            Proto::TermOver(term) => Self::TermOver(term),
+            Proto::AgentUnknown(agent) => {
+                Self::AgentUnknown(load_id(agent, "Refusal.agent_unknown")?)
             }
-            Choice::TotalBelowUsed(what) => Self::TotalBelowUsed(what),
-            Choice::AgentNotOverdue(agent) => {
-                Self::AgentNotOverdue(id(agent, "Refusal.agent_not_overdue")?)
+            Proto::AgentEpochDiffers(agent) => {
+                Self::AgentEpochDiffers(load_id(agent, "Refusal.agent_epoch_differs")?)
             }
-            Choice::MachineDown(machine) => Self::MachineDown(machine),
-            Choice::MaintenanceInvalid(why) => Self::MaintenanceInvalid(why),
-            Choice::AgentScheduled(agent) => {
-                Self::AgentScheduled(id(agent, "Refusal.agent_scheduled")?)
+            Proto::TotalBelowUsed(reason) => Self::TotalBelowUsed(reason),
+            Proto::AgentNotOverdue(agent) => {
+                Self::AgentNotOverdue(load_id(agent, "Refusal.agent_not_overdue")?)
             }
-            Choice::AgentDraining(agent) => {
-                Self::AgentDraining(id(agent, "Refusal.agent_draining")?)
+            Proto::MachineDown(machine) => Self::MachineDown(machine),
+            Proto::MaintenanceInvalid(reason) => Self::MaintenanceInvalid(reason),
+            Proto::AgentScheduled(agent) => {
+                Self::AgentScheduled(load_id(agent, "Refusal.agent_scheduled")?)
             }
-            Choice::AgentNotDeactivated(agent) => {
-                Self::AgentNotDeactivated(id(agent, "Refusal.agent_not_deactivated")?)
+            Proto::AgentDraining(agent) => {
+                Self::AgentDraining(load_id(agent, "Refusal.agent_draining")?)
             }
-            Choice::AgentNotEmpty(agent) => {
-                Self::AgentNotEmpty(id(agent, "Refusal.agent_not_empty")?)
+            Proto::AgentNotDeactivated(agent) => {
+                Self::AgentNotDeactivated(load_id(agent, "Refusal.agent_not_deactivated")?)
             }
-            Choice::FrameworkUnknown(framework) => {
-                Self::FrameworkUnknown(id(framework, "Refusal.framework_unknown")?)
+            Proto::AgentNotEmpty(agent) => {
+                Self::AgentNotEmpty(load_id(agent, "Refusal.agent_not_empty")?)
             }
-            Choice::FrameworkRemoved(_) => Self::FrameworkRemoved,
-            Choice::PrincipalChanged(_) => Self::PrincipalChanged,
-            Choice::FieldImmutable(field) => Self::FieldImmutable(field),
-            Choice::StreamSuperseded(_) => Self::StreamSuperseded,
-            Choice::DeadlineNotReached(_) => Self::DeadlineNotReached,
-            Choice::RoleNotSubscribed(role) => Self::RoleNotSubscribed(role),
-            Choice::OffersInvalid(reason) => Self::OffersInvalid(reason),
-            Choice::UpdateUnknown(_) => Self::UpdateUnknown,
-            Choice::RoleConfigInvalid(what) => Self::RoleConfigInvalid(what),
-            Choice::QuotaOvercommitted(what) => Self::QuotaOvercommitted(what),
-            Choice::QuotaExceeded(what) => Self::QuotaExceeded(what),
-            Choice::PoolChanged(what) => Self::PoolChanged(what),
-            Choice::DocumentChanged(what) => Self::DocumentChanged(what),
-            Choice::DocumentLimit(what) => Self::DocumentLimit(what),
-            Choice::QuotaExists(role) => Self::QuotaExists(role),
-            Choice::QuotaUnknown(role) => Self::QuotaUnknown(role),
-            Choice::Internal(what) => Self::Internal(what),
-            Choice::OperationInvalid(what) => Self::OperationInvalid(what),
-            Choice::ResourcesInUse(what) => Self::ResourcesInUse(what),
+            Proto::FrameworkUnknown(framework) => {
+                Self::FrameworkUnknown(load_id(framework, "Refusal.framework_unknown")?)
+            }
+            Proto::FrameworkRemoved(_) => Self::FrameworkRemoved,
+            Proto::PrincipalChanged(_) => Self::PrincipalChanged,
+            Proto::FieldImmutable(field) => Self::FieldImmutable(field),
+            Proto::StreamSuperseded(_) => Self::StreamSuperseded,
+            Proto::DeadlineNotReached(_) => Self::DeadlineNotReached,
+            Proto::RoleNotSubscribed(role) => Self::RoleNotSubscribed(role),
+            Proto::OffersInvalid(reason) => Self::OffersInvalid(reason),
+            Proto::UpdateUnknown(_) => Self::UpdateUnknown,
+            Proto::RoleConfigInvalid(reason) => Self::RoleConfigInvalid(reason),
+            Proto::QuotaOvercommitted(reason) => Self::QuotaOvercommitted(reason),
+            Proto::QuotaExceeded(reason) => Self::QuotaExceeded(reason),
+            Proto::PoolChanged(reason) => Self::PoolChanged(reason),
+            Proto::DocumentChanged(reason) => Self::DocumentChanged(reason),
+            Proto::DocumentLimit(reason) => Self::DocumentLimit(reason),
+            Proto::QuotaExists(role) => Self::QuotaExists(role),
+            Proto::QuotaUnknown(role) => Self::QuotaUnknown(role),
+            Proto::Internal(reason) => Self::Internal(reason),
+            Proto::OperationInvalid(reason) => Self::OperationInvalid(reason),
+            Proto::ResourcesInUse(reason) => Self::ResourcesInUse(reason),
         })
     }
 }

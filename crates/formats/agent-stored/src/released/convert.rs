@@ -2,14 +2,14 @@
 //! that applied before the field existed.
 
 use bytes::Bytes;
-use regency_agent_core as live;
+use regency_agent_core as current;
 
 use super::{
     CheckStatus, Drain, Durable, Executor, ExecutorPhase, Exit, HealthRule, KillCause, Launch,
     LaunchId, Phase, ProcessRef, Reason, Record, Source, Task, Update,
 };
 
-impl From<ProcessRef> for live::ProcessRef {
+impl From<ProcessRef> for current::ProcessRef {
     fn from(old: ProcessRef) -> Self {
         Self {
             pid: old.pid,
@@ -19,7 +19,7 @@ impl From<ProcessRef> for live::ProcessRef {
     }
 }
 
-impl From<Phase> for live::TaskPhase {
+impl From<Phase> for current::TaskPhase {
     fn from(old: Phase) -> Self {
         match old {
             Phase::Intended => Self::Intended,
@@ -30,7 +30,7 @@ impl From<Phase> for live::TaskPhase {
     }
 }
 
-impl From<Task> for live::Task {
+impl From<Task> for current::Task {
     fn from(old: Task) -> Self {
         Self {
             launch: old.launch.into(),
@@ -55,7 +55,7 @@ impl From<Task> for live::Task {
     }
 }
 
-impl From<Record> for live::Record {
+impl From<Record> for current::Record {
     fn from(old: Record) -> Self {
         match old {
             Record::Picture(durable) => Self::Snapshot(Box::new((*durable).into())),
@@ -147,7 +147,7 @@ impl From<Record> for live::Record {
     }
 }
 
-impl From<Durable> for live::DurableState {
+impl From<Durable> for current::DurableState {
     fn from(old: Durable) -> Self {
         Self {
             cluster: old.cluster,
@@ -172,7 +172,7 @@ impl From<Durable> for live::DurableState {
     }
 }
 
-impl From<LaunchId> for live::LaunchId {
+impl From<LaunchId> for current::LaunchId {
     fn from(old: LaunchId) -> Self {
         Self {
             key: old.key,
@@ -181,17 +181,17 @@ impl From<LaunchId> for live::LaunchId {
     }
 }
 
-impl From<Launch> for live::Launch {
+impl From<Launch> for current::Launch {
     fn from(old: Launch) -> Self {
         Self {
             id: old.id.into(),
-            container: live::ContainerId(old.container),
+            container: current::ContainerId(old.container),
             task_info: old.task_info,
             kill_grace: old.kill_grace,
             killing_state: old.killing_state,
             executor: old.executor.map(Into::into),
             group: old.group,
-            parent: old.parent.map(live::ContainerId),
+            parent: old.parent.map(current::ContainerId),
             health: old.health.map(Into::into),
             check: old.check.map(Into::into),
             max_completion: old.max_completion,
@@ -199,7 +199,7 @@ impl From<Launch> for live::Launch {
     }
 }
 
-impl From<HealthRule> for live::HealthRule {
+impl From<HealthRule> for current::HealthRule {
     fn from(old: HealthRule) -> Self {
         Self {
             consecutive_failures: old.consecutive_failures,
@@ -208,7 +208,7 @@ impl From<HealthRule> for live::HealthRule {
     }
 }
 
-impl From<CheckStatus> for live::CheckStatus {
+impl From<CheckStatus> for current::CheckStatus {
     fn from(old: CheckStatus) -> Self {
         match old {
             CheckStatus::Command(status) => Self::Command(status),
@@ -218,7 +218,7 @@ impl From<CheckStatus> for live::CheckStatus {
     }
 }
 
-impl From<KillCause> for live::KillCause {
+impl From<KillCause> for current::KillCause {
     fn from(old: KillCause) -> Self {
         match old {
             KillCause::Asked => Self::Requested,
@@ -230,7 +230,7 @@ impl From<KillCause> for live::KillCause {
     }
 }
 
-impl From<ExecutorPhase> for live::ExecutorPhase {
+impl From<ExecutorPhase> for current::ExecutorPhase {
     fn from(old: ExecutorPhase) -> Self {
         match old {
             ExecutorPhase::Intended => Self::Intended,
@@ -241,10 +241,10 @@ impl From<ExecutorPhase> for live::ExecutorPhase {
     }
 }
 
-impl From<Executor> for live::Executor {
+impl From<Executor> for current::Executor {
     fn from(old: Executor) -> Self {
         Self {
-            container: live::ContainerId(old.container),
+            container: current::ContainerId(old.container),
             info: old.info,
             built_in: old.built_in,
             shutdown_grace: old.shutdown_grace,
@@ -260,7 +260,7 @@ impl From<Executor> for live::Executor {
     }
 }
 
-impl From<Exit> for live::Exit {
+impl From<Exit> for current::Exit {
     fn from(old: Exit) -> Self {
         match old {
             Exit::Exited(status) => Self::Exited(status),
@@ -271,7 +271,7 @@ impl From<Exit> for live::Exit {
     }
 }
 
-impl From<Update> for live::Update {
+impl From<Update> for current::Update {
     fn from(old: Update) -> Self {
         Self {
             uuid: old.uuid,
@@ -289,7 +289,7 @@ impl From<Update> for live::Update {
     }
 }
 
-impl From<Source> for live::Source {
+impl From<Source> for current::Source {
     fn from(old: Source) -> Self {
         match old {
             Source::Agent => Self::Agent,
@@ -298,7 +298,7 @@ impl From<Source> for live::Source {
     }
 }
 
-impl From<Reason> for live::Reason {
+impl From<Reason> for current::Reason {
     fn from(old: Reason) -> Self {
         match old {
             Reason::AgentDraining => Self::AgentDraining,
@@ -318,7 +318,7 @@ impl From<Reason> for live::Reason {
     }
 }
 
-impl From<Drain> for live::Drain {
+impl From<Drain> for current::Drain {
     fn from(old: Drain) -> Self {
         Self {
             max_grace: old.max_grace,

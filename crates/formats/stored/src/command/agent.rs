@@ -4,7 +4,7 @@ use regency_state::model::AgentSpec;
 use regency_state::{
     ClearSuspicion, MarkAgentUnreachable, RegisterAgent, ReregisterAgent, SuspectAgents,
 };
-use regency_stored_field::{Stored, StoredError, id, load_u128, required, store_u128};
+use regency_stored_field::{Stored, StoredError, load_id, load_u128, required, store_u128};
 use regency_types::{AgentEpoch, BootId, ClusterTime};
 
 use crate::proto;
@@ -39,7 +39,7 @@ impl Stored<proto::ReregisterAgent> for ReregisterAgent {
 
     fn load(message: proto::ReregisterAgent) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "ReregisterAgent.agent")?,
+            agent: load_id(message.agent, "ReregisterAgent.agent")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "ReregisterAgent.epoch")?),
             boot: BootId(load_u128(&message.boot, "ReregisterAgent.boot")?),
             spec: AgentSpec::load(required(message.spec, "ReregisterAgent.spec")?)?,
@@ -66,7 +66,7 @@ impl Stored<proto::SuspectAgents> for SuspectAgents {
             .agents
             .into_iter()
             .map(|m| {
-                let agent = id(m.agent, "SuspectAgents.Suspect.agent")?;
+                let agent = load_id(m.agent, "SuspectAgents.Suspect.agent")?;
                 Ok((agent, ClusterTime(m.since_ms)))
             })
             .collect::<Result<_, StoredError>>()?;
@@ -77,7 +77,11 @@ impl Stored<proto::SuspectAgents> for SuspectAgents {
 impl Stored<proto::ClearSuspicion> for ClearSuspicion {
     fn store(&self) -> proto::ClearSuspicion {
         proto::ClearSuspicion {
-            agents: self.agents.iter().map(|a| a.as_str().to_owned()).collect(),
+            agents: self
+                .agents
+                .iter()
+                .map(|agent| agent.as_str().to_owned())
+                .collect(),
         }
     }
 
@@ -85,7 +89,7 @@ impl Stored<proto::ClearSuspicion> for ClearSuspicion {
         let agents = message
             .agents
             .into_iter()
-            .map(|agent| id(agent, "ClearSuspicion.agents"))
+            .map(|agent| load_id(agent, "ClearSuspicion.agents"))
             .collect::<Result<_, _>>()?;
         Ok(Self { agents })
     }
@@ -100,7 +104,7 @@ impl Stored<proto::MarkAgentUnreachable> for MarkAgentUnreachable {
 
     fn load(message: proto::MarkAgentUnreachable) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "MarkAgentUnreachable.agent")?,
+            agent: load_id(message.agent, "MarkAgentUnreachable.agent")?,
         })
     }
 }

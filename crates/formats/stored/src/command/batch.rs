@@ -1,10 +1,10 @@
-//! Stored protobuf form of the commands that let others share an entry.
+//! Stored protobuf form of batches, which put several commands into one log entry.
 
 use regency_state::{AtomicBatch, Batch, BatchedCommand};
 use regency_stored_field::{Stored, StoredError, load_all, required_oneof, store_all};
 
 use crate::proto;
-use crate::proto::batch::item::Command as Choice;
+use crate::proto::batch::item::Command as Proto;
 
 impl Stored<proto::Batch> for Batch {
     fn store(&self) -> proto::Batch {
@@ -23,10 +23,10 @@ impl Stored<proto::Batch> for Batch {
 impl Stored<proto::batch::Item> for BatchedCommand {
     fn store(&self) -> proto::batch::Item {
         let command = match self {
-            Self::ApplyReports(c) => Choice::ApplyReports(c.store()),
-            Self::AcknowledgeUpdate(c) => Choice::AcknowledgeUpdate(c.store()),
-            Self::DeclineOffers(c) => Choice::DeclineOffers(c.store()),
-            Self::ReviveOffers(c) => Choice::ReviveOffers(c.store()),
+            Self::ApplyReports(c) => Proto::ApplyReports(c.store()),
+            Self::AcknowledgeUpdate(c) => Proto::AcknowledgeUpdate(c.store()),
+            Self::DeclineOffers(c) => Proto::DeclineOffers(c.store()),
+            Self::ReviveOffers(c) => Proto::ReviveOffers(c.store()),
         };
         proto::batch::Item {
             command: Some(command),
@@ -36,10 +36,10 @@ impl Stored<proto::batch::Item> for BatchedCommand {
     fn load(message: proto::batch::Item) -> Result<Self, StoredError> {
         Ok(
             match required_oneof(message.command, "Batch.Item.command")? {
-                Choice::ApplyReports(m) => Self::ApplyReports(Stored::load(m)?),
-                Choice::AcknowledgeUpdate(m) => Self::AcknowledgeUpdate(Stored::load(m)?),
-                Choice::DeclineOffers(m) => Self::DeclineOffers(Stored::load(m)?),
-                Choice::ReviveOffers(m) => Self::ReviveOffers(Stored::load(m)?),
+                Proto::ApplyReports(m) => Self::ApplyReports(Stored::load(m)?),
+                Proto::AcknowledgeUpdate(m) => Self::AcknowledgeUpdate(Stored::load(m)?),
+                Proto::DeclineOffers(m) => Self::DeclineOffers(Stored::load(m)?),
+                Proto::ReviveOffers(m) => Self::ReviveOffers(Stored::load(m)?),
             },
         )
     }

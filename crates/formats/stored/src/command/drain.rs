@@ -4,7 +4,7 @@ use regency_state::{
     AgentDrained, DeactivateAgent, DrainAgent, ForgetAgents, MarkAgentGone, ReactivateAgent,
     SetEvacuation,
 };
-use regency_stored_field::{Stored, StoredError, id};
+use regency_stored_field::{Stored, StoredError, load_id};
 use regency_types::DurationMs;
 
 use crate::agent::{load_evacuation, store_evacuation};
@@ -14,14 +14,14 @@ impl Stored<proto::DrainAgent> for DrainAgent {
     fn store(&self) -> proto::DrainAgent {
         proto::DrainAgent {
             agent: self.agent.as_str().to_owned(),
-            max_grace_ms: self.max_grace.map(|g| g.0),
+            max_grace_ms: self.max_grace.map(|grace| grace.0),
             mark_gone: self.mark_gone,
         }
     }
 
     fn load(message: proto::DrainAgent) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "DrainAgent.agent")?,
+            agent: load_id(message.agent, "DrainAgent.agent")?,
             max_grace: message.max_grace_ms.map(DurationMs),
             mark_gone: message.mark_gone,
         })
@@ -37,7 +37,7 @@ impl Stored<proto::AgentDrained> for AgentDrained {
 
     fn load(message: proto::AgentDrained) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "AgentDrained.agent")?,
+            agent: load_id(message.agent, "AgentDrained.agent")?,
         })
     }
 }
@@ -51,7 +51,7 @@ impl Stored<proto::DeactivateAgent> for DeactivateAgent {
 
     fn load(message: proto::DeactivateAgent) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "DeactivateAgent.agent")?,
+            agent: load_id(message.agent, "DeactivateAgent.agent")?,
         })
     }
 }
@@ -65,7 +65,7 @@ impl Stored<proto::ReactivateAgent> for ReactivateAgent {
 
     fn load(message: proto::ReactivateAgent) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "ReactivateAgent.agent")?,
+            agent: load_id(message.agent, "ReactivateAgent.agent")?,
         })
     }
 }
@@ -79,7 +79,7 @@ impl Stored<proto::MarkAgentGone> for MarkAgentGone {
 
     fn load(message: proto::MarkAgentGone) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "MarkAgentGone.agent")?,
+            agent: load_id(message.agent, "MarkAgentGone.agent")?,
         })
     }
 }
@@ -87,13 +87,17 @@ impl Stored<proto::MarkAgentGone> for MarkAgentGone {
 impl Stored<proto::ForgetAgents> for ForgetAgents {
     fn store(&self) -> proto::ForgetAgents {
         proto::ForgetAgents {
-            agents: self.agents.iter().map(|a| a.as_str().to_owned()).collect(),
+            agents: self
+                .agents
+                .iter()
+                .map(|agent| agent.as_str().to_owned())
+                .collect(),
         }
     }
 
     fn load(message: proto::ForgetAgents) -> Result<Self, StoredError> {
         let agents = message.agents.into_iter();
-        let agents = agents.map(|agent| id(agent, "ForgetAgents.agents"));
+        let agents = agents.map(|agent| load_id(agent, "ForgetAgents.agents"));
         Ok(Self {
             agents: agents.collect::<Result<_, _>>()?,
         })
@@ -110,7 +114,7 @@ impl Stored<proto::SetEvacuation> for SetEvacuation {
 
     fn load(message: proto::SetEvacuation) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "SetEvacuation.agent")?,
+            agent: load_id(message.agent, "SetEvacuation.agent")?,
             evacuation: load_evacuation(message.evacuation)?,
         })
     }

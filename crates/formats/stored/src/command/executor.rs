@@ -6,7 +6,7 @@ use regency_state::{
     EndExecutors, ExecutorExit, ExecutorSpec, ReportedExecutor, ResyncExecutors, ShutdownExecutor,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_all, load_u128, required, store_all, store_u128,
+    Stored, StoredError, load_all, load_id, load_u128, required, store_all, store_u128,
 };
 use regency_types::{AgentEpoch, Generation};
 
@@ -24,7 +24,7 @@ impl Stored<proto::ExecutorSpec> for ExecutorSpec {
 
     fn load(message: proto::ExecutorSpec) -> Result<Self, StoredError> {
         Ok(Self {
-            executor: id(message.executor, "ExecutorSpec.executor")?,
+            executor: load_id(message.executor, "ExecutorSpec.executor")?,
             resources: Resources::load(required(message.resources, "ExecutorSpec.resources")?)?,
             info: message.info,
         })
@@ -63,7 +63,7 @@ impl Stored<proto::EndExecutors> for EndExecutors {
 
     fn load(message: proto::EndExecutors) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "EndExecutors.agent")?,
+            agent: load_id(message.agent, "EndExecutors.agent")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "EndExecutors.epoch")?),
             command_seq: message.command_seq,
             exits: load_all(message.exits)?,
@@ -104,7 +104,7 @@ impl Stored<proto::ResyncExecutors> for ResyncExecutors {
 
     fn load(message: proto::ResyncExecutors) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "ResyncExecutors.agent")?,
+            agent: load_id(message.agent, "ResyncExecutors.agent")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "ResyncExecutors.epoch")?),
             command_seq: message.command_seq,
             executors: load_all(message.executors)?,
@@ -124,7 +124,7 @@ impl Stored<proto::ShutdownExecutor> for ShutdownExecutor {
     fn load(message: proto::ShutdownExecutor) -> Result<Self, StoredError> {
         Ok(Self {
             executor: ExecutorKey::load(required(message.executor, "ShutdownExecutor.executor")?)?,
-            agent: id(message.agent, "ShutdownExecutor.agent")?,
+            agent: load_id(message.agent, "ShutdownExecutor.agent")?,
         })
     }
 }

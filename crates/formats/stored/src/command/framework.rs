@@ -6,7 +6,9 @@ use regency_state::{
     ExpireFramework, FrameworkDisconnected, ReviveOffers, SubscribeFramework, SuppressOffers,
     TeardownFramework, UpdateFramework,
 };
-use regency_stored_field::{Stored, StoredError, id, load_u128, optional_id, required, store_u128};
+use regency_stored_field::{
+    Stored, StoredError, load_id, load_optional_id, load_u128, required, store_u128,
+};
 use regency_types::StreamId;
 
 use crate::offer::{load_offer_ids, store_offer_ids};
@@ -27,7 +29,7 @@ impl Stored<proto::SubscribeFramework> for SubscribeFramework {
 
     fn load(message: proto::SubscribeFramework) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: optional_id(message.framework, "SubscribeFramework.framework")?,
+            framework: load_optional_id(message.framework, "SubscribeFramework.framework")?,
             spec: FrameworkSpec::load(required(message.spec, "SubscribeFramework.spec")?)?,
             suppressed: message.suppressed,
             stream: StreamId(load_u128(&message.stream, "SubscribeFramework.stream")?),
@@ -48,7 +50,7 @@ impl Stored<proto::UpdateFramework> for UpdateFramework {
 
     fn load(message: proto::UpdateFramework) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "UpdateFramework.framework")?,
+            framework: load_id(message.framework, "UpdateFramework.framework")?,
             spec: FrameworkSpec::load(required(message.spec, "UpdateFramework.spec")?)?,
             suppressed: message.suppressed,
             kept: load_offer_ids(message.kept),
@@ -66,7 +68,7 @@ impl Stored<proto::FrameworkDisconnected> for FrameworkDisconnected {
 
     fn load(message: proto::FrameworkDisconnected) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "FrameworkDisconnected.framework")?,
+            framework: load_id(message.framework, "FrameworkDisconnected.framework")?,
             stream: StreamId(load_u128(&message.stream, "FrameworkDisconnected.stream")?),
         })
     }
@@ -81,7 +83,7 @@ impl Stored<proto::ExpireFramework> for ExpireFramework {
 
     fn load(message: proto::ExpireFramework) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "ExpireFramework.framework")?,
+            framework: load_id(message.framework, "ExpireFramework.framework")?,
         })
     }
 }
@@ -95,7 +97,7 @@ impl Stored<proto::TeardownFramework> for TeardownFramework {
 
     fn load(message: proto::TeardownFramework) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "TeardownFramework.framework")?,
+            framework: load_id(message.framework, "TeardownFramework.framework")?,
         })
     }
 }
@@ -110,7 +112,7 @@ impl Stored<proto::ReviveOffers> for ReviveOffers {
 
     fn load(message: proto::ReviveOffers) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "ReviveOffers.framework")?,
+            framework: load_id(message.framework, "ReviveOffers.framework")?,
             roles: message.roles,
         })
     }
@@ -126,7 +128,7 @@ impl Stored<proto::SuppressOffers> for SuppressOffers {
 
     fn load(message: proto::SuppressOffers) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "SuppressOffers.framework")?,
+            framework: load_id(message.framework, "SuppressOffers.framework")?,
             roles: message.roles,
         })
     }

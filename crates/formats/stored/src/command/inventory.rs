@@ -10,7 +10,7 @@ use regency_state::{
     TaskSpec,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_all, load_u128, required, store_all, store_u128,
+    Stored, StoredError, load_all, load_id, load_u128, required, store_all, store_u128,
 };
 use regency_types::{AgentEpoch, DurationMs};
 
@@ -29,7 +29,7 @@ impl Stored<proto::TakeInventory> for TakeInventory {
 
     fn load(message: proto::TakeInventory) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "TakeInventory.agent")?,
+            agent: load_id(message.agent, "TakeInventory.agent")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "TakeInventory.epoch")?),
             report_seq: message.report_seq,
             tasks: load_all(message.tasks)?,
@@ -80,7 +80,7 @@ impl Stored<proto::PrepareInventory> for PrepareInventory {
 
     fn load(message: proto::PrepareInventory) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "PrepareInventory.agent")?,
+            agent: load_id(message.agent, "PrepareInventory.agent")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "PrepareInventory.epoch")?),
             command_seq: message.command_seq,
             tasks: load_all(message.tasks)?,
@@ -103,7 +103,7 @@ impl Stored<proto::RecoveredFramework> for RecoveredFramework {
 
     fn load(message: proto::RecoveredFramework) -> Result<Self, StoredError> {
         Ok(Self {
-            id: id(message.id, "RecoveredFramework.id")?,
+            id: load_id(message.id, "RecoveredFramework.id")?,
             spec: FrameworkSpec::load(required(message.spec, "RecoveredFramework.spec")?)?,
             timeout: DurationMs(message.timeout_ms),
         })

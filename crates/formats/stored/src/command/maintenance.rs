@@ -3,7 +3,7 @@
 use regency_state::{
     AnswerInverseOffers, IssueInverseOffers, StartMaintenance, StopMaintenance, UpdateMaintenance,
 };
-use regency_stored_field::{Stored, StoredError, id, load_all, store_all};
+use regency_stored_field::{Stored, StoredError, load_all, load_id, store_all};
 use regency_types::DurationMs;
 
 use crate::offer::{load_offer_ids, store_offer_ids};
@@ -61,7 +61,7 @@ impl Stored<proto::IssueInverseOffers> for IssueInverseOffers {
                     agent: agent.as_str().to_owned(),
                 })
                 .collect(),
-            timeout_ms: self.timeout.map(|t| t.0),
+            timeout_ms: self.timeout.map(|time| time.0),
         }
     }
 
@@ -69,8 +69,8 @@ impl Stored<proto::IssueInverseOffers> for IssueInverseOffers {
         let plans = message.plans.into_iter();
         let plans = plans.map(|plan| {
             Ok((
-                id(plan.framework, "IssueInverseOffers.Plan.framework")?,
-                id(plan.agent, "IssueInverseOffers.Plan.agent")?,
+                load_id(plan.framework, "IssueInverseOffers.Plan.framework")?,
+                load_id(plan.agent, "IssueInverseOffers.Plan.agent")?,
             ))
         });
         Ok(Self {
@@ -92,7 +92,7 @@ impl Stored<proto::AnswerInverseOffers> for AnswerInverseOffers {
 
     fn load(message: proto::AnswerInverseOffers) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "AnswerInverseOffers.framework")?,
+            framework: load_id(message.framework, "AnswerInverseOffers.framework")?,
             offers: load_offer_ids(message.offers),
             accepted: message.accepted,
             refuse: DurationMs(message.refuse_ms),

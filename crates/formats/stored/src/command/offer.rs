@@ -9,7 +9,7 @@ use regency_state::{
     LaunchSpec, OfferPlan, Operation, RescindOffers, TaskSpec,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_all, optional_id, required, required_oneof, store_all,
+    Stored, StoredError, load_all, load_id, load_optional_id, required, required_oneof, store_all,
 };
 use regency_types::{AgentId, DurationMs, FrameworkId, OfferId};
 
@@ -19,30 +19,30 @@ use crate::proto;
 /// Strings that are stored once and referred to by index, in the order of their first use.
 #[derive(Default)]
 struct StringTable<'a> {
-    place: BTreeMap<&'a str, u32>,
+    index_by_text: BTreeMap<&'a str, u32>,
     texts: Vec<String>,
 }
 
 impl<'a> StringTable<'a> {
     fn intern(&mut self, text: &'a str) -> u32 {
-        if let Some(place) = self.place.get(text) {
-            return *place;
+        if let Some(index) = self.index_by_text.get(text) {
+            return *index;
         }
-        let place = u32::try_from(self.texts.len())
+        let index = u32::try_from(self.texts.len())
             .expect("a proposal of a few megabytes holds fewer texts than u32 can count");
-        self.place.insert(text, place);
+        self.index_by_text.insert(text, index);
         self.texts.push(text.to_owned());
-        place
+        index
     }
 }
 
-fn lookup<T: Clone>(texts: &[T], place: u32, field: &'static str) -> Result<T, StoredError> {
-    usize::try_from(place)
+fn lookup<T: Clone>(texts: &[T], index: u32, field: &'static str) -> Result<T, StoredError> {
+    usize::try_from(index)
         .ok()
-        .and_then(|place| texts.get(place))
+        .and_then(|index| texts.get(index))
         .cloned()
         .ok_or_else(|| {
-            StoredError::malformed(field, format!("there is no place {place} in the list"))
+            StoredError::malformed(field, format!("there is no place {index} in the list"))
         })
 }
 
@@ -67,7 +67,7 @@ impl Stored<proto::IssueOffers> for IssueOffers {
             roles: roles.texts,
             agents: agents.texts,
             plans,
-            timeout_ms: self.timeout.map(|t| t.0),
+            timeout_ms: self.timeout.map(|time| time.0),
         }
     }
 
@@ -75,12 +75,12 @@ impl Stored<proto::IssueOffers> for IssueOffers {
         let frameworks: Vec<FrameworkId> = message
             .frameworks
             .into_iter()
-            .map(|text| id(text, "IssueOffers.frameworks"))
+            .map(|text| load_id(text, "IssueOffers.frameworks"))
             .collect::<Result<_, _>>()?;
         let agents: Vec<AgentId> = message
             .agents
             .into_iter()
-            .map(|text| id(text, "IssueOffers.agents"))
+            .map(|text| load_id(text, "IssueOffers.agents"))
             .collect::<Result<_, _>>()?;
         let plans = message
             .plans
@@ -106,14 +106,14 @@ impl Stored<proto::IssueOffers> for IssueOffers {
 impl Stored<proto::AcceptOffers> for AcceptOffers {
     fn store(&self) -> proto::AcceptOffers {
         let mut operations = store_all(&self.operations);
-        let executors = share_executors(&mut operations);
+        let executors = extract_shared_executor_infos(&mut operations);
         proto::AcceptOffers {
             framework: self.framework.as_str().to_owned(),
             offers: self
                 .offers
                 .iter()
                 .map(|offer| proto::accept_offers::Named {
-                    offer: offer.map(|o| o.0),
+                    offer: offer.map(|id| id.0),
                 })
                 .collect(),
             operations,
@@ -124,13 +124,13 @@ impl Stored<proto::AcceptOffers> for AcceptOffers {
     }
 
     fn load(mut message: proto::AcceptOffers) -> Result<Self, StoredError> {
-        for executor in executors(&mut message.operations) {
-            if let Some(place) = executor.shared {
-                executor.info = lookup(&message.executors, place, "ExecutorSpec.shared")?;
+        for executor in executor_specs_mut(&mut message.operations) {
+            if let Some(index) = executor.shared {
+                executor.info = lookup(&message.executors, index, "ExecutorSpec.shared")?;
             }
         }
         Ok(Self {
-            framework: id(message.framework, "AcceptOffers.framework")?,
+            framework: load_id(message.framework, "AcceptOffers.framework")?,
             offers: message
                 .offers
                 .into_iter()
@@ -145,24 +145,24 @@ impl Stored<proto::AcceptOffers> for AcceptOffers {
 
 /// Extracts the `ExecutorInfo`s that several tasks share, so that each is written once: a framework may put all its
 /// executor's data there, and launch a hundred tasks in one call.
-fn share_executors(operations: &mut [proto::Operation]) -> Vec<Bytes> {
-    let mut tasks: BTreeMap<Bytes, usize> = BTreeMap::new();
-    for executor in executors(operations).filter(|executor| !executor.info.is_empty()) {
-        *tasks.entry(executor.info.clone()).or_default() += 1;
+fn extract_shared_executor_infos(operations: &mut [proto::Operation]) -> Vec<Bytes> {
+    let mut task_counts: BTreeMap<Bytes, usize> = BTreeMap::new();
+    for executor in executor_specs_mut(operations).filter(|executor| !executor.info.is_empty()) {
+        *task_counts.entry(executor.info.clone()).or_default() += 1;
     }
-    tasks.retain(|_, n_tasks| *n_tasks > 1);
-    let shared: Vec<Bytes> = tasks.into_keys().collect();
-    for executor in executors(operations) {
-        if let Ok(place) = shared.binary_search(&executor.info) {
-            let place = u32::try_from(place).expect("a proposal holds fewer executors than that");
-            executor.shared = Some(place);
+    task_counts.retain(|_, n_tasks| *n_tasks > 1);
+    let shared: Vec<Bytes> = task_counts.into_keys().collect();
+    for executor in executor_specs_mut(operations) {
+        if let Ok(index) = shared.binary_search(&executor.info) {
+            let index = u32::try_from(index).expect("a proposal holds fewer executors than that");
+            executor.shared = Some(index);
             executor.info = Bytes::new();
         }
     }
     shared
 }
 
-fn executors(
+fn executor_specs_mut(
     operations: &mut [proto::Operation],
 ) -> impl Iterator<Item = &mut proto::ExecutorSpec> {
     use proto::launch_spec::Task;
@@ -229,7 +229,7 @@ impl Stored<proto::LaunchSpec> for LaunchSpec {
             } => proto::launch_spec::Task::Invalid(proto::InvalidTask {
                 unauthorized: matches!(self, Self::Unauthorized { .. }),
                 task_id: task_id.clone(),
-                agent: agent.as_ref().map(|a| a.as_str().to_owned()),
+                agent: agent.as_ref().map(|agent| agent.as_str().to_owned()),
                 message: message.clone(),
             }),
         };
@@ -239,15 +239,17 @@ impl Stored<proto::LaunchSpec> for LaunchSpec {
     fn load(message: proto::LaunchSpec) -> Result<Self, StoredError> {
         Ok(match required_oneof(message.task, "LaunchSpec.task")? {
             proto::launch_spec::Task::Valid(spec) => Self::Valid(TaskSpec::load(spec)?),
-            proto::launch_spec::Task::Invalid(m) if m.unauthorized => Self::Unauthorized {
-                task_id: m.task_id,
-                agent: optional_id(m.agent, "InvalidTask.agent")?,
-                message: m.message,
-            },
-            proto::launch_spec::Task::Invalid(m) => Self::Invalid {
-                task_id: m.task_id,
-                agent: optional_id(m.agent, "InvalidTask.agent")?,
-                message: m.message,
+            proto::launch_spec::Task::Invalid(invalid) if invalid.unauthorized => {
+                Self::Unauthorized {
+                    task_id: invalid.task_id,
+                    agent: load_optional_id(invalid.agent, "InvalidTask.agent")?,
+                    message: invalid.message,
+                }
+            }
+            proto::launch_spec::Task::Invalid(invalid) => Self::Invalid {
+                task_id: invalid.task_id,
+                agent: load_optional_id(invalid.agent, "InvalidTask.agent")?,
+                message: invalid.message,
             },
         })
     }
@@ -267,8 +269,8 @@ impl Stored<proto::TaskSpec> for TaskSpec {
 
     fn load(message: proto::TaskSpec) -> Result<Self, StoredError> {
         Ok(Self {
-            task: id(message.task, "TaskSpec.task")?,
-            agent: id(message.agent, "TaskSpec.agent")?,
+            task: load_id(message.task, "TaskSpec.task")?,
+            agent: load_id(message.agent, "TaskSpec.agent")?,
             name: message.name,
             resources: Resources::load(required(message.resources, "TaskSpec.resources")?)?,
             info: message.info,
@@ -288,7 +290,7 @@ impl Stored<proto::DeclineOffers> for DeclineOffers {
 
     fn load(message: proto::DeclineOffers) -> Result<Self, StoredError> {
         Ok(Self {
-            framework: id(message.framework, "DeclineOffers.framework")?,
+            framework: load_id(message.framework, "DeclineOffers.framework")?,
             offers: load_offer_ids(message.offers),
             refuse: DurationMs(message.refuse_ms),
         })

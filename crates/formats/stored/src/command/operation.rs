@@ -7,7 +7,7 @@ use regency_state::{
     ResourceOperation,
 };
 use regency_stored_field::{
-    Stored, StoredError, id, load_u128, required, required_oneof, store_u128,
+    Stored, StoredError, load_id, load_u128, required, required_oneof, store_u128,
 };
 use regency_types::{OperationKey, UpdateUuid};
 
@@ -15,12 +15,16 @@ use crate::proto;
 
 impl Stored<proto::Conversion> for ConversionSpec {
     fn store(&self) -> proto::Conversion {
-        let kind = self.operation.as_ref().err().and_then(|wrong| wrong.kind);
+        let kind = self
+            .operation
+            .as_ref()
+            .err()
+            .and_then(|invalid| invalid.kind);
         proto::Conversion {
             feedback: self.feedback.as_ref().map(Stored::store),
             what: Some(match &self.operation {
                 Ok(operation) => proto::conversion::What::Operation(operation.store()),
-                Err(wrong) => proto::conversion::What::Invalid(wrong.message.clone()),
+                Err(invalid) => proto::conversion::What::Invalid(invalid.message.clone()),
             }),
             invalid_type: kind.map_or(0, OperationKind::number),
         }
@@ -34,7 +38,7 @@ impl Stored<proto::Conversion> for ConversionSpec {
                     Ok(ResourceOperation::load(operation)?)
                 }
                 proto::conversion::What::Invalid(message) => Err(InvalidOperation {
-                    kind: kind(stored.invalid_type)?,
+                    kind: load_operation_kind(stored.invalid_type)?,
                     message,
                 }),
             },
@@ -43,7 +47,7 @@ impl Stored<proto::Conversion> for ConversionSpec {
 }
 
 /// Loads an operation kind; 0 means `None`.
-fn kind(number: u32) -> Result<Option<OperationKind>, StoredError> {
+fn load_operation_kind(number: u32) -> Result<Option<OperationKind>, StoredError> {
     let what = "Conversion.invalid_type";
     let kind = OperationKind::from_number(number);
     if kind.is_none() && number != 0 {
@@ -72,26 +76,30 @@ impl Stored<proto::Feedback> for Feedback {
 
 impl Stored<proto::ResourceOperation> for ResourceOperation {
     fn store(&self) -> proto::ResourceOperation {
-        use proto::resource_operation::{self as stored, Operation as Choice};
+        use proto::resource_operation::{self as stored, Operation as ProtoOperation};
         let operation = match self {
-            Self::Reserve(resources) => Choice::Reserve(resources.store()),
-            Self::Unreserve(resources) => Choice::Unreserve(resources.store()),
+            Self::Reserve(resources) => ProtoOperation::Reserve(resources.store()),
+            Self::Unreserve(resources) => ProtoOperation::Unreserve(resources.store()),
             Self::UpdateReservation { source, resources } => {
-                Choice::ReserveAnew(stored::ReserveAnew {
+                ProtoOperation::ReserveAnew(stored::ReserveAnew {
                     source: Some(source.store()),
                     resources: Some(resources.store()),
                 })
             }
-            Self::Create(volumes) => Choice::Create(volumes.store()),
-            Self::Destroy(volumes) => Choice::Destroy(volumes.store()),
-            Self::GrowVolume { volume, addition } => Choice::GrowVolume(stored::GrowVolume {
-                volume: Some(volume.store()),
-                addition: Some(addition.store()),
-            }),
-            Self::ShrinkVolume { volume, subtract } => Choice::ShrinkVolume(stored::ShrinkVolume {
-                volume: Some(volume.store()),
-                subtract: subtract.0,
-            }),
+            Self::Create(volumes) => ProtoOperation::Create(volumes.store()),
+            Self::Destroy(volumes) => ProtoOperation::Destroy(volumes.store()),
+            Self::GrowVolume { volume, addition } => {
+                ProtoOperation::GrowVolume(stored::GrowVolume {
+                    volume: Some(volume.store()),
+                    addition: Some(addition.store()),
+                })
+            }
+            Self::ShrinkVolume { volume, subtract } => {
+                ProtoOperation::ShrinkVolume(stored::ShrinkVolume {
+                    volume: Some(volume.store()),
+                    subtract: subtract.0,
+                })
+            }
         };
         proto::ResourceOperation {
             operation: Some(operation),
@@ -99,22 +107,22 @@ impl Stored<proto::ResourceOperation> for ResourceOperation {
     }
 
     fn load(message: proto::ResourceOperation) -> Result<Self, StoredError> {
-        use proto::resource_operation::Operation as Choice;
+        use proto::resource_operation::Operation as ProtoOperation;
         Ok(
             match required_oneof(message.operation, "ResourceOperation.operation")? {
-                Choice::Reserve(m) => Self::Reserve(Resources::load(m)?),
-                Choice::Unreserve(m) => Self::Unreserve(Resources::load(m)?),
-                Choice::ReserveAnew(m) => Self::UpdateReservation {
+                ProtoOperation::Reserve(m) => Self::Reserve(Resources::load(m)?),
+                ProtoOperation::Unreserve(m) => Self::Unreserve(Resources::load(m)?),
+                ProtoOperation::ReserveAnew(m) => Self::UpdateReservation {
                     source: Resources::load(required(m.source, "ReserveAnew.source")?)?,
                     resources: Resources::load(required(m.resources, "ReserveAnew.resources")?)?,
                 },
-                Choice::Create(m) => Self::Create(Resources::load(m)?),
-                Choice::Destroy(m) => Self::Destroy(Resources::load(m)?),
-                Choice::GrowVolume(m) => Self::GrowVolume {
+                ProtoOperation::Create(m) => Self::Create(Resources::load(m)?),
+                ProtoOperation::Destroy(m) => Self::Destroy(Resources::load(m)?),
+                ProtoOperation::GrowVolume(m) => Self::GrowVolume {
                     volume: Resources::load(required(m.volume, "GrowVolume.volume")?)?,
                     addition: Resources::load(required(m.addition, "GrowVolume.addition")?)?,
                 },
-                Choice::ShrinkVolume(m) => Self::ShrinkVolume {
+                ProtoOperation::ShrinkVolume(m) => Self::ShrinkVolume {
                     volume: Resources::load(required(m.volume, "ShrinkVolume.volume")?)?,
                     subtract: Milli(m.subtract),
                 },
@@ -135,7 +143,7 @@ impl Stored<proto::ApplyOperation> for ApplyOperation {
     fn load(message: proto::ApplyOperation) -> Result<Self, StoredError> {
         let operation = required(message.operation, "ApplyOperation.operation")?;
         Ok(Self {
-            agent: id(message.agent, "ApplyOperation.agent")?,
+            agent: load_id(message.agent, "ApplyOperation.agent")?,
             operation: ResourceOperation::load(operation)?,
             principal: message.principal,
         })
@@ -154,8 +162,8 @@ impl Stored<proto::AcknowledgeOperation> for AcknowledgeOperation {
     fn load(message: proto::AcknowledgeOperation) -> Result<Self, StoredError> {
         Ok(Self {
             operation: OperationKey {
-                framework: id(message.framework, "AcknowledgeOperation.framework")?,
-                operation: id(message.operation, "AcknowledgeOperation.operation")?,
+                framework: load_id(message.framework, "AcknowledgeOperation.framework")?,
+                operation: load_id(message.operation, "AcknowledgeOperation.operation")?,
             },
             uuid: UpdateUuid(load_u128(&message.uuid, "AcknowledgeOperation.uuid")?),
         })

@@ -2,7 +2,7 @@
 
 use regency_state::{ApplyReports, ReportedUpdate, ResyncAgent, TaskReport};
 use regency_stored_field::{
-    Stored, StoredError, id, load_all, load_task_state, load_u128, required, store_all,
+    Stored, StoredError, load_all, load_id, load_task_state, load_u128, required, store_all,
     store_task_state, store_u128,
 };
 use regency_types::{AgentEpoch, Generation, TaskKey, UpdateUuid};
@@ -63,7 +63,7 @@ impl Stored<proto::ApplyReports> for ApplyReports {
 
     fn load(message: proto::ApplyReports) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "ApplyReports.agent")?,
+            agent: load_id(message.agent, "ApplyReports.agent")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "ApplyReports.epoch")?),
             command_seq: message.command_seq,
             reports: load_all(message.reports)?,
@@ -84,7 +84,7 @@ impl Stored<proto::ResyncAgent> for ResyncAgent {
 
     fn load(message: proto::ResyncAgent) -> Result<Self, StoredError> {
         Ok(Self {
-            agent: id(message.agent, "ResyncAgent.agent")?,
+            agent: load_id(message.agent, "ResyncAgent.agent")?,
             epoch: AgentEpoch(load_u128(&message.epoch, "ResyncAgent.epoch")?),
             command_seq: message.command_seq,
             report_seq: message.report_seq,

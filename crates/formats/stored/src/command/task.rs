@@ -1,7 +1,9 @@
 //! Stored protobuf form of the commands that kill a task and acknowledge a status update.
 
 use regency_state::{AcknowledgeUpdate, KillTask};
-use regency_stored_field::{Stored, StoredError, id, load_u128, optional_id, required, store_u128};
+use regency_stored_field::{
+    Stored, StoredError, load_id, load_optional_id, load_u128, required, store_u128,
+};
 use regency_types::{DurationMs, TaskKey, UpdateUuid};
 
 use crate::proto;
@@ -10,15 +12,15 @@ impl Stored<proto::KillTask> for KillTask {
     fn store(&self) -> proto::KillTask {
         proto::KillTask {
             task: Some(self.task.store()),
-            agent: self.agent.as_ref().map(|a| a.as_str().to_owned()),
-            grace_ms: self.grace.map(|g| g.0),
+            agent: self.agent.as_ref().map(|agent| agent.as_str().to_owned()),
+            grace_ms: self.grace.map(|grace| grace.0),
         }
     }
 
     fn load(message: proto::KillTask) -> Result<Self, StoredError> {
         Ok(Self {
             task: TaskKey::load(required(message.task, "KillTask.task")?)?,
-            agent: optional_id(message.agent, "KillTask.agent")?,
+            agent: load_optional_id(message.agent, "KillTask.agent")?,
             grace: message.grace_ms.map(DurationMs),
         })
     }
@@ -36,7 +38,7 @@ impl Stored<proto::AcknowledgeUpdate> for AcknowledgeUpdate {
     fn load(message: proto::AcknowledgeUpdate) -> Result<Self, StoredError> {
         Ok(Self {
             task: TaskKey::load(required(message.task, "AcknowledgeUpdate.task")?)?,
-            agent: id(message.agent, "AcknowledgeUpdate.agent")?,
+            agent: load_id(message.agent, "AcknowledgeUpdate.agent")?,
             uuid: UpdateUuid(load_u128(&message.uuid, "AcknowledgeUpdate.uuid")?),
         })
     }
