@@ -94,15 +94,12 @@ pub enum ChangeRefusal {
     #[error("node {0} does not answer the leader; start it, or look at its log")]
     Silent(NodeId),
     /// A member that should get a vote, or lead, is too far behind.
-    #[error(
-        "node {node} is {lag_entries} entries behind, at most {lag_entries_max} are allowed; \
-         wait and repeat"
-    )]
+    #[error("node {node} {}; wait and repeat", describe_lag(.lag_entries, .lag_entries_max))]
     Behind {
         /// The lagging member.
         node: NodeId,
-        /// The member's lag, in entries.
-        lag_entries: u64,
+        /// The member's lag, in entries; `None` if the leader does not know it yet.
+        lag_entries: Option<u64>,
         /// The maximum allowed lag.
         lag_entries_max: u64,
     },
@@ -132,6 +129,13 @@ pub enum ChangeRefusal {
         /// The nodes to give with `--force` to make the change anyway.
         needed: NodeIdList,
     },
+}
+
+fn describe_lag(lag_entries: &Option<u64>, lag_entries_max: &u64) -> String {
+    match lag_entries {
+        Some(lag) => format!("is {lag} entries behind, at most {lag_entries_max} are allowed"),
+        None => "has acknowledged no entry yet".to_owned(),
+    }
 }
 
 impl ChangeRefusal {
@@ -290,11 +294,10 @@ fn check_ready(member: &MemberState, lag_entries_max: u64) -> Result<(), ChangeR
         return Err(ChangeRefusal::Silent(member.node));
     }
     // An unknown lag means that it has acknowledged no entry yet.
-    let lag_entries = member.lag_entries.unwrap_or(u64::MAX);
-    if lag_entries > lag_entries_max {
+    if member.lag_entries.unwrap_or(u64::MAX) > lag_entries_max {
         return Err(ChangeRefusal::Behind {
             node: member.node,
-            lag_entries,
+            lag_entries: member.lag_entries,
             lag_entries_max,
         });
     }

@@ -122,6 +122,22 @@ fn only_a_responsive_learner_that_has_caught_up_is_promoted() {
 }
 
 #[test]
+fn a_refusal_names_a_lag_only_if_it_is_known() {
+    let message = |lag_entries| {
+        let result = check_ready(&learner(2, lag_entries), 5);
+        result.expect_err("not caught up").to_string()
+    };
+    assert_eq!(
+        message(Some(7)),
+        "node 2 is 7 entries behind, at most 5 are allowed; wait and repeat"
+    );
+    assert_eq!(
+        message(None),
+        "node 2 has acknowledged no entry yet; wait and repeat"
+    );
+}
+
+#[test]
 fn a_dead_voter_is_replaced_without_an_even_number_in_between() {
     let member_states = [voter(1), voter(2), dead(3), learner(4, Some(1))];
     assert_eq!(decide(&member_states, &[4], &[3], &[]), Ok(ids(&[1, 2, 4])));
