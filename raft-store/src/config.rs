@@ -250,9 +250,10 @@ impl Config {
     /// Whether this master listens on the ports that it advertises.
     pub(crate) fn listens_on_advertised_ports(&self) -> bool {
         let port = |address: &str| address.rsplit_once(':')?.1.parse().ok();
-        self.own().zip(self.listens).is_some_and(|(own, listens)| {
-            port(&own.http) == Some(listens.http) && port(&own.agent) == Some(listens.agent)
-        })
+        let (Some(own), Some(listens)) = (self.own(), self.listens) else {
+            return false;
+        };
+        port(&own.http) == Some(listens.http) && port(&own.agent) == Some(listens.agent)
     }
 
     /// This master's own line in the list of peers; `None` when [`Self::check`] would fail.

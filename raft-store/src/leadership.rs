@@ -119,7 +119,7 @@ pub(crate) struct LeaderContact {
 /// The data from which the staleness of the applied state is computed.
 #[derive(Debug, Default)]
 struct Freshness {
-    /// The last moment at which it was known to have applied all that was committed.
+    /// The last moment at which this master was known to have applied all that was committed.
     at: Option<Instant>,
     /// A commit index not yet applied here, and the time at which the leader reported it.
     pending_commit: Option<(u64, Instant)>,
@@ -128,8 +128,10 @@ struct Freshness {
 impl Freshness {
     /// Records that the log is applied up to this index.
     fn applied(&mut self, applied: u64) {
-        if let Some((_, reported_at)) = self.pending_commit.take_if(|(index, _)| *index <= applied)
+        if let Some((index, reported_at)) = self.pending_commit
+            && index <= applied
         {
+            self.pending_commit = None;
             self.at = self.at.max(Some(reported_at));
         }
     }

@@ -119,7 +119,6 @@ impl LogPurger {
                 return;
             }
             if plan.write_snapshot {
-                // Otherwise the schedule, which spaces out large snapshots, may defer this one.
                 self.outgoing.schedule.require();
                 if trigger.snapshot().await.is_err() {
                     return;

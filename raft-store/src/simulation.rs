@@ -65,7 +65,7 @@ pub type EntryPosition = (u64, u64);
 /// The vote and the log positions of a master's Raft core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CoreState {
-    /// The term of its vote, for whom that is, and whether that one is known to lead.
+    /// The term of its vote, the node voted for, and whether that node is known to lead.
     pub vote: (u64, u64, bool),
     /// Whether it leads itself.
     pub leads: bool,

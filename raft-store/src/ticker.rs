@@ -66,15 +66,12 @@ impl Ticker {
                 awake: elapsed.min(pause + interval),
                 listened: if is_punctual { elapsed } else { Duration::ZERO },
             };
-            let next_delays = [
-                self.heartbeats.tick(tick.awake).await,
-                self.election.tick(tick),
-            ];
+            let until_heartbeat = self.heartbeats.tick(tick.awake).await;
+            let until_election_step = self.election.tick(tick);
             // Sleep until the next step of either is due, but for one heartbeat interval at most.
-            pause = next_delays
-                .into_iter()
-                .flatten()
-                .fold(interval, Duration::min);
+            pause = interval
+                .min(until_heartbeat.unwrap_or(interval))
+                .min(until_election_step.unwrap_or(interval));
         }
     }
 }

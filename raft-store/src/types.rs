@@ -28,7 +28,7 @@ pub(crate) type Membership = openraft::Membership<u64, MemberInfo>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
-/// Whether these are a majority of each set of voters, of which there are two while they change.
+/// Whether `agreed` is a majority of each set of voters. There are two sets during a membership change.
 pub(crate) fn is_majority(voter_sets: &[BTreeSet<u64>], agreed: &BTreeSet<u64>) -> bool {
     voter_sets
         .iter()

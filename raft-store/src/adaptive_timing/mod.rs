@@ -161,7 +161,7 @@ impl AdaptiveTiming {
         });
     }
 
-    /// Records a finished write of the log that took at least this long. One that never ends stretches nothing.
+    /// Records a finished write of the log that took at least this long. A write that never ends stretches nothing.
     pub(crate) fn note_sync(&self, duration: Duration) {
         let cause = StretchCause::SlowDisk;
         // A vote waits for one sync within a timeout; heartbeats wait for none.
@@ -222,9 +222,10 @@ impl AdaptiveTiming {
         let timing = self.configured.stretched(detection.level);
         metrics::election_timeout(timing.election_max);
         let has_risen = detection.level > previous_level;
-        match detection.cause.filter(|_| has_risen) {
-            Some(cause) => tracing::info!(%timing, cause = cause.name(), "timeouts stretched"),
-            None => tracing::info!(%timing, "timeouts shrunk"),
+        if has_risen && let Some(cause) = detection.cause {
+            tracing::info!(%timing, cause = cause.name(), "timeouts stretched");
+        } else {
+            tracing::info!(%timing, "timeouts shrunk");
         }
     }
 }

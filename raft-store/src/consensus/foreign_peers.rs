@@ -19,7 +19,7 @@ pub struct ForeignPeer {
     pub cluster: ClusterId,
     /// Whether it leads that cluster.
     pub serves: bool,
-    /// Empty from an earlier release.
+    /// The peer's process report; empty if its release sends none.
     pub report: ProcessReport,
 }
 
@@ -45,7 +45,10 @@ impl Consensus {
             .await
             .ok()?;
         let cluster = convert::cluster_from_proto(&response.cluster_id).ok()?;
-        (cluster != own_cluster).then(|| ForeignPeer {
+        if cluster == own_cluster {
+            return None;
+        }
+        Some(ForeignPeer {
             address: address.to_owned(),
             cluster,
             serves: response.serves.unwrap_or_default(),

@@ -57,7 +57,10 @@ impl Consensus {
             FOLLOWER_OUTAGE_AFTER
         };
         let age = self.newest_entry_age();
-        (age > threshold).then(|| Outage {
+        if age <= threshold {
+            return None;
+        }
+        Some(Outage {
             reason: match leadership.leader {
                 Some(_) => "no_commits",
                 None => "no_leader",

@@ -3,9 +3,6 @@
 //! The *verdict* is the state machine's result for a committed command: accepted or refused. Commands are proposed
 //! within a *session*, one uninterrupted period in which this master leads and serves. A leader is *in doubt* while no
 //! majority has confirmed it recently, or its Raft core or disk is stalled. Proposals then wait.
-//!
-//! Masters compare hashes of their states. A *settled divergence* is a difference in which no majority can agree any
-//! more; it blocks writes.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -143,10 +140,10 @@ impl Consensus {
         let session = *inner.session.borrow();
         if let Some(session) = session {
             // The published session may be stale: the watchdog ends a session at the gate first.
-            let is_current = inner.gate.has_session();
-            return is_current
-                .then_some(session)
-                .ok_or_else(|| self.not_leader());
+            if !inner.gate.has_session() {
+                return Err(self.not_leader());
+            }
+            return Ok(session);
         }
         let mut sessions = inner.session.clone();
         loop {
@@ -177,7 +174,7 @@ impl Consensus {
         }
     }
 
-    /// Rejects a command that would be decided by a state not known to be correct.
+    /// Rejects a command while the masters' states differ and no majority agrees on one.
     fn check_states(&self, command: &Command) -> Result<(), ProposeError> {
         // Hash reports must pass: they may resolve the divergence.
         let is_hash_report = matches!(command, Command::ReportStateHash(_));

@@ -19,9 +19,10 @@ impl Consensus {
     /// A member's report, with its clock advanced to now; `None` if it does not respond or sends no report.
     #[must_use]
     pub fn process_report(&self, node: NodeId) -> Option<ProcessReport> {
-        match node == self.node() {
-            true => self.peers().reports.own(),
-            false => self.peer_statuses().process_report(node),
+        if node == self.node() {
+            self.peers().reports.own()
+        } else {
+            self.peer_statuses().process_report(node)
         }
     }
 

@@ -111,7 +111,6 @@ impl Consensus {
             if tokio::time::Instant::now() >= deadline {
                 return Err(SaveError::Timeout);
             }
-            // Otherwise the schedule, which spaces out large snapshots, may defer this one.
             self.outgoing().schedule.require();
             let trigger_result = raft.trigger().snapshot().await;
             trigger_result.map_err(|error| stopped(&error))?;

@@ -89,22 +89,23 @@ impl Consensus {
     /// space.
     #[must_use]
     pub fn disk_alarms(&self) -> Vec<(NodeId, String)> {
-        let members = self.status().members.into_iter();
-        let alarm = |member: MemberStatus| {
-            let disk_space = member.disk_room?;
-            let node = member.node;
-            let level = disk_space.level.name();
-            (disk_space.level != DiskSpaceLevel::Enough).then(|| {
+        let mut alarms = Vec::new();
+        for member in self.status().members {
+            if let Some(disk_space) = member.disk_room
+                && disk_space.level != DiskSpaceLevel::Enough
+            {
+                let node = member.node;
+                let level = disk_space.level.name();
                 let text = format!(
                     "the disk of node {node} is {level}: {} bytes are free, {} more are needed; free \
                      some, or replace the member",
                     disk_space.free_bytes,
                     disk_space.missing_bytes()
                 );
-                (node, text)
-            })
-        };
-        members.filter_map(alarm).collect()
+                alarms.push((node, text));
+            }
+        }
+        alarms
     }
 
     /// Returns this master's replication status.

@@ -67,8 +67,7 @@ impl Consensus {
             return Ok(());
         }
         let halted = |_| TransferError::Halted(self.halt_reason());
-        let because_of_disk = false;
-        inner.peers.set_transfer_reason(because_of_disk);
+        inner.peers.set_leaves_because_of_disk(false);
         inner
             .raft
             .trigger()
@@ -131,11 +130,11 @@ impl Consensus {
         if inner.session.borrow().is_some()
             && let Some(target) =
                 transfer_target(&inner.raft, &inner.peer_statuses, &self.timing_in_force())
-            && let Err(error) = self
-                .transfer_within(target, self.vote_timing().shutdown_transfer_timeout())
-                .await
         {
-            tracing::warn!(%error, "leaving without leadership transfer");
+            let timeout = self.vote_timing().shutdown_transfer_timeout();
+            if let Err(error) = self.transfer_within(target, timeout).await {
+                tracing::warn!(%error, "leaving without leadership transfer");
+            }
         }
         drop(inner.take_watchdog());
         if let Err(error) = inner.raft.shutdown().await {

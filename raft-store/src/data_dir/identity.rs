@@ -178,8 +178,7 @@ impl Identity {
         id_generator: &dyn IdGenerator,
     ) -> Result<Self, IdentityError> {
         std::fs::create_dir_all(dir).map_err(io_error("make", dir))?;
-        let create_lock_file = true;
-        let lock = lock(dir, create_lock_file)?;
+        let lock = create_and_lock(dir)?;
         let content = match read(dir)? {
             Some(content) => content,
             None => {
@@ -292,8 +291,18 @@ impl Identity {
     }
 }
 
+/// Locks the directory, and creates its lock file if that is missing.
+pub(crate) fn create_and_lock(dir: &Path) -> Result<File, IdentityError> {
+    lock(dir, true)
+}
+
+/// Locks a directory that has been used before. Fails if it has no lock file.
+pub(crate) fn lock_existing(dir: &Path) -> Result<File, IdentityError> {
+    lock(dir, false)
+}
+
 /// Locks the directory exclusively for this process until the returned file is closed.
-pub(crate) fn lock(dir: &Path, create: bool) -> Result<File, IdentityError> {
+fn lock(dir: &Path, create: bool) -> Result<File, IdentityError> {
     let path = dir.join(LOCK);
     let lock = File::options()
         .create(create)
@@ -332,7 +341,7 @@ fn render(content: &IdentityFile) -> String {
         "{FIRST_LINE}\nnode {}\nincarnation {}\n",
         content.member.node, content.member.incarnation
     );
-    // Directories from before there was a choice have no such line.
+    // A missing line means sled, which was the only engine of the first releases.
     if content.engine != EngineKind::Sled {
         let _ = writeln!(text, "log {}", content.engine);
     }

@@ -44,12 +44,14 @@ pub(crate) fn read(dir: &Path, cluster: Option<ClusterId>) -> Result<RestoreKind
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         result => result.map_err(io_error("read", &path))?,
     };
-    let is_recorded =
-        |kind: &RestoreKind| cluster.is_some_and(|id| content == line(id, *kind).as_bytes());
-    let recorded_kind = [RestoreKind::RestoreWithoutHold, RestoreKind::Recover]
-        .into_iter()
-        .find(is_recorded);
-    Ok(recorded_kind.unwrap_or(RestoreKind::Restore))
+    if let Some(cluster) = cluster {
+        for kind in [RestoreKind::RestoreWithoutHold, RestoreKind::Recover] {
+            if content == line(cluster, kind).as_bytes() {
+                return Ok(kind);
+            }
+        }
+    }
+    Ok(RestoreKind::Restore)
 }
 
 #[cfg(test)]

@@ -27,15 +27,6 @@ const ALLOWANCE_BYTES: u64 = 1024 * 1024;
 /// Interval between retries of a write that failed on a full disk.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-impl std::fmt::Debug for DiskMonitor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DiskMonitor")
-            .field("dir", &self.dir)
-            .field("room", &self.disk_space())
-            .finish_non_exhaustive()
-    }
-}
-
 /// Measures the number of free bytes.
 type Probe = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
 
@@ -50,6 +41,15 @@ pub(crate) struct DiskMonitor {
     allowance_bytes: AtomicU64,
     /// Whether all waits for disk space must end.
     closed: AtomicBool,
+}
+
+impl std::fmt::Debug for DiskMonitor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DiskMonitor")
+            .field("dir", &self.dir)
+            .field("room", &self.disk_space())
+            .finish_non_exhaustive()
+    }
 }
 
 impl DiskMonitor {

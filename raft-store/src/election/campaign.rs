@@ -137,8 +137,11 @@ impl FastCampaign {
                 && self.vote() == leader.vote
                 && !self.evidence.has_contact_since(silent_since);
             last_attempt = Instant::now();
-            let repeat_pre_vote = false;
-            if may_elect && self.raft.trigger().elect(repeat_pre_vote).await.is_err() {
+            if !may_elect {
+                continue;
+            }
+            let with_pre_vote = false;
+            if self.raft.trigger().elect(with_pre_vote).await.is_err() {
                 break;
             }
         }

@@ -52,7 +52,7 @@ pub(crate) struct ConnectionWatch {
     pub(crate) timing: Arc<AdaptiveTiming>,
 }
 
-type Shared<T> = Arc<Mutex<T>>;
+type SharedLockout = Arc<Mutex<Lockout>>;
 
 impl ConnectionWatch {
     /// Runs until the core stops.
@@ -60,7 +60,7 @@ impl ConnectionWatch {
         let mut server = self.server_changes.clone();
         let mut retry = Backoff::new(RECONNECT_DELAY_FIRST, RECONNECT_DELAY_MAX);
         let mut watched_vote = None;
-        let lockout = Shared::<Lockout>::default();
+        let lockout = SharedLockout::default();
         loop {
             let Some(leader) = self.campaign.followed_leader() else {
                 if server.changed().await.is_err() {
@@ -119,7 +119,7 @@ impl ConnectionWatch {
         &self,
         leader: &FollowedLeader,
         process: Option<u128>,
-        lockout: &Shared<Lockout>,
+        lockout: &SharedLockout,
     ) {
         // This time lies in the future: messages that arrive within one heartbeat interval may have been sent before
         // the leader died, so only later ones show that it is alive.
@@ -151,7 +151,7 @@ impl ConnectionWatch {
         &self,
         leader: &FollowedLeader,
         process: Option<u128>,
-        lockout: &Shared<Lockout>,
+        lockout: &SharedLockout,
     ) {
         let Some(process) = process else { return };
         let peers = Arc::clone(&self.networks.peers);

@@ -56,7 +56,9 @@ pub(super) async fn would_win(
         let Some(response) = responses.next().await else {
             return false;
         };
-        supporters.extend(response);
+        if let Some(supporter) = response {
+            supporters.insert(supporter);
+        }
     }
     true
 }

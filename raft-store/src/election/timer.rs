@@ -189,16 +189,21 @@ impl ElectionTimer {
         self.wait
             .observed_silence
             .extend(tick.listened.min(since_restart));
-        let is_probe_answered = self
-            .wait
-            .probe_response
-            .take_if(|response| response.try_recv().is_ok())
-            .is_some();
-        if is_probe_answered {
+        self.poll_probe_response();
+        self.evidence.leader_silent_for(self.wait.silence);
+    }
+
+    /// Records the leader's response to the probe, if it has arrived.
+    fn poll_probe_response(&mut self) {
+        let Some(response) = &mut self.wait.probe_response else {
+            return;
+        };
+        let has_arrived = response.try_recv().is_ok();
+        if has_arrived {
+            self.wait.probe_response = None;
             metrics::silent_leader("responded");
             self.wait.observed_silence.note_probe_response();
         }
-        self.evidence.leader_silent_for(self.wait.silence);
     }
 
     fn restart_wait(&mut self, vote: Vote, last_contact: Option<Instant>) {
@@ -211,7 +216,8 @@ impl ElectionTimer {
     }
 
     fn set_failed_campaigns(&mut self, count: u32) {
-        if std::mem::replace(&mut self.failed_campaigns, count) != count {
+        if self.failed_campaigns != count {
+            self.failed_campaigns = count;
             self.timing.note_failed_campaigns(count);
         }
     }
@@ -220,7 +226,8 @@ impl ElectionTimer {
     fn check_silence(&mut self) -> Option<Duration> {
         let timeout = self.timing.silence_timeout()?;
         let last_contact = self.wait.last_contact?;
-        if let Some(action) = self.wait.observed_silence.take_action(timeout)
+        let due_action = self.wait.observed_silence.take_action(timeout);
+        if let Some(action) = due_action
             && let Some(leader) = self.fast_campaign.followed_leader()
             && self.wait.vote == Some(leader.vote)
         {
@@ -270,16 +277,18 @@ impl ElectionTimer {
         let is_detection = self.wait.is_established
             && self.wait.campaigned_at.is_none()
             && !self.wait.observed_silence.leader_is_alive();
-        let timing = match is_detection {
-            true => self.timing.in_force(),
-            false => self.timing.for_votes(),
+        let timing = if is_detection {
+            self.timing.in_force()
+        } else {
+            self.timing.for_votes()
         };
         let has_lease = vote.committed && self.wait.last_contact.is_some();
-        let lease = match has_lease {
-            true => timing
+        let lease = if has_lease {
+            timing
                 .election_max
-                .max(self.timing.silence_timeout().unwrap_or_default()),
-            false => Duration::ZERO,
+                .max(self.timing.silence_timeout().unwrap_or_default())
+        } else {
+            Duration::ZERO
         };
         let spread = (timing.election_max - timing.election_min).mul_f64(self.wait.jitter);
         let timeout_start = self.wait.campaigned_at.unwrap_or(lease);

@@ -69,9 +69,10 @@ impl TermTask {
                 // The state also has no cluster while a longer log is not applied yet.
                 None => last_index.is_none_or(|last_index| last_index < FIRST_ENTRIES_MAX),
             };
-            let mut initial_level = match is_new {
-                true => initial_feature_level(&raft, &peer_statuses).await,
-                false => None,
+            let mut initial_level = if is_new {
+                initial_feature_level(&raft, &peer_statuses).await
+            } else {
+                None
             };
             // This is set when `BeginTerm` is refused because the state still belongs to the cluster that it was
             // restored from. The next proposal is then `ChangeCluster`.
@@ -80,22 +81,25 @@ impl TermTask {
             loop {
                 let current_level = states.borrow().state.feature_level();
                 let raise_to = initial_level.filter(|level| *level > current_level);
+                let pending_cluster_change = parent_cluster.take();
                 let proposal = Proposal {
                     // Cluster time has not advanced since the last entry: no leader was serving.
                     proposed_at: states.borrow().state.now(),
                     wall: clock.wall(),
-                    command: match (raise_to, parent_cluster.take()) {
-                        (Some(level), _) => Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
-                        (None, None) => Command::BeginTerm(BeginTerm {
-                            cluster,
-                            term: Term(term),
-                            master: master.clone(),
-                        }),
-                        (None, Some((from, index))) => Command::ChangeCluster(ChangeCluster {
+                    command: if let Some(level) = raise_to {
+                        Command::RaiseFeatureLevel(RaiseFeatureLevel { level })
+                    } else if let Some((from, index)) = pending_cluster_change {
+                        Command::ChangeCluster(ChangeCluster {
                             from,
                             to: cluster,
                             index,
-                        }),
+                        })
+                    } else {
+                        Command::BeginTerm(BeginTerm {
+                            cluster,
+                            term: Term(term),
+                            master: master.clone(),
+                        })
                     },
                 };
                 let is_cluster_change = matches!(proposal.command, Command::ChangeCluster(_));

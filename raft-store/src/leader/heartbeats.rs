@@ -66,8 +66,9 @@ impl Heartbeats {
             let gap = std::mem::replace(&mut self.acked_at, Instant::now()).elapsed();
             // An acknowledgement is noticed up to one tick after it arrived.
             let delay = gap.saturating_sub(interval + self.timing.configured().heartbeat);
-            let previous_ack = std::mem::replace(&mut self.acked, acked);
-            if previous_ack.is_some() {
+            let had_earlier_ack = self.acked.is_some();
+            self.acked = acked;
+            if had_earlier_ack {
                 self.timing
                     .note_late_heartbeat(delay, StretchCause::SlowQuorum);
             }

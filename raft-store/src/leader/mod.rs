@@ -1,6 +1,7 @@
 //! The leader's side of Raft: beginning and ending a term, heartbeats, proposals, read confirmation, peer probes.
 
 mod begin_term;
+mod config_mismatches;
 mod heartbeats;
 mod new_cluster;
 mod peer_probe;
@@ -13,10 +14,9 @@ mod takeover;
 mod term;
 mod transfer_target;
 
+pub(crate) use self::config_mismatches::ConfigMismatches;
 pub(crate) use self::heartbeats::Heartbeats;
-pub(crate) use self::peer_probe::{
-    ConfigMismatches, PeerProbe, timing_from_proto, timing_to_proto,
-};
+pub(crate) use self::peer_probe::{PeerProbe, timing_from_proto, timing_to_proto};
 pub(crate) use self::peer_status::{PeerStatus, PeerStatuses};
 pub(crate) use self::proposal::{WriteError, outcome, write};
 pub use self::quorum_disk_full::QuorumDiskFull;

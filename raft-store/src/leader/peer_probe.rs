@@ -10,7 +10,7 @@
 //! known to have held. A master that has less was *rolled back* to an older copy of its disk, and halts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::ServerState;
@@ -18,6 +18,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_types::NodeId;
 
+use super::config_mismatches::ConfigMismatches;
 use super::peer_status::{PeerStatus, PeerStatuses};
 use crate::metrics;
 use crate::network::{PeerNetworks, RequestError, connect_ahead, identify, verify_responder};
@@ -33,52 +34,6 @@ const FOLLOWER_PROBE_TICKS: u64 = 4;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// High-water marks are saved once in this many intervals.
 const SAVE_TICKS: u64 = 20;
-
-/// The members whose settings differed from this master's at their last response.
-#[derive(Debug, Default)]
-pub(crate) struct ConfigMismatches {
-    pub(crate) timing: MismatchTable<Timing>,
-    pub(crate) state_hash_every_entries: MismatchTable<u64>,
-}
-
-/// The value of one setting on each member where it differs from the local one.
-#[derive(Debug)]
-pub(crate) struct MismatchTable<T>(Mutex<BTreeMap<NodeId, T>>);
-
-impl<T> Default for MismatchTable<T> {
-    fn default() -> Self {
-        Self(Mutex::default())
-    }
-}
-
-impl<T: Copy + PartialEq> MismatchTable<T> {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn get(&self) -> BTreeMap<NodeId, T> {
-        self.lock().clone()
-    }
-
-    /// Records a member's differing value, or `None` if it agrees. Returns whether that changed the table.
-    fn note(&self, node: NodeId, differs: Option<T>) -> bool {
-        let mut table = self.lock();
-        match differs {
-            Some(theirs) => table.insert(node, theirs) != Some(theirs),
-            None => table.remove(&node).is_some(),
-        }
-    }
-
-    /// Removes and returns the nodes that are no longer members.
-    fn retain(&self, members: &BTreeMap<Member, MemberInfo>) -> Vec<NodeId> {
-        let is_member = |node: &NodeId| members.keys().any(|member| member.node == *node);
-        let mut table = self.lock();
-        let removed = table.keys().copied().filter(|node| !is_member(node));
-        let removed = removed.collect();
-        table.retain(|node, _| is_member(node));
-        removed
-    }
-}
 
 /// The task that probes the other members.
 pub(crate) struct PeerProbe {
@@ -159,7 +114,8 @@ impl PeerProbe {
         }
         let peers = Arc::clone(&self.networks.peers);
         let is_member = |member: &Member| *member == self.own || others.contains_key(member);
-        if peers.high_water.retain(is_member) {
+        let has_unsaved_marks = peers.high_water.retain(is_member);
+        if has_unsaved_marks {
             // `save` logs its own failures.
             let _ = regency_runtime::spawn_blocking(move || peers.high_water.save()).await;
         }
@@ -168,7 +124,8 @@ impl PeerProbe {
     /// Probes all other members concurrently, and drops the records of former members.
     async fn probe_all(&self) {
         let others = self.others();
-        for node in self.mismatches.timing.retain(&others) {
+        let former_members = self.mismatches.timing.retain(&others);
+        for node in former_members {
             let differs = false;
             metrics::timing_differs(node, differs);
         }
@@ -210,7 +167,6 @@ impl PeerProbe {
             Err(_) if !self.may_move => return None,
             Err(error) => error.to_string(),
         };
-        // From now on, addresses that callers claim for this member are kept as candidates.
         peers.addresses.expect(member);
         let configured = peers.configured_raft(member.node);
         let alternatives = peers
@@ -345,7 +301,8 @@ impl PeerProbe {
         let ours = self.state_hash_every_entries;
         let differs = theirs != ours;
         let table = &self.mismatches.state_hash_every_entries;
-        if table.note(node, differs.then_some(theirs)) && differs {
+        let has_changed = table.note(node, differs.then_some(theirs));
+        if has_changed && differs {
             tracing::error!(
                 peer = %node,
                 theirs,
@@ -359,7 +316,8 @@ impl PeerProbe {
         let ours = self.timing;
         let differs = !theirs.agrees_with(&ours);
         metrics::timing_differs(node, differs);
-        if !self.mismatches.timing.note(node, differs.then_some(theirs)) {
+        let has_changed = self.mismatches.timing.note(node, differs.then_some(theirs));
+        if !has_changed {
             return;
         }
         if differs {
@@ -401,6 +359,7 @@ pub(crate) fn timing_from_proto(timing: Option<&proto::Timing>) -> Option<Timing
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::leader::config_mismatches::MismatchTable;
     use crate::timing::Profile;
 
     #[test]

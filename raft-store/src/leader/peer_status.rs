@@ -154,14 +154,15 @@ impl PeerStatuses {
     /// Returns the wrong `--peers` entries that each member reports about itself.
     pub(crate) fn wrong_peers(&self) -> Vec<(NodeId, MisconfiguredPeer)> {
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner);
-        let recent_statuses = others
-            .iter()
-            .filter(|(_, status)| status.received_at.elapsed() <= STATUS_TTL);
-        let wrong = recent_statuses.flat_map(|(node, status)| {
-            let wrong = status.wrong_peers.iter().cloned();
-            wrong.map(|wrong| (*node, wrong))
-        });
-        wrong.collect()
+        let mut wrong_peers = Vec::new();
+        for (node, status) in others.iter() {
+            if status.received_at.elapsed() <= STATUS_TTL {
+                for peer in &status.wrong_peers {
+                    wrong_peers.push((*node, peer.clone()));
+                }
+            }
+        }
+        wrong_peers
     }
 
     /// Returns why client writes must be rejected for lack of disk space, if they must. They are rejected if:

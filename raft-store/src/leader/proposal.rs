@@ -20,7 +20,7 @@ pub(crate) enum WriteError {
     NotLeader,
     /// Appended here, but it may or may not be committed.
     Unknown,
-    /// The core stopped. `true` when the proposal may have been appended.
+    /// The core stopped, before or after it took the proposal.
     Stopped { maybe_written: bool },
 }
 

@@ -159,13 +159,17 @@ impl TakeoverObserver {
             self.last_leader
                 .is_some_and(|last_leader| last_leader.term.0 == loss.term)
         };
-        match observation.loss.filter(concerns_last_leader) {
-            // A loss counts only if nothing came from the leader afterwards, except messages already in flight.
-            Some(loss) if last_contact <= loss.at + self.in_flight_max => loss.reason,
-            _ if observation.now.saturating_duration_since(last_contact) >= self.silence_min => {
-                Reason::Silent
-            }
-            _ => Reason::Unknown,
+        // A loss counts only if nothing came from the leader afterwards, except messages already in flight.
+        if let Some(loss) = observation.loss
+            && concerns_last_leader(&loss)
+            && last_contact <= loss.at + self.in_flight_max
+        {
+            return loss.reason;
+        }
+        if observation.now.saturating_duration_since(last_contact) >= self.silence_min {
+            Reason::Silent
+        } else {
+            Reason::Unknown
         }
     }
 
@@ -180,18 +184,22 @@ impl TakeoverObserver {
         let between = |from: Instant, to: Instant| Some(ms(to.saturating_duration_since(from)));
         let campaign = election.campaign.as_ref();
         // A re-elected leader has no last contact with its predecessor: it was the leader itself.
-        let last_contact = campaign.and_then(|campaign| campaign.last_contact);
         let replaces_other_master = election
             .former
             .is_some_and(|former| former.node != self.own);
-        let last_contact = last_contact.filter(|_| replaces_other_master);
+        let detection = if replaces_other_master
+            && let Some(campaign) = campaign
+            && let Some(last_contact) = campaign.last_contact
+        {
+            between(last_contact, campaign.at)
+        } else {
+            None
+        };
         Some(Takeover {
             from,
             reason: election.reason,
             stages: LeaderChangeStages {
-                detection: campaign
-                    .zip(last_contact)
-                    .and_then(|(campaign, last_contact)| between(last_contact, campaign.at)),
+                detection,
                 election: campaign.and_then(|campaign| between(campaign.at, election.at)),
                 first_commit: between(election.at, now),
                 ..LeaderChangeStages::default()

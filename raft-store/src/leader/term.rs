@@ -68,7 +68,7 @@ struct CoreView {
     term: u64,
     /// Whether this master was elected in `term`, and no other master since.
     elected: bool,
-    /// It campaigns.
+    /// Whether this master is a candidate.
     campaigning: bool,
     /// The reason why this master could not serve as leader: no majority responded recently enough to rule out another
     /// election after a timeout, or its core or disk does not keep up.
@@ -242,21 +242,24 @@ impl TermTask {
         let own = self.master.node;
         // A session begins only on a fit master. Once it runs, `has_session` stays true until the watchdog makes the
         // master step down.
-        let is_fit = match self.vitals.is_leading() {
-            true => self.vitals.has_session(),
-            false => view.unfit_reason.is_none(),
+        let is_fit = if self.vitals.is_leading() {
+            self.vitals.has_session()
+        } else {
+            view.unfit_reason.is_none()
         };
         let serving = term_start.filter(|_| view.elected && is_fit);
-        let node = view.leader.map(NodeId);
-        let (role, leader) = match (serving, node) {
-            (Some(_), _) => (Role::Leader, Some(own)),
-            // A leader that has been silent for an election timeout may no longer lead.
-            (None, Some(node)) if node != own && self.has_recent_leader_contact() => {
-                (Role::Follower, Some(node))
-            }
-            (None, _) => (Role::Candidate, None),
+        let (role, leader_node) = if serving.is_some() {
+            (Role::Leader, Some(own))
+        } else if let Some(node) = view.leader.map(NodeId)
+            && node != own
+            && self.has_recent_leader_contact()
+        {
+            (Role::Follower, Some(node))
+        } else {
+            // This includes a follower whose leader has been silent for an election timeout, and may no longer lead.
+            (Role::Candidate, None)
         };
-        let leader = leader.and_then(|node| {
+        let leader = leader_node.and_then(|node| {
             let info = view.membership.membership().get_node(&node.0);
             self.peers.master_address(node, info)
         });
@@ -353,7 +356,8 @@ impl TermTask {
         let would_transfer_help = || view.unfit_reason.is_some() || has_follower_ahead(&self.raft);
         if is_disk_stalled && transfers.transferred_term != view.term && would_transfer_help() {
             let is_new_stall = transfers.no_target_term != view.term;
-            if self.transfer_for_stalled_disk(is_new_stall) {
+            let has_found_target = self.transfer_for_stalled_disk(is_new_stall);
+            if has_found_target {
                 transfers.transferred_term = view.term;
             } else {
                 transfers.no_target_term = view.term;
@@ -396,8 +400,7 @@ impl TermTask {
 
     /// Starts a leadership transfer with the disk as its reason.
     fn hand_over(&self, target: NodeId) {
-        let because_of_disk = true;
-        self.peers.set_transfer_reason(because_of_disk);
+        self.peers.set_leaves_because_of_disk(true);
         let raft = self.raft.clone();
         // The core itself may be blocked on the disk, so nothing else may wait for the core.
         regency_runtime::spawn(async move {

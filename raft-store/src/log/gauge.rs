@@ -58,7 +58,10 @@ impl LogGauge {
     pub(crate) fn committed_in(&self, term: u64) -> Option<u64> {
         let log = self.shared.read();
         let is_current_term = log.vote.is_some_and(|vote| vote.leader_id.term == term);
-        log.committed.filter(|_| is_current_term).map(|at| at.index)
+        if !is_current_term {
+            return None;
+        }
+        log.committed.map(|at| at.index)
     }
 
     /// Bytes of entries that were not purged; `None` before they are measured.

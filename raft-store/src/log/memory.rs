@@ -42,11 +42,46 @@ impl MemoryLog {
         self.cache.push_back(entry);
     }
 
-    pub(super) fn pop_front(&mut self) {
+    fn pop_front(&mut self) {
         if let Some(entry) = self.cache.pop_front() {
             self.cached_bytes -= cost(&entry);
             self.cached_from += 1;
         }
+    }
+
+    /// Removes the entries after `last`, or all entries if it is `None`.
+    pub(super) fn truncate_after(&mut self, last: Option<LogId>) {
+        let from = last.map_or(0, |last| last.index + 1);
+        while self
+            .cache
+            .back()
+            .is_some_and(|entry| entry.log_id.index >= from)
+        {
+            if let Some(entry) = self.cache.pop_back() {
+                self.cached_bytes -= cost(&entry);
+            }
+        }
+        self.cached_from = self.cached_from.min(from);
+        self.last = last;
+        self.durable_to = self.durable_to.min(from);
+        self.removals += 1;
+    }
+
+    /// Removes the entries up to and including `upto`.
+    pub(super) fn purge_upto(&mut self, upto: LogId) {
+        while self.cached_from <= upto.index && !self.cache.is_empty() {
+            self.pop_front();
+        }
+        self.purged = Some(upto);
+        // A snapshot from the leader may reach beyond the end of this log.
+        if self.last.is_none_or(|last| last.index < upto.index) {
+            self.last = Some(upto);
+        }
+        if self.cache.is_empty() {
+            self.cached_from = self.cached_from.max(upto.index + 1);
+        }
+        self.durable_to = self.durable_to.max(upto.index + 1);
+        self.removals += 1;
     }
 
     /// Evicts the oldest durable entries until the cache fits `bytes_max`.
@@ -58,7 +93,7 @@ impl MemoryLog {
 }
 
 /// Returns the bytes that an entry counts towards the cache's limit.
-pub(super) fn cost(entry: &Entry) -> usize {
+fn cost(entry: &Entry) -> usize {
     ENTRY_OVERHEAD_BYTES + payload_bytes(entry)
 }
 

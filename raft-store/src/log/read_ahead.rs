@@ -23,7 +23,7 @@ const AHEAD_ENTRIES_MAX: u64 = 4096;
 
 /// The part of a read request that must come from disk.
 pub(super) struct DiskRead {
-    /// Its entries. Not empty.
+    /// The indexes of the entries to read.
     pub(super) range: Range<u64>,
     /// The entries below this index are on the disk.
     pub(super) until: u64,
@@ -72,13 +72,13 @@ impl ReadAhead {
             let Some(pending_read) = self.prefetch(disk, *until) else {
                 break;
             };
-            let read = pending_read.await;
+            let result = pending_read.await;
             self.pending_read = None;
-            let read = read??;
-            if read.is_empty() {
+            let prefetched = result??;
+            if prefetched.is_empty() {
                 break;
             }
-            self.buffer.extend(read);
+            self.buffer.extend(prefetched);
             n_ready = self.n_ready(range, *bytes_max);
         }
         let n_ready = n_ready.unwrap_or(self.buffer.len());

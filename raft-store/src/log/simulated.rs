@@ -105,7 +105,7 @@ impl Inner {
 impl Writer {
     fn group_and_tidy(&mut self, request: WriteRequest) -> io::Result<()> {
         let mut needs_tidying = self.write_group(request)?.purged;
-        self.shared.watch.end(!self.queue.is_empty());
+        self.note_write_finished();
         while needs_tidying {
             needs_tidying = self.engine()?.tidy()?;
         }

@@ -3,9 +3,6 @@
 //! Appends, truncations and purges change the in-memory log first (`memory`), and are then queued for the writer thread
 //! (`writer`). A vote changes in memory only once it is durable. A *truncation* removes entries from the end of the
 //! log, and a *purge* removes those at its front that a snapshot covers.
-//!
-//! In memory, `cache` has the entries from the index `cached_from` on, and all entries below `durable_to` are on disk.
-//! `removals` counts truncations and purges, so that a reader of the disk can detect that its entries may be gone.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,7 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::entry::{record_from_entry, stored_vote, vote_from_stored};
 use super::gauge::{LogGauge, PurgeView};
-use super::memory::{MemoryLog, cost};
+use super::memory::MemoryLog;
 use super::reader::LogReader;
 use super::request::{Done, WriteRequest};
 use super::shared::{LogBounds, QUEUE_MAX, SharedLog, stopped};
@@ -240,19 +237,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             if from >= log.next_index() {
                 return Ok(());
             }
-            while log
-                .cache
-                .back()
-                .is_some_and(|entry| entry.log_id.index >= from)
-            {
-                if let Some(entry) = log.cache.pop_back() {
-                    log.cached_bytes -= cost(&entry);
-                }
-            }
-            log.cached_from = log.cached_from.min(from);
-            log.last = last;
-            log.durable_to = log.durable_to.min(from);
-            log.removals += 1;
+            log.truncate_after(last);
         }
         self.send_and_wait(|done| WriteRequest::Truncate(from, done))
             .await
@@ -264,19 +249,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             if log.purged.is_some_and(|purged| purged.index >= upto.index) {
                 return Ok(());
             }
-            while log.cached_from <= upto.index && !log.cache.is_empty() {
-                log.pop_front();
-            }
-            log.purged = Some(upto);
-            // A snapshot from the leader may reach beyond the end of this log.
-            if log.last.is_none_or(|last| last.index < upto.index) {
-                log.last = Some(upto);
-            }
-            if log.cache.is_empty() {
-                log.cached_from = log.cached_from.max(upto.index + 1);
-            }
-            log.durable_to = log.durable_to.max(upto.index + 1);
-            log.removals += 1;
+            log.purge_upto(upto);
         }
         let at = Position {
             term: upto.leader_id.term,

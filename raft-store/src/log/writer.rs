@@ -123,7 +123,7 @@ impl Writer {
                     Err(mpsc::error::TryRecvError::Empty) => None,
                     Err(mpsc::error::TryRecvError::Disconnected) => break,
                 }
-            } else if let Some(at) = measured_at.filter(|_| has_unmeasured_writes) {
+            } else if has_unmeasured_writes && let Some(at) = measured_at {
                 let due = (at + MEASURE_INTERVAL).into();
                 match timer.block_on(async { timeout_at(due, self.queue.recv()).await }) {
                     Ok(Some(request)) => Some(request),
@@ -143,12 +143,11 @@ impl Writer {
                     std::thread::sleep(delay.saturating_sub(group_started_at.elapsed()));
                 }
                 group_started_at = Instant::now();
-                // `watch` times the writes to detect a stalled disk. Its `end` takes whether more of them wait.
                 self.shared.watch.write_requested();
                 last_group = self.write_group(request)?;
                 needs_tidying |= last_group.purged;
                 has_unmeasured_writes = true;
-                self.shared.watch.end(!self.queue.is_empty());
+                self.note_write_finished();
             }
             if needs_tidying && (idle || tidied_at.elapsed() >= TIDY_INTERVAL) {
                 needs_tidying = self.tidy_once()?;
@@ -162,6 +161,12 @@ impl Writer {
         self.close()
     }
 
+    /// Tells the detector of stalled disks that the write in progress has ended.
+    pub(super) fn note_write_finished(&self) {
+        let has_pending_writes = !self.queue.is_empty();
+        self.shared.watch.end(has_pending_writes);
+    }
+
     /// Performs one step of tidying. Returns whether more steps are needed.
     fn tidy_once(&mut self) -> io::Result<bool> {
         match self.engine()?.tidy() {
@@ -169,7 +174,7 @@ impl Writer {
             Err(error) => {
                 // There are no writes to repeat, but after a full disk the engine must be reopened.
                 self.retry_ops(Vec::new(), error)?;
-                self.shared.watch.end(!self.queue.is_empty());
+                self.note_write_finished();
                 Ok(true)
             }
         }

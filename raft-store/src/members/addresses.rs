@@ -15,8 +15,8 @@ use crate::consensus::Consensus;
 use crate::types::{Member, MemberInfo};
 
 impl Consensus {
-    /// As leader: corrects the addresses in the membership. Returns the error that prevented it, if any.
-    pub(super) async fn correct_addresses(&self) -> Option<MemberError> {
+    /// As leader: corrects the addresses in the membership.
+    pub(super) async fn correct_addresses(&self) -> Result<(), MemberError> {
         let (membership_log_id, joint, corrections) = {
             let server = self.raft().server_metrics();
             let server = server.borrow_watched();
@@ -35,7 +35,7 @@ impl Consensus {
         };
         // A joint membership is an unfinished change of voters, which must end first.
         if joint || corrections.is_empty() {
-            return None;
+            return Ok(());
         }
         let change = ChangeMembers::SetNodes(corrections.clone());
         match self
@@ -51,11 +51,11 @@ impl Consensus {
                         "updated the address of a member in the membership"
                     );
                 }
-                None
+                Ok(())
             }
             // The next check retries, on this leader or its successor.
-            Err(MemberError::NotLeader | MemberError::InProgress) => None,
-            Err(error) => Some(error),
+            Err(MemberError::NotLeader | MemberError::InProgress) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 

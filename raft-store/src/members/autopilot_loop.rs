@@ -91,7 +91,7 @@ impl Consensus {
             }
             let message = match self.execute_plan(&plan).await {
                 Some(message) => Some(message),
-                None => self.correct_addresses().await.map(|error| {
+                None => self.correct_addresses().await.err().map(|error| {
                     format!("to correct the address of a member was not possible: {error}")
                 }),
             };

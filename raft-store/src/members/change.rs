@@ -135,10 +135,10 @@ impl Consensus {
         change: &MembershipChange,
         forced: &BTreeSet<NodeId>,
     ) -> Result<(), MemberError> {
-        let completed = self.finish_change().await?;
+        let has_finished_earlier_change = self.finish_change().await?;
         let mut change = change.clone();
         let mut forced = forced.clone();
-        if completed {
+        if has_finished_earlier_change {
             // The interrupted change may have just removed members that this one names. Drop them from the request, or
             // they would be refused as unknown.
             let (members, _) = self.leading()?;
@@ -153,13 +153,12 @@ impl Consensus {
         self.omit_already_removed(&mut change, &mut forced).await?;
         let change = &change;
         let forced = &forced;
-        let (members, log_id, voters) = self.decide(change, forced).await?;
+        let (members, mut log_id, voters) = self.decide(change, forced).await?;
         if change.remove.contains(&self.node()) {
             return Err(self.transfer_before_removal(&voters).await);
         }
         let old_voters = members.voters();
         let learners: BTreeSet<u64> = change.remove.difference(&old_voters).map(|n| n.0).collect();
-        let mut log_id = log_id;
         if !learners.is_empty() {
             self.write_change(
                 ChangeMembers::RemoveNodes(learners),

@@ -125,7 +125,7 @@ impl AddressBook {
         if address.is_empty() || address.len() > ADDRESS_BYTES_MAX {
             return;
         }
-        // Members get their records from `expect`. A claim about any other node is dropped.
+        // A claim about a node without a record is dropped; see `accept_claims_for`.
         if let Some(record) = self.lock().get_mut(&member) {
             record.claimed.retain(|claimed| claimed != address);
             record.claimed.push(address.to_owned());

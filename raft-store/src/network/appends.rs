@@ -154,7 +154,7 @@ where
                 },
                 () = sleep_until(held_until), if held_until.is_some() => self.send_held(),
                 () = sleep_until(not_before), if not_before.is_some() => self.not_before = None,
-                // Checks for a stall several times per timeout. `patience` extends the timeout after earlier stalls.
+                // Checks for a stall several times per timeout.
                 () = tokio::time::sleep(self.network.append_timeout() / 6), if is_waiting => {
                     let timeout = self.network.patience.timeout(self.network.append_timeout());
                     if self.last_progress.elapsed() > timeout {
@@ -254,9 +254,9 @@ where
         }
     }
 
-    /// Records what the member acknowledges. Returns `false` if it lacks entries that it acknowledged before. openraft
-    /// assumes that to be impossible, so it must not see the response.
-    fn check_high_water(&self, response: &proto::AppendResponse) -> bool {
+    /// Records what the member acknowledges. Fails if the member lacks entries that it acknowledged before. openraft
+    /// assumes that to be impossible, and must not see such a response.
+    fn update_high_water(&self, response: &proto::AppendResponse) -> Result<(), RpcError> {
         let marks = &self.network.peers.high_water;
         let member = self.network.target;
         match &response.result {
@@ -264,11 +264,16 @@ where
                 if let Some(at) = &matched.log_id {
                     marks.confirmed(member, &self.vote, at.index);
                 }
-                true
             }
-            Some(ResponseKind::Conflict(at)) => !marks.note_conflict(member, &self.vote, at.index),
-            Some(ResponseKind::HigherVote(_) | ResponseKind::Receipt(_)) | None => true,
+            Some(ResponseKind::Conflict(at)) => {
+                let is_rolled_back = marks.note_conflict(member, &self.vote, at.index);
+                if is_rolled_back {
+                    return Err(rolled_back());
+                }
+            }
+            Some(ResponseKind::HigherVote(_) | ResponseKind::Receipt(_)) | None => {}
         }
+        Ok(())
     }
 
     /// Accounts for a response and converts it for openraft. Returns `None` at the regular end of the stream.
@@ -293,8 +298,8 @@ where
                 network
                     .timing
                     .note_follower_level(network.target.node, response.timing_level);
-                if !self.check_high_water(&response) {
-                    return Some(Err(rolled_back()));
+                if let Err(error) = self.update_high_water(&response) {
+                    return Some(Err(error));
                 }
                 Some(
                     convert::appended_from_proto(&response)

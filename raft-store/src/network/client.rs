@@ -131,7 +131,6 @@ pub(crate) struct PeerNetwork {
 impl PeerNetwork {
     /// Returns how long an append may stay unanswered while no other response arrives either.
     pub(super) fn append_timeout(&self) -> Duration {
-        // `for_votes` is the timing of all waits that include a sync of the log.
         let timing = self.timing.for_votes();
         match self.purpose {
             // openraft never cancels a heartbeat, and sends the next one only after it (`HeartbeatSend::send` in its

@@ -7,7 +7,6 @@
 //! its disk, and halts as soon as it learns of it.
 //!
 //! A member's *mark* is the highest term and the highest committed index that its disk is known to have held.
-//! `a.and(b)` merges two marks into one with the higher term and the higher index.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -148,8 +147,7 @@ impl HighWaterMarks {
         let mut table = self.table();
         let [older, newer] = table.own_samples;
         table.own_samples = [newer, sample];
-        let stored_mark = table.marks.entry(own.identity.member()).or_default();
-        *stored_mark = stored_mark.and(older);
+        table.raise_mark(own.identity.member(), older);
     }
 
     /// Merges the marks in another master's response.
@@ -159,17 +157,19 @@ impl HighWaterMarks {
         }
         let mut table = self.table();
         for (member, mark) in response.high_water.iter().filter_map(from_proto) {
-            let stored_mark = table.marks.entry(member).or_default();
-            *stored_mark = stored_mark.and(mark);
+            table.raise_mark(member, mark);
         }
     }
 
     /// Records whether the sender of a request reports its own rollback.
     pub(crate) fn note_request(&self, request: &proto::IdentifyRequest) {
         let sender = request.sender.as_ref().map(convert::member_from_proto);
-        let Some(Ok(sender)) = sender.filter(|_| self.is_ours(&request.cluster_id)) else {
+        let Some(Ok(sender)) = sender else {
             return;
         };
+        if !self.is_ours(&request.cluster_id) {
+            return;
+        }
         let mut table = self.table();
         // A sender reports what its disk holds only if it has detected that this is less than its mark.
         match request.holds.as_ref().and_then(from_proto) {
@@ -243,9 +243,8 @@ impl HighWaterMarks {
         let committed = self.own.get().and_then(|own| own.log.committed_in(term));
         let mut table = self.table();
         if let Some(committed) = committed {
-            let stored_mark = table.marks.entry(member).or_default();
             let index = index.min(committed);
-            *stored_mark = stored_mark.and(HighWater { term, index });
+            table.raise_mark(member, HighWater { term, index });
         }
         let confirmed = table.confirmed.entry(member).or_insert(position);
         // Acknowledgements of another term do not count: uncommitted entries may have been truncated since.
@@ -307,6 +306,11 @@ impl HighWaterMarks {
 }
 
 impl Table {
+    fn raise_mark(&mut self, member: Member, mark: HighWater) {
+        let stored_mark = self.marks.entry(member).or_default();
+        *stored_mark = stored_mark.and(mark);
+    }
+
     fn note_rollback(&mut self, member: Member, rollback: RolledBack) {
         if self.rolled_back.insert(member, rollback).is_none() {
             tracing::error!(

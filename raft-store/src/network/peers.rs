@@ -32,8 +32,14 @@ pub(crate) enum ChannelPurpose {
 /// other side vanished would otherwise be used until its pings fail.
 const TIMEOUTS_MAX: u32 = 3;
 
-/// The address of a channel, the master whose certificate it requires (`None` for any master), and its purpose.
-type Key = (String, Option<NodeId>, ChannelPurpose);
+/// The key of a channel in the pool.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Key {
+    address: String,
+    /// The master whose certificate the channel requires; `None` for any master.
+    node: Option<NodeId>,
+    purpose: ChannelPurpose,
+}
 
 /// Addresses and channels.
 #[derive(Debug)]
@@ -81,7 +87,7 @@ impl Peers {
     }
 
     /// Records the reason for a leadership transfer, before it starts.
-    pub(crate) fn set_transfer_reason(&self, because_of_disk: bool) {
+    pub(crate) fn set_leaves_because_of_disk(&self, because_of_disk: bool) {
         self.because_of_disk
             .store(because_of_disk, Ordering::Relaxed);
     }
@@ -233,7 +239,11 @@ impl Peers {
     fn key(&self, address: &str, node: Option<NodeId>, purpose: ChannelPurpose) -> Key {
         // Without certificates all channels to an address are alike.
         let node = node.filter(|_| self.uses_tls());
-        (address.to_owned(), node, purpose)
+        Key {
+            address: address.to_owned(),
+            node,
+            purpose,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Key, PooledChannel>> {

@@ -8,7 +8,7 @@ use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_types::{NodeId, WallTime};
 use tokio::time::Instant;
 
-/// Followers probe every two seconds; after this long without a call, one counts as having stopped.
+/// Followers probe every two seconds; after this long without a call, a follower counts as having stopped.
 const CALL_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// A master's report about its process. Replication only transports it.
@@ -56,8 +56,15 @@ impl ProcessReport {
 pub(crate) struct Reports {
     /// The report, with the time at which it was set.
     own: Mutex<Option<(Instant, ProcessReport)>>,
-    /// First and last call of each master that keeps asking this one.
-    callers: Mutex<BTreeMap<NodeId, (Instant, Instant)>>,
+    /// The masters that keep calling this one.
+    callers: Mutex<BTreeMap<NodeId, CallTimes>>,
+}
+
+/// The first and the last of a series of calls with no gap above [`CALL_GAP_MAX`].
+#[derive(Debug)]
+struct CallTimes {
+    first: Instant,
+    last: Instant,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -77,16 +84,19 @@ impl Reports {
     pub(crate) fn note_call(&self, node: NodeId) {
         let mut callers = lock(&self.callers);
         let now = Instant::now();
-        callers.retain(|_, (_, last)| now - *last <= CALL_GAP_MAX);
-        let (_, last) = callers.entry(node).or_insert((now, now));
-        *last = now;
+        callers.retain(|_, calls| now - calls.last <= CALL_GAP_MAX);
+        let calls = callers.entry(node).or_insert(CallTimes {
+            first: now,
+            last: now,
+        });
+        calls.last = now;
     }
 
     /// For how long a master has been calling within the last `window`; zero if it has stopped.
     /// With calls from 10 s ago until 1 s ago, and a window of 4 s, that is 3 s.
     pub(crate) fn calling_within(&self, node: NodeId, window: Duration) -> Duration {
         match lock(&self.callers).get(&node) {
-            Some((first, last)) if last.elapsed() <= CALL_GAP_MAX => {
+            Some(CallTimes { first, last }) if last.elapsed() <= CALL_GAP_MAX => {
                 first.elapsed().min(window).saturating_sub(last.elapsed())
             }
             _ => Duration::ZERO,

@@ -157,8 +157,7 @@ impl DataDir {
 
 /// Locks the directory, so that no master can start in it.
 pub(super) fn lock(dir: &Path) -> Result<File, OfflineError> {
-    let create_lock_file = false;
-    Ok(identity::lock(dir, create_lock_file)?)
+    Ok(identity::lock_existing(dir)?)
 }
 
 /// Reads the identity; rejects a directory with an unfinished change.

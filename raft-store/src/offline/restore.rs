@@ -18,7 +18,7 @@ use crate::config::PeerSpec;
 use crate::data_dir::identity::{self, IdentityError, IdentityFile};
 use crate::removed_members::RemovedMembers;
 use crate::snapshot::{self, SnapshotError, SnapshotStore, SnapshotSummary};
-use crate::types::{Member, MemberInfo, Membership, StoredMembership};
+use crate::types::{LogId, Member, MemberInfo, Membership, StoredMembership};
 
 /// The parameters of a restore.
 #[derive(Debug, Clone)]
@@ -112,10 +112,6 @@ pub fn restore_snapshot(
         .last_log_id
         .ok_or_else(|| RestoreError::Empty(request.snapshot.clone()))?;
     let dir = &request.data_dir;
-    let io_error = |path: &Path| {
-        let path = path.to_path_buf();
-        move |source| RestoreError::Io { path, source }
-    };
     std::fs::create_dir_all(dir).map_err(io_error(dir))?;
     check_unused(dir)?;
     crate::data_dir::permissions::restrict(dir);
@@ -125,49 +121,24 @@ pub fn restore_snapshot(
         incarnation: id_generator.incarnation(),
     };
     let cluster = id_generator.cluster_id();
+    let mut parents = BTreeSet::from([summary.cluster]);
+    // A restored cluster that never had a leader still has its parent's id in its state.
+    if let Some(state_cluster) = state.cluster() {
+        parents.insert(state_cluster);
+    }
     let mut identity = IdentityFile {
         cluster: Some(cluster),
-        // A restored cluster that never had a leader still has its parent's id in its state.
-        parents: BTreeSet::from_iter(state.cluster().into_iter().chain([summary.cluster]))
-            .into_iter()
-            .collect(),
+        parents: parents.into_iter().collect(),
         unfinished: Some("snapshot restore".to_owned()),
         ..IdentityFile::new(member, request.engine)
     };
-    let create_lock_file = true;
-    let _lock = identity::lock(dir, create_lock_file)?;
+    let _lock = identity::create_and_lock(dir)?;
     identity::write(dir, &identity)?;
 
-    // Create an empty log that continues after the snapshot's last entry.
-    let log = dir.join("log");
-    let (mut engine, _) = engine::open(request.engine, &log)?;
-    let vote = Vote::new(last.leader_id.term, member.node.0);
-    engine.save_vote(&vote).map_err(io_error(&log))?;
-    engine.sync().map_err(io_error(&log))?;
-    engine
-        .purge_upto(Position {
-            term: last.leader_id.term,
-            index: last.index,
-        })
-        .map_err(io_error(&log))?;
-    // Completes the engine's deferred work; `tidy` returns whether more is left.
-    while engine.tidy().map_err(io_error(&log))? {}
-    drop(engine);
+    create_empty_log(request, last)?;
 
     // Write the snapshot with this master as the only member, and read it back to verify it.
-    let info = MemberInfo {
-        incarnation: member.incarnation,
-        hostname: host_of(&request.member.http),
-        raft: request.member.raft.clone(),
-        http: request.member.http.clone(),
-        agent: request.member.agent.clone(),
-        promote: false,
-    };
-    let membership = Membership::new(
-        vec![BTreeSet::from([member.node.0])],
-        BTreeMap::from([(member.node.0, info)]),
-    )
-    .map_err(|error| RestoreError::Member(error.to_string()))?;
+    let membership = sole_membership(request, member)?;
     meta.last_membership = StoredMembership::new(Some(last), membership);
     let store = SnapshotStore::open(&dir.join("snapshots"), &request.version)?;
     let written = store.write_descended(
@@ -202,6 +173,46 @@ pub fn restore_snapshot(
     })
 }
 
+/// Creates an empty log that continues after `last`, the snapshot's last entry.
+fn create_empty_log(request: &RestoreRequest, last: LogId) -> Result<(), RestoreError> {
+    let log = request.data_dir.join("log");
+    let (mut engine, _) = engine::open(request.engine, &log)?;
+    let vote = Vote::new(last.leader_id.term, request.member.id.0);
+    engine.save_vote(&vote).map_err(io_error(&log))?;
+    engine.sync().map_err(io_error(&log))?;
+    engine
+        .purge_upto(Position {
+            term: last.leader_id.term,
+            index: last.index,
+        })
+        .map_err(io_error(&log))?;
+    // Completes the engine's deferred work; `tidy` returns whether more is left.
+    while engine.tidy().map_err(io_error(&log))? {}
+    Ok(())
+}
+
+/// Returns the membership that consists of `member` alone.
+fn sole_membership(request: &RestoreRequest, member: Member) -> Result<Membership, RestoreError> {
+    let info = MemberInfo {
+        incarnation: member.incarnation,
+        hostname: host_of(&request.member.http),
+        raft: request.member.raft.clone(),
+        http: request.member.http.clone(),
+        agent: request.member.agent.clone(),
+        promote: false,
+    };
+    Membership::new(
+        vec![BTreeSet::from([member.node.0])],
+        BTreeMap::from([(member.node.0, info)]),
+    )
+    .map_err(|error| RestoreError::Member(error.to_string()))
+}
+
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> RestoreError {
+    let path = path.to_path_buf();
+    move |source| RestoreError::Io { path, source }
+}
+
 /// The host in `host:port`.
 fn host_of(address: &str) -> String {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -209,12 +220,8 @@ fn host_of(address: &str) -> String {
 }
 
 fn check_unused(dir: &Path) -> Result<(), RestoreError> {
-    let io_error = |source| RestoreError::Io {
-        path: dir.to_path_buf(),
-        source,
-    };
-    for entry in std::fs::read_dir(dir).map_err(io_error)? {
-        let name = entry.map_err(io_error)?.file_name();
+    for entry in std::fs::read_dir(dir).map_err(io_error(dir))? {
+        let name = entry.map_err(io_error(dir))?.file_name();
         // The root of a new file system contains this.
         if name != "lost+found" {
             return Err(RestoreError::Used {

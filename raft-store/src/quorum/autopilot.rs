@@ -63,9 +63,13 @@ pub(crate) enum HealthState {
 }
 
 fn health_state(member: &MemberState, lag_entries_max: u64) -> HealthState {
+    if !member.alive || member.fault == Some(MemberFault::RolledBack) {
+        return HealthState::Silent;
+    }
+    if member.fault.is_some() {
+        return HealthState::Behind;
+    }
     match member.lag_entries {
-        _ if !member.alive || member.fault == Some(MemberFault::RolledBack) => HealthState::Silent,
-        _ if member.fault.is_some() => HealthState::Behind,
         Some(lag) if lag <= lag_entries_max => HealthState::Healthy,
         // An unknown lag means that it has acknowledged no entry yet.
         Some(_) | None => HealthState::Behind,
@@ -196,9 +200,9 @@ pub(crate) fn plan(
                 remove: dead[..n_removed].iter().copied().collect(),
             };
             let lag_entries_max = config.max_trailing_entries;
-            // The check enforces the rules on the number of voters and on a live majority. The empty set means that
-            // nothing is forced.
-            if decide::check(member_states, &change, &BTreeSet::new(), lag_entries_max).is_ok() {
+            let none_forced = BTreeSet::new();
+            // The check enforces the rules on the number of voters and on a live majority.
+            if decide::check(member_states, &change, &none_forced, lag_entries_max).is_ok() {
                 return AutopilotPlan::Make(change);
             }
         }

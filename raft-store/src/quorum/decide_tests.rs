@@ -1,6 +1,7 @@
 //! Tests of the checks on membership changes and leadership transfers, and of the cluster's health summary.
 
 use super::*;
+use crate::quorum::member_problem::MemberProblem;
 
 fn voter(node: u64) -> MemberState {
     MemberState {

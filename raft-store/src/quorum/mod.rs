@@ -2,4 +2,5 @@
 
 pub mod autopilot;
 pub mod decide;
+mod health;
 pub(crate) mod member_problem;

@@ -62,7 +62,11 @@ impl Replacement {
 
     /// Returns the path at which the new `part` is built.
     pub(super) fn part(&self, part: &str) -> PathBuf {
-        self.dir.join(&self.name).join("new").join(part)
+        self.staging_dir().join(part)
+    }
+
+    fn staging_dir(&self) -> PathBuf {
+        self.dir.join(&self.name).join("new")
     }
 
     fn backup_dir(&self) -> PathBuf {
@@ -75,7 +79,7 @@ impl Replacement {
         old: &IdentityFile,
         next: &IdentityFile,
     ) -> Result<PathBuf, RecoverError> {
-        let new = self.dir.join(&self.name).join("new");
+        let new = self.staging_dir();
         identity::write(&new, next)?;
         identity::write(&self.backup_dir(), old)?;
         let work = self.dir.join(&self.name);
@@ -91,7 +95,7 @@ impl Replacement {
 
     /// Completes the remaining moves. Returns the new identity and the directory of the old parts.
     pub(super) fn finish(self) -> Result<(IdentityFile, PathBuf), RecoverError> {
-        let new = self.dir.join(&self.name).join("new");
+        let new = self.staging_dir();
         let next = identity::read(&new)?.ok_or_else(|| {
             let missing = io::Error::from(io::ErrorKind::NotFound);
             io_error(&new.join(identity::FILE))(missing)

@@ -48,7 +48,7 @@ pub struct Recovery {
     data: DataDir,
     plan: RecoveryPlan,
     /// The new membership, with this master as its only member.
-    own: Membership,
+    new_membership: Membership,
     newest_snapshot: Option<LoadedSnapshot>,
 }
 
@@ -77,15 +77,15 @@ impl Recovery {
         let newest_snapshot = newest_snapshot.map(|(loaded, _)| loaded);
         let snapshot = newest_snapshot
             .as_ref()
-            .and_then(|loaded| loaded.meta.last_log_id);
-        let snapshot = snapshot.map(|at| at.index);
+            .and_then(|loaded| loaded.meta.last_log_id)
+            .map(|at| at.index);
         if let Some((_, purged)) = summary.purged
             && snapshot.is_none_or(|snapshot| snapshot < purged)
         {
             return Err(RecoverError::StateLost { purged, snapshot });
         }
         let membership = membership(dir, &data, newest_snapshot.as_ref())?;
-        let own = membership
+        let own_info = membership
             .get_node(&summary.node.0)
             .filter(|own| own.incarnation == summary.incarnation)
             .cloned()
@@ -98,9 +98,9 @@ impl Recovery {
         if drops.is_empty() && voter {
             return Err(RecoverError::Alone { node: summary.node });
         }
-        let own = Membership::new(
+        let new_membership = Membership::new(
             vec![BTreeSet::from([summary.node.0])],
-            BTreeMap::from([(summary.node.0, own)]),
+            BTreeMap::from([(summary.node.0, own_info)]),
         )
         .map_err(|error| invalid_data(dir, &error))?;
         Ok(Self {
@@ -117,7 +117,7 @@ impl Recovery {
                 drops,
             },
             data,
-            own,
+            new_membership,
             newest_snapshot,
         })
     }
@@ -182,7 +182,7 @@ impl Recovery {
                 term,
                 index: recovered.last.map_or(0, |last| last.index + 1),
             },
-            payload: convert::membership_to_proto(&self.own)
+            payload: convert::membership_to_proto(&self.new_membership)
                 .encode_to_vec()
                 .into(),
         };
@@ -204,8 +204,7 @@ impl Recovery {
 /// # Errors
 /// When the directory is in use or the disk fails.
 pub fn finish(dir: &Path) -> Result<Option<RecoveryOutcome>, RecoverError> {
-    let create_lock_file = false;
-    let _lock = identity::lock(dir, create_lock_file)?;
+    let _lock = identity::lock_existing(dir)?;
     let Some(identity) = identity::read(dir)? else {
         return Ok(None);
     };

@@ -299,9 +299,10 @@ impl RaftRpc for RaftService {
         let message = request.into_inner();
         let raft = self.admit(&caller, message.envelope.as_ref()).await?;
         let transfer = convert::transfer_from_proto(&message).map_err(|e| malformed(&e))?;
-        let reason = match message.because_of_disk {
-            true => LeaderChangeReason::Disk,
-            false => LeaderChangeReason::HandedOver,
+        let reason = if message.because_of_disk {
+            LeaderChangeReason::Disk
+        } else {
+            LeaderChangeReason::HandedOver
         };
         // Record the reason first: the transfer may start an election immediately.
         let term = transfer.from_leader().leader_id.term;

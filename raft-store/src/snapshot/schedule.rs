@@ -28,7 +28,8 @@ impl SnapshotSchedule {
 
     /// Returns whether a snapshot is to be written now, and starts a new period if so.
     pub(crate) fn begin(&self, last_bytes: u64) -> bool {
-        let is_due = self.is_required.swap(false, Relaxed)
+        let is_required = self.is_required.swap(false, Relaxed);
+        let is_due = is_required
             || last_bytes < DEFERRED_BYTES_MIN
             || self.grown_bytes.load(Relaxed) >= last_bytes;
         if is_due {

@@ -170,6 +170,16 @@ impl Bootstrap {
             return Err(blocker);
         }
 
+        self.initialize_cluster(members).await
+    }
+
+    /// Stores the cluster id in the data directory, and then writes the first membership.
+    async fn initialize_cluster(
+        &self,
+        members: BTreeMap<u64, MemberInfo>,
+    ) -> Result<(), BootstrapBlocker> {
+        let own_node = self.identity.member().node;
+        let own_failure = |reason: String| BootstrapBlocker::InvalidResponse(own_node, reason);
         let identity = Arc::clone(&self.identity);
         let cluster = match self.identity.cluster() {
             Some(existing) => existing,
@@ -179,16 +189,10 @@ impl Bootstrap {
         match joined {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                return Err(BootstrapBlocker::InvalidResponse(
-                    own.node,
-                    error.to_string(),
-                ));
+                return Err(own_failure(error.to_string()));
             }
             Err(error) => {
-                return Err(BootstrapBlocker::InvalidResponse(
-                    own.node,
-                    error.to_string(),
-                ));
+                return Err(own_failure(error.to_string()));
             }
         }
         let n_members = members.len();
@@ -199,10 +203,7 @@ impl Bootstrap {
             }
             // The core was initialized concurrently, so the cluster exists.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(error) => Err(BootstrapBlocker::InvalidResponse(
-                own.node,
-                error.to_string(),
-            )),
+            Err(error) => Err(own_failure(error.to_string())),
         }
     }
 }

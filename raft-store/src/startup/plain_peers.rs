@@ -32,8 +32,9 @@ pub(super) async fn check(config: &Config) -> Result<(), StartError> {
         .into_iter()
         .flatten()
         .collect();
-    match plain.is_empty() {
-        true => Ok(()),
-        false => Err(StartError::PlainPeers(plain)),
+    if plain.is_empty() {
+        Ok(())
+    } else {
+        Err(StartError::PlainPeers(plain))
     }
 }

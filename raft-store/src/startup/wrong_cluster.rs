@@ -23,7 +23,8 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(500);
 /// [`IdentityError::OtherCluster`] when a majority of the configured masters belongs to one cluster and this directory
 /// to another.
 pub(crate) async fn check(identity: &Identity, peers: &Peers) -> Result<(), IdentityError> {
-    let (own, Some(found)) = (identity.member(), identity.cluster()) else {
+    let own = identity.member();
+    let Some(found) = identity.cluster() else {
         return Ok(());
     };
     let clusters = query_peer_clusters(own, peers).await;

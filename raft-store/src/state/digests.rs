@@ -145,10 +145,10 @@ impl Digests {
     /// likely have too.
     pub(super) async fn after(&self, after: Option<u64>) -> u64 {
         let mut newest = self.newest.subscribe();
-        // The guard it gives may not be held across an await.
+        // The value is copied out, because the guard from `wait_for` must not be held across an await.
         let found = newest.wait_for(|at| *at > after).await.map(|at| *at);
         let Ok(Some(newest)) = found else {
-            // The sender lives as long as this.
+            // The sender is a field of `self`, so the wait cannot fail.
             return std::future::pending().await;
         };
         let by_index = lock(&self.by_index);

@@ -16,7 +16,7 @@ pub struct EffectBatch {
     pub index: u64,
     /// Its term.
     pub term: Term,
-    /// In the order the state gave them; never empty.
+    /// The effects, in the order in which the entry produced them; never empty.
     pub effects: Vec<Effect>,
 }
 

@@ -14,12 +14,12 @@ use tokio::sync::mpsc;
 pub struct AppliedEntry {
     /// Index of the entry.
     pub index: u64,
-    /// The state with it. A cheap clone.
+    /// The state after the entry. A cheap clone.
     pub state: State,
     /// The outcomes of the resource operations that the entry requested.
     pub operations: Vec<OperationOutcome>,
-    /// Whether this follows what was received before without a gap. There is one where a snapshot came
-    /// in place of entries, and where the receiver was too slow.
+    /// Whether this entry directly follows the one received before. It does not after a snapshot was installed, or
+    /// after entries were dropped because the receiver was too slow.
     pub follows: bool,
 }
 

@@ -63,7 +63,7 @@ pub(crate) struct StateMachine {
     /// Entries that an operator decided not to apply.
     skips: Vec<SkippedEntry>,
     audit: Arc<StateAudit>,
-    /// Entries that raise the level above it stop this master.
+    /// An entry that raises the feature level above this limit halts this master.
     feature_level_max: u32,
     /// Progress counter of applied entries.
     progress: Progress,
@@ -350,8 +350,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotWriter> {
         let last_bytes = self.outgoing.newest().map_or(0, |(_, file)| file.bytes());
-        // `begin` returns whether a snapshot is due, and if so starts the period until the next one.
-        if self.outgoing.schedule.begin(last_bytes) || force {
+        let is_due = self.outgoing.schedule.begin(last_bytes);
+        if is_due || force {
             return Some(self.get_snapshot_builder().await);
         }
         None

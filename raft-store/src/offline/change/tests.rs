@@ -109,9 +109,12 @@ fn a_crash_behind_any_step_leaves_a_usable_directory_and_the_change_can_be_repea
         for stop in STEPS {
             let dir = tempfile::tempdir().expect("temporary directory");
             make(dir.path(), from);
-            let crashed = change(dir.path(), to, false, &mut |step| match step == stop {
-                true => Err(OfflineError::InTheWay(PathBuf::from("crash"))),
-                false => Ok(()),
+            let crashed = change(dir.path(), to, false, &mut |step| {
+                if step == stop {
+                    Err(OfflineError::InTheWay(PathBuf::from("crash")))
+                } else {
+                    Ok(())
+                }
             });
             assert!(crashed.is_err());
             let decided = !matches!(stop, ConversionStep::Written | ConversionStep::Named);

@@ -77,7 +77,7 @@ async fn stop(master: Consensus, dir: &Path) {
     master.shutdown().await;
     drop(master);
     until_true("the directory is free", || {
-        identity::lock(dir, false).is_ok()
+        identity::lock_existing(dir).is_ok()
     })
     .await;
 }
