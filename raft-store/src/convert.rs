@@ -37,7 +37,7 @@ fn required<T>(value: Option<T>, field: &'static str) -> Result<T, ConvertError>
     value.ok_or(ConvertError::Missing(field))
 }
 
-fn id(bytes: &[u8], field: &'static str) -> Result<u128, ConvertError> {
+fn id_from_bytes(bytes: &[u8], field: &'static str) -> Result<u128, ConvertError> {
     bytes
         .try_into()
         .map(u128::from_be_bytes)
@@ -56,7 +56,7 @@ pub(crate) fn cluster_to_proto(cluster: ClusterId) -> Bytes {
 }
 
 pub(crate) fn cluster_from_proto(bytes: &[u8]) -> Result<ClusterId, ConvertError> {
-    id(bytes, "cluster_id").map(ClusterId)
+    id_from_bytes(bytes, "cluster_id").map(ClusterId)
 }
 
 pub(crate) fn member_to_proto(member: Member) -> proto::Member {
@@ -69,7 +69,7 @@ pub(crate) fn member_to_proto(member: Member) -> proto::Member {
 pub(crate) fn member_from_proto(member: &proto::Member) -> Result<Member, ConvertError> {
     Ok(Member {
         node: NodeId(member.node_id),
-        incarnation: Incarnation(id(&member.incarnation, "incarnation")?),
+        incarnation: Incarnation(id_from_bytes(&member.incarnation, "incarnation")?),
     })
 }
 
@@ -164,7 +164,7 @@ pub(crate) fn membership_from_proto(
         members.insert(
             *node,
             MemberInfo {
-                incarnation: Incarnation(id(&info.incarnation, "incarnation")?),
+                incarnation: Incarnation(id_from_bytes(&info.incarnation, "incarnation")?),
                 raft: info.raft_address.clone(),
                 http: info.http_address.clone(),
                 agent: info.agent_address.clone(),
@@ -266,7 +266,7 @@ pub(crate) fn append_from_proto(
     })
 }
 
-pub(crate) fn appended_to_proto(
+pub(crate) fn append_response_to_proto(
     result: &AppendResult<TypeConfig>,
     timing_level: u32,
 ) -> proto::AppendResponse {
@@ -285,7 +285,7 @@ pub(crate) fn appended_to_proto(
     }
 }
 
-pub(crate) fn appended_from_proto(
+pub(crate) fn append_response_from_proto(
     response: &proto::AppendResponse,
 ) -> Result<AppendResult<TypeConfig>, ConvertError> {
     use proto::append_response::Result as Appended;
@@ -374,7 +374,7 @@ pub(crate) fn transfer_from_proto(
     ))
 }
 
-pub(crate) fn transferred_to_proto(
+pub(crate) fn transfer_response_to_proto(
     response: &TransferLeaderResponse<TypeConfig>,
 ) -> proto::TransferLeaderResponse {
     use proto::transfer_leader_response::Refusal;
@@ -397,7 +397,7 @@ pub(crate) fn transferred_to_proto(
     }
 }
 
-pub(crate) fn transferred_from_proto(
+pub(crate) fn transfer_response_from_proto(
     response: &proto::TransferLeaderResponse,
 ) -> Result<TransferLeaderResponse<TypeConfig>, ConvertError> {
     use proto::transfer_leader_response::Refusal;

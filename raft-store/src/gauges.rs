@@ -41,8 +41,8 @@ impl GaugeUpdater {
 }
 
 /// Publishes the limits, which are constant for the life of the process.
-pub(crate) fn limits(limits: &Limits, log: &LogConfig) {
-    metrics::limits(
+pub(crate) fn publish_limits(limits: &Limits, log: &LogConfig) {
+    metrics::publish_limits(
         limits.proposal_bytes_max,
         limits.in_flight_bytes_max,
         log.cache_bytes_max,

@@ -127,7 +127,7 @@ struct Freshness {
 
 impl Freshness {
     /// Records that the log is applied up to this index.
-    fn applied(&mut self, applied: u64) {
+    fn note_applied(&mut self, applied: u64) {
         if let Some((index, reported_at)) = self.pending_commit
             && index <= applied
         {
@@ -160,7 +160,7 @@ impl LeaderContact {
 
     /// Records that the leader of `term` is leaving or its connections broke. The first report counts, unless the
     /// leader has been heard from since.
-    pub(crate) fn lost(&self, term: u64, reason: LeaderChangeReason) {
+    pub(crate) fn note_leader_loss(&self, term: u64, reason: LeaderChangeReason) {
         let at = Instant::now();
         let mut loss = self.loss.lock().unwrap_or_else(PoisonError::into_inner);
         let last_contact = self.last_contact();
@@ -181,9 +181,9 @@ impl LeaderContact {
     }
 
     /// Records the leader's commit index and this master's applied index.
-    pub(crate) fn committed(&self, committed: u64, applied: u64) {
+    pub(crate) fn note_leader_commit(&self, committed: u64, applied: u64) {
         let mut freshness = self.freshness();
-        freshness.applied(applied);
+        freshness.note_applied(applied);
         if committed <= applied {
             freshness.at = Some(Instant::now());
         } else {
@@ -204,7 +204,7 @@ impl LeaderContact {
     /// index. `None` if it never was.
     pub(crate) fn staleness(&self, applied: u64) -> Option<Duration> {
         let mut freshness = self.freshness();
-        freshness.applied(applied);
+        freshness.note_applied(applied);
         freshness.at.map(|at| at.elapsed())
     }
 
@@ -233,11 +233,12 @@ impl LeaderContact {
 
     /// Returns the time since openraft last renewed its lease for a leader: at a contact, or at the start.
     pub(crate) fn lease_age(&self) -> Duration {
-        self.age().unwrap_or_else(|| self.origin.elapsed())
+        self.time_since_last()
+            .unwrap_or_else(|| self.origin.elapsed())
     }
 
     /// Returns the time since the last contact with a leader; `None` if there was none.
-    pub(crate) fn age(&self) -> Option<Duration> {
+    pub(crate) fn time_since_last(&self) -> Option<Duration> {
         let last_us = self.last_us.load(Ordering::Relaxed);
         (last_us > 0).then(|| {
             self.origin
@@ -254,10 +255,10 @@ mod tests {
     #[test]
     fn contact_age_is_absent_until_the_first_contact_and_then_grows() {
         let contact = LeaderContact::new();
-        assert_eq!(contact.age(), None);
+        assert_eq!(contact.time_since_last(), None);
         contact.note_contact();
-        let first = contact.age().expect("heard");
-        assert!(contact.age().expect("heard") >= first);
+        let first = contact.time_since_last().expect("heard");
+        assert!(contact.time_since_last().expect("heard") >= first);
     }
 
     #[test]
@@ -275,15 +276,15 @@ mod tests {
     fn a_state_is_as_old_as_the_last_word_of_the_leader_that_it_includes() {
         let contact = LeaderContact::new();
         assert_eq!(contact.staleness(7), None);
-        contact.committed(8, 7);
+        contact.note_leader_commit(8, 7);
         assert_eq!(contact.staleness(7), None);
         let pause = Duration::from_millis(20);
         std::thread::sleep(pause);
-        contact.committed(9, 7);
+        contact.note_leader_commit(9, 7);
         // The state includes the commit index of the leader's first report, but not that of the next.
         assert!(contact.staleness(8).expect("level once") >= pause);
         let before = contact.origin.elapsed();
-        contact.committed(9, 9);
+        contact.note_leader_commit(9, 9);
         // What it had as leader long ago takes nothing back.
         contact.note_quorum_ack(pause * 2);
         let staleness = contact.staleness(9).expect("level");

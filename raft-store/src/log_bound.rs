@@ -119,7 +119,7 @@ impl LogPurger {
                 return;
             }
             if plan.write_snapshot {
-                self.outgoing.schedule.require();
+                self.outgoing.schedule.forbid_next_deferral();
                 if trigger.snapshot().await.is_err() {
                     return;
                 }
@@ -145,7 +145,7 @@ impl LogPurger {
     }
 
     fn positions(&self) -> LogPositions {
-        let needed = self.outgoing.needed_from().unwrap_or(u64::MAX);
+        let needed = self.outgoing.first_pinned_index().unwrap_or(u64::MAX);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let next = |index: Option<u64>| index.map_or(0, |index| index + 1);

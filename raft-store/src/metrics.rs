@@ -209,7 +209,7 @@ pub(crate) fn follower(node: NodeId, lag_entries: Option<u64>, silence: Option<D
 }
 
 /// Clears the metrics of members that the leader reported before and no longer knows.
-pub(crate) fn autopilot_left<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) {
+pub(crate) fn clear_member_metrics<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) {
     for node in nodes {
         follower(*node, None, None);
         let node = node.to_string();
@@ -219,10 +219,10 @@ pub(crate) fn autopilot_left<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) {
 }
 
 /// Clears the autopilot's metrics on a master that does not lead, where old values would pass for current ones.
-pub(crate) fn autopilot_idle(nodes: &BTreeSet<NodeId>) {
+pub(crate) fn clear_autopilot_metrics(nodes: &BTreeSet<NodeId>) {
     gauge!(AUTOPILOT_HEALTHY).set(f64::NAN);
     gauge!(AUTOPILOT_FAILURE_TOLERANCE).set(f64::NAN);
-    autopilot_left(nodes);
+    clear_member_metrics(nodes);
 }
 
 pub(crate) fn autopilot_changed(outcome: &'static str) {
@@ -265,7 +265,7 @@ pub(crate) fn effect_queue_max(batches: usize) {
     gauge!(EFFECT_QUEUE_MAX).set(batches as f64);
 }
 
-pub(crate) fn limits(proposal: usize, in_flight: usize, cache: usize, queue: usize) {
+pub(crate) fn publish_limits(proposal: usize, in_flight: usize, cache: usize, queue: usize) {
     gauge!(PROPOSAL_BYTES_MAX).set(proposal as f64);
     gauge!(IN_FLIGHT_BYTES_MAX).set(in_flight as f64);
     gauge!(LOG_CACHE_BYTES_MAX).set(cache as f64);
@@ -439,7 +439,7 @@ pub(crate) fn starting(step: &'static str, in_step: Duration, stalled_for: Durat
 }
 
 /// Records that the start of this master has ended.
-pub(crate) fn start_over() {
+pub(crate) fn start_finished() {
     gauge!(START_STALLED_SECONDS).set(0.0);
 }
 

@@ -33,7 +33,7 @@ impl RemovedMembers {
     }
 
     /// Records the members that are in `before` and not in `after`.
-    pub(crate) fn note(&mut self, before: &Membership, after: &Membership) {
+    pub(crate) fn note_removals(&mut self, before: &Membership, after: &Membership) {
         for (node, info) in before.nodes() {
             let stays = after
                 .get_node(node)
@@ -82,15 +82,15 @@ mod tests {
     fn removed_voters_and_learners_are_remembered_for_ever() {
         let mut former = RemovedMembers::default();
         let three = membership(&[1, 2, 3], &[(1, 11), (2, 22), (3, 33)]);
-        former.note(&Membership::default(), &three);
+        former.note_removals(&Membership::default(), &three);
         assert_eq!(nodes(&former), Vec::<u64>::new());
         let with_learner = membership(&[1, 2, 3], &[(1, 11), (2, 22), (3, 33), (4, 44)]);
-        former.note(&three, &with_learner);
+        former.note_removals(&three, &with_learner);
         assert_eq!(nodes(&former), Vec::<u64>::new());
         let replaced = membership(&[1, 2, 5], &[(1, 11), (2, 22), (5, 55)]);
-        former.note(&with_learner, &replaced);
+        former.note_removals(&with_learner, &replaced);
         assert_eq!(nodes(&former), [3, 4]);
-        former.note(&replaced, &membership(&[1], &[(1, 11)]));
+        former.note_removals(&replaced, &membership(&[1], &[(1, 11)]));
         assert_eq!(nodes(&former), [2, 3, 4, 5]);
         assert_eq!(former.get(NodeId(3)), Some(Incarnation(33)));
         assert_eq!(former.get(NodeId(1)), None);
@@ -100,7 +100,7 @@ mod tests {
     fn it_survives_being_stored() {
         let mut former = RemovedMembers::default();
         let two = membership(&[1, 2], &[(1, 11), (2, 22)]);
-        former.note(&two, &membership(&[1], &[(1, 11)]));
+        former.note_removals(&two, &membership(&[1], &[(1, 11)]));
         assert_eq!(RemovedMembers::from_proto(&former.to_proto()), Ok(former));
         assert!(RemovedMembers::from_proto(&[proto::Member::default()]).is_err());
     }

@@ -9,7 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
 
 use crate::adaptive_timing::AdaptiveTiming;
-use crate::election::{ElectionTimer, Tick};
+use crate::election::{ElectionTimer, TickDurations};
 use crate::health::{ProcessorDemand, Vitals};
 use crate::leader::Heartbeats;
 use crate::state::{AppliedState, Raft};
@@ -62,7 +62,7 @@ impl Ticker {
 
             // After a late tick, the leader's messages may be waiting unread, so this master has not listened.
             let is_punctual = lateness <= interval / 2;
-            let tick = Tick {
+            let tick = TickDurations {
                 awake: elapsed.min(pause + interval),
                 listened: if is_punctual { elapsed } else { Duration::ZERO },
             };

@@ -277,7 +277,7 @@ impl Timing {
     }
 
     /// For how long a leader without a majority pauses its heartbeats: enough for an election.
-    pub(crate) fn quorum_loss_probe(&self) -> Duration {
+    pub(crate) fn heartbeat_pause_without_quorum(&self) -> Duration {
         self.election_max * 2
     }
 

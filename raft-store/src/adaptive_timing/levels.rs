@@ -88,7 +88,7 @@ impl Levels {
     }
 
     /// Returns the stretch of the timeouts that detect a failed leader.
-    pub(super) fn detection(&self) -> Stretch {
+    pub(super) fn detection_stretch(&self) -> Stretch {
         let level_and_cause = |stretch: &StretchLevel| (stretch.level(), stretch.cause());
         self.highest(&[
             (self.term.leader_level, Some(StretchCause::Leader)),
@@ -99,8 +99,8 @@ impl Levels {
     }
 
     /// Returns the stretch of the wait for votes.
-    pub(super) fn votes(&self) -> Stretch {
-        let detection = self.detection();
+    pub(super) fn vote_stretch(&self) -> Stretch {
+        let detection = self.detection_stretch();
         let stretch = self.highest(&[
             (self.failed_campaigns, Some(StretchCause::Election)),
             (detection.level, detection.cause),
@@ -126,7 +126,7 @@ impl Levels {
     }
 
     /// Returns the levels that followers have reported recently.
-    pub(super) fn followers(&self) -> impl Iterator<Item = u32> + '_ {
+    pub(super) fn follower_levels(&self) -> impl Iterator<Item = u32> + '_ {
         self.term.follower_levels.values().map(|(level, _)| *level)
     }
 
@@ -142,7 +142,7 @@ impl Levels {
             &mut self.syncs,
             &mut self.disk_stall,
         ] {
-            stretch.relax(now);
+            stretch.lower_if_calm(now);
         }
         let followers = &mut self.term.follower_levels;
         followers.retain(|_, (_, at)| now.saturating_duration_since(*at) < FOLLOWER_MEMORY);

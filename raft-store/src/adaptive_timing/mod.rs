@@ -75,27 +75,29 @@ impl AdaptiveTiming {
     /// Returns the election timeouts at this master's level, with the heartbeat interval at the common level.
     pub(crate) fn in_force(&self) -> Timing {
         Timing {
-            heartbeat: self.common().heartbeat,
+            heartbeat: self.shortest_among_members().heartbeat,
             ..self.configured.stretched(self.level())
         }
     }
 
     /// The timing of waits that include a sync of the log, such as those for votes.
-    pub(crate) fn for_votes(&self) -> Timing {
+    pub(crate) fn for_log_syncs(&self) -> Timing {
         let level = self.vote_level.load(Ordering::Relaxed);
         self.configured.stretched(level)
     }
 
     /// The timing that all followers have at least.
-    pub(crate) fn common(&self) -> Timing {
+    pub(crate) fn shortest_among_members(&self) -> Timing {
         let level = self.common_level.load(Ordering::Relaxed);
         self.configured.stretched(level)
     }
 
     /// The longest timing among this master and its followers.
-    pub(crate) fn slowest(&self) -> Timing {
+    pub(crate) fn longest_among_members(&self) -> Timing {
         let levels = self.lock();
-        let level = levels.followers().fold(levels.votes().level, u32::max);
+        let level = levels
+            .follower_levels()
+            .fold(levels.vote_stretch().level, u32::max);
         self.configured.stretched(level)
     }
 
@@ -116,25 +118,25 @@ impl AdaptiveTiming {
     }
 
     pub(crate) fn cause(&self) -> Option<StretchCause> {
-        self.lock().detection().cause
+        self.lock().detection_stretch().cause
     }
 
     pub(crate) fn vote_cause(&self) -> Option<StretchCause> {
-        self.lock().votes().cause
+        self.lock().vote_stretch().cause
     }
 
     /// Records that the replication thread was late because it was busy or waited for a processor.
     pub(crate) fn note_late_wake_up(&self, delay: Duration) {
         if let Some(level) = self.near_miss_level(delay) {
             let cause = StretchCause::LateWakeUps;
-            self.change(|levels, now| levels.late_wake_ups.record(level, cause, now));
+            self.update_levels(|levels, now| levels.late_wake_ups.record(level, cause, now));
         }
     }
 
     /// Records that a heartbeat or its acknowledgement was late, and the term went on.
     pub(crate) fn note_late_heartbeat(&self, delay: Duration, cause: StretchCause) {
         if let Some(level) = self.near_miss_level(delay) {
-            self.change(|levels, now| levels.term.late_heartbeats.record(level, cause, now));
+            self.update_levels(|levels, now| levels.term.late_heartbeats.record(level, cause, now));
         }
     }
 
@@ -153,9 +155,9 @@ impl AdaptiveTiming {
 
     pub(crate) fn note_round_trip(&self, peer: NodeId, round_trip: Duration) {
         let tolerated = self.tolerated_round_trip();
-        self.change(|levels, now| {
+        self.update_levels(|levels, now| {
             levels.round_trips.record(peer, round_trip, now);
-            let median = levels.round_trips.to_majority().unwrap_or_default();
+            let median = levels.round_trips.median_to_majority().unwrap_or_default();
             let level = covering_level(median, tolerated);
             levels.network.raise_to(level, StretchCause::RoundTrip, now);
         });
@@ -167,7 +169,7 @@ impl AdaptiveTiming {
         // A vote waits for one sync within a timeout; heartbeats wait for none.
         let tolerated = self.configured.election_max / TOLERANCE_DIVISOR;
         let stall_tolerated = self.disk_stall_max / TOLERANCE_DIVISOR;
-        self.change(|levels, now| {
+        self.update_levels(|levels, now| {
             levels.syncs.note_delay(duration, tolerated, cause, now);
             levels
                 .disk_stall
@@ -177,18 +179,18 @@ impl AdaptiveTiming {
 
     /// Records how many terms in a row ended before their leader made contact.
     pub(crate) fn note_failed_campaigns(&self, count: u32) {
-        self.change(|levels, _| levels.failed_campaigns = count);
+        self.update_levels(|levels, _| levels.failed_campaigns = count);
     }
 
     /// Records the level that the leader sent. If it and this master's are both 0, there is nothing to change.
     pub(crate) fn note_leader_level(&self, level: u32) {
         if level > 0 || self.level() > 0 {
-            self.change(|levels, _| levels.term.leader_level = level);
+            self.update_levels(|levels, _| levels.term.leader_level = level);
         }
     }
 
     pub(crate) fn note_follower_level(&self, node: NodeId, level: u32) {
-        self.change(|levels, now| {
+        self.update_levels(|levels, now| {
             levels.term.follower_levels.insert(node, (level, now));
         });
     }
@@ -196,7 +198,7 @@ impl AdaptiveTiming {
     /// Records the current term and cluster size, and drops outdated evidence.
     pub(crate) fn refresh(&self, term: u64, n_agents: usize) {
         self.n_agents.store(n_agents, Ordering::Relaxed);
-        self.change(|levels, now| levels.expire(term, now));
+        self.update_levels(|levels, now| levels.expire(term, now));
     }
 
     fn lock(&self) -> MutexGuard<'_, Levels> {
@@ -204,14 +206,14 @@ impl AdaptiveTiming {
     }
 
     /// Changes the evidence, publishes the resulting levels, and logs a change of the detection level.
-    fn change(&self, change: impl FnOnce(&mut Levels, Instant)) {
+    fn update_levels(&self, change: impl FnOnce(&mut Levels, Instant)) {
         let mut levels = self.lock();
         change(&mut levels, Instant::now());
-        let detection = levels.detection();
-        let common_level = levels.followers().fold(detection.level, u32::min);
+        let detection = levels.detection_stretch();
+        let common_level = levels.follower_levels().fold(detection.level, u32::min);
         self.common_level.store(common_level, Ordering::Relaxed);
         self.vote_level
-            .store(levels.votes().level, Ordering::Relaxed);
+            .store(levels.vote_stretch().level, Ordering::Relaxed);
         self.disk_level
             .store(levels.disk_stall.level(), Ordering::Relaxed);
         let previous_level = self.level.swap(detection.level, Ordering::Relaxed);

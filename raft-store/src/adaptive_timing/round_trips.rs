@@ -23,7 +23,7 @@ impl RoundTrips {
     }
 
     /// Returns the median round trip within which half of the peers respond. They form a majority with this master.
-    pub(super) fn to_majority(&self) -> Option<Duration> {
+    pub(super) fn median_to_majority(&self) -> Option<Duration> {
         let peer_medians = self
             .0
             .values()
@@ -49,14 +49,20 @@ mod tests {
         let now = Instant::now();
         let mut round_trips = RoundTrips::default();
         for ms in [1, 900, 2] {
-            assert_eq!(round_trips.to_majority(), None);
+            assert_eq!(round_trips.median_to_majority(), None);
             round_trips.record(NodeId(2), Duration::from_millis(ms), now);
             round_trips.record(NodeId(3), Duration::from_millis(80), now + WINDOW / 2);
         }
-        assert_eq!(round_trips.to_majority(), Some(Duration::from_millis(2)));
+        assert_eq!(
+            round_trips.median_to_majority(),
+            Some(Duration::from_millis(2))
+        );
 
         // The near peer no longer responds.
         round_trips.record(NodeId(3), Duration::from_millis(80), now + WINDOW);
-        assert_eq!(round_trips.to_majority(), Some(Duration::from_millis(80)));
+        assert_eq!(
+            round_trips.median_to_majority(),
+            Some(Duration::from_millis(80))
+        );
     }
 }

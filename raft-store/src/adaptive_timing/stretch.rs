@@ -95,7 +95,7 @@ impl StretchLevel {
     }
 
     /// Lowers the level by one if the calm period has passed.
-    pub(super) fn relax(&mut self, now: Instant) {
+    pub(super) fn lower_if_calm(&mut self, now: Instant) {
         if let Some((cause, since)) = self.last_cause
             && now.saturating_duration_since(since) >= CALM
         {
@@ -133,7 +133,7 @@ mod tests {
         );
         assert_eq!(stretch.cause(), Some(StretchCause::SlowDisk));
         let levels = [1, 2, 3, 4, 5, 6, 7].map(|halves| {
-            stretch.relax(begin + CALM * halves / 2);
+            stretch.lower_if_calm(begin + CALM * halves / 2);
             stretch.level()
         });
         assert_eq!(levels, [3, 2, 2, 1, 1, 0, 0]);

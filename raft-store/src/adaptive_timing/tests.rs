@@ -41,7 +41,7 @@ fn each_cause_has_its_scope_and_fixed_timing_ignores_all() {
         assert_eq!(timing.level(), level, "{cause:?}");
         assert_eq!(timing.cause(), (level > 0).then_some(cause));
         assert_eq!(timing.vote_cause(), Some(cause));
-        assert_eq!(timing.for_votes(), Timing::default().stretched(1));
+        assert_eq!(timing.for_log_syncs(), Timing::default().stretched(1));
         timing.refresh(1, 0);
         assert_eq!(timing.level(), level_in_next_term, "{cause:?}");
 
@@ -51,7 +51,7 @@ fn each_cause_has_its_scope_and_fixed_timing_ignores_all() {
         };
         let timing = AdaptiveTiming::new(fixed, NEAR_MISS);
         note_evidence(&timing, cause);
-        assert_eq!([timing.in_force(), timing.for_votes()], [fixed; 2]);
+        assert_eq!([timing.in_force(), timing.for_log_syncs()], [fixed; 2]);
         assert_eq!(timing.vote_cause(), None);
         assert_eq!(timing.disk_stall_max(), NEAR_MISS);
     }
@@ -64,7 +64,7 @@ fn outages_stretch_nothing() {
         timing.refresh(term, 0);
         timing.note_late_heartbeat(SECOND, StretchCause::LateLeader);
         timing.note_late_wake_up(SECOND * 60);
-        assert_eq!(timing.for_votes(), Timing::default());
+        assert_eq!(timing.for_log_syncs(), Timing::default());
     }
 }
 
@@ -84,8 +84,8 @@ fn heartbeat_and_lease_stretch_only_as_far_as_every_follower_does() {
     note_evidence(&timing, StretchCause::SlowQuorum);
     assert_eq!(timing.in_force().election_max, configured.election_max * 2);
     assert_eq!(timing.in_force().heartbeat, configured.heartbeat);
-    assert_eq!(timing.common(), configured);
-    assert_eq!(timing.slowest(), configured.stretched(2));
+    assert_eq!(timing.shortest_among_members(), configured);
+    assert_eq!(timing.longest_among_members(), configured.stretched(2));
     timing.note_follower_level(NodeId(3), 1);
     assert_eq!(timing.in_force(), configured.stretched(1));
 }

@@ -28,7 +28,7 @@ impl Consensus {
             applied.state.state_hashes().map(|h| h.index).max()
         };
         let after = after.max(last_reported_index);
-        let index = self.audit().digested_after(after).await;
+        let index = self.audit().wait_for_digest_after(after).await;
         let members: Vec<(u64, MemberInfo)> = {
             let server = self.raft().server_metrics();
             let server = server.borrow_watched();

@@ -35,12 +35,12 @@ impl Consensus {
     pub fn feature_level_to_raise(&self) -> Option<u32> {
         let members = self.status().members;
         let members = members.iter().map(|member| member.node);
-        let supported = self.peer_statuses().level_supported(members)?;
+        let supported = self.peer_statuses().common_feature_level(members)?;
         (supported > self.feature_level()).then_some(supported)
     }
 
     /// Checks that every master that applies the log supports this command.
-    pub(crate) fn check_level(&self, command: &Command) -> Result<(), ProposeError> {
+    pub(crate) fn check_feature_level(&self, command: &Command) -> Result<(), ProposeError> {
         let needed = command.feature_level();
         if needed <= FEATURE_LEVEL_FIRST {
             return Ok(());

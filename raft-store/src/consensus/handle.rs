@@ -213,7 +213,7 @@ impl Consensus {
     /// Returns the time since the last contact with a leader; `None` if there was none since this process started.
     #[must_use]
     pub fn last_leader_contact(&self) -> Option<Duration> {
-        self.inner.contact.age()
+        self.inner.contact.time_since_last()
     }
 
     /// Waits until this master halts because of a failure, and returns the reason. Never completes otherwise.
@@ -253,7 +253,7 @@ impl Consensus {
     /// Returns the timing of waits that include a sync of the log, such as those for votes.
     #[must_use]
     pub fn vote_timing(&self) -> Timing {
-        self.inner.timing.for_votes()
+        self.inner.timing.for_log_syncs()
     }
 
     /// Returns why [`Self::vote_timing`] is stretched, if it is.
@@ -277,7 +277,7 @@ impl Consensus {
 
     /// Triggers a snapshot regardless of the policy. Returns immediately.
     pub async fn snapshot(&self) {
-        self.inner.outgoing.schedule.require();
+        self.inner.outgoing.schedule.forbid_next_deferral();
         // An error means that the core stopped, which `halted` reports.
         let _ = self.inner.raft.trigger().snapshot().await;
     }

@@ -16,7 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::backlog::PendingProposal;
 use super::handle::Consensus;
 use super::propose_error::ProposeError;
-use crate::leader::{Session, WriteError, outcome, write};
+use crate::leader::{Session, WriteError, classify_write_result, write};
 use crate::metrics;
 
 /// Bytes per permit of the in-flight limit.
@@ -67,8 +67,8 @@ impl Consensus {
         loop {
             let session = self.wait_for_session(deadline).await?;
             self.check_disk_space()?;
-            self.check_states(&command)?;
-            self.check_level(&command)?;
+            self.check_no_divergence(&command)?;
+            self.check_feature_level(&command)?;
             let proposal = Proposal {
                 proposed_at: session.now(inner.clock.as_ref()),
                 wall: inner.clock.wall(),
@@ -84,7 +84,7 @@ impl Consensus {
                 });
             }
             if guards.permits.get().is_none() {
-                let permits = self.acquire(bytes.len()).await?;
+                let permits = self.reserve_in_flight_bytes(bytes.len()).await?;
                 guards.permits.get_or_init(|| permits);
             }
             if inner.gate.is_in_doubt() {
@@ -120,7 +120,10 @@ impl Consensus {
     }
 
     /// Reserves `bytes` of the limit on proposals in flight.
-    async fn acquire(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
+    async fn reserve_in_flight_bytes(
+        &self,
+        bytes: usize,
+    ) -> Result<OwnedSemaphorePermit, ProposeError> {
         let permits_max = self.inner.limits.in_flight_bytes_max / PERMIT_BYTES;
         let permits = (bytes / PERMIT_BYTES + 1).min(permits_max.max(1));
         let permits = u32::try_from(permits).unwrap_or(u32::MAX);
@@ -175,10 +178,10 @@ impl Consensus {
     }
 
     /// Rejects a command while the masters' states differ and no majority agrees on one.
-    fn check_states(&self, command: &Command) -> Result<(), ProposeError> {
+    fn check_no_divergence(&self, command: &Command) -> Result<(), ProposeError> {
         // Hash reports must pass: they may resolve the divergence.
         let is_hash_report = matches!(command, Command::ReportStateHash(_));
-        match self.inner.audit.settled_divergence() {
+        match self.inner.audit.write_blocking_divergence() {
             Some(divergence) if !is_hash_report => Err(ProposeError::StatesDiffer(divergence)),
             Some(_) | None => Ok(()),
         }
@@ -187,7 +190,7 @@ impl Consensus {
     /// Checks whether a serving leader would accept a client's write now.
     pub(crate) fn check_writable(&self) -> Result<(), ProposeError> {
         self.check_disk_space()?;
-        match self.inner.audit.settled_divergence() {
+        match self.inner.audit.write_blocking_divergence() {
             None => Ok(()),
             Some(divergence) => Err(ProposeError::StatesDiffer(divergence)),
         }
@@ -237,11 +240,11 @@ impl Consensus {
             let _guards = guards;
             tokio::select! {
                 biased;
-                result = &mut written => outcome(result),
+                result = &mut written => classify_write_result(result),
                 _ = session_end => {
                     // The session ended. Wait briefly: the next leader soon commits or discards the entry.
-                    let last_chance = tokio::time::timeout(timing.for_votes().outcome_timeout(), written);
-                    last_chance.await.map_or(Err(WriteError::Unknown), outcome)
+                    let last_chance = tokio::time::timeout(timing.for_log_syncs().outcome_timeout(), written);
+                    last_chance.await.map_or(Err(WriteError::Unknown), classify_write_result)
                 }
             }
         });

@@ -87,7 +87,7 @@ impl Consensus {
         };
         let left = deadline.saturating_duration_since(tokio::time::Instant::now());
         if leader == own {
-            let confirmation = inner.read_index.confirmed();
+            let confirmation = inner.read_index.confirm_with_quorum();
             return tokio::time::timeout(left, confirmation).await.ok()?;
         }
         let timeout = self.timing_in_force().read_confirm_timeout().min(left);

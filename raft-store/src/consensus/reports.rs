@@ -43,8 +43,11 @@ impl Consensus {
     /// Whether a member reaches this master, and this master does not reach it.
     #[must_use]
     pub fn is_link_one_way(&self, node: NodeId) -> bool {
-        let unresponsive_for = self.peer_statuses().missed_for(node);
+        let unresponsive_for = self.peer_statuses().unresponsive_for(node);
         // The link is one-way if the member kept calling this master while it responded to no probe.
-        self.peers().reports.calling_within(node, unresponsive_for) >= ONE_WAY_AFTER
+        self.peers()
+            .reports
+            .time_calling_within(node, unresponsive_for)
+            >= ONE_WAY_AFTER
     }
 }

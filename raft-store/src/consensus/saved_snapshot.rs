@@ -111,7 +111,7 @@ impl Consensus {
             if tokio::time::Instant::now() >= deadline {
                 return Err(SaveError::Timeout);
             }
-            self.outgoing().schedule.require();
+            self.outgoing().schedule.forbid_next_deferral();
             let trigger_result = raft.trigger().snapshot().await;
             trigger_result.map_err(|error| stopped(&error))?;
             let wait = raft.wait(Some(TRIGGER_RETRY_DELAY));

@@ -74,7 +74,7 @@ impl Consensus {
             .transfer_leader(to.0)
             .await
             .map_err(halted)?;
-        match tokio::time::timeout(timeout, self.successor()).await {
+        match tokio::time::timeout(timeout, self.wait_for_successor()).await {
             Ok(Some(leader)) => {
                 tracing::info!(leader = leader.0, "leadership transferred");
                 Ok(())
@@ -87,7 +87,7 @@ impl Consensus {
     /// Waits until another master leads and serves, and returns its id. Hearing from the election winner is not enough:
     /// it rejects clients until the first entry of its term is committed and applied, so it is asked directly. `None`
     /// if this master stopped.
-    async fn successor(&self) -> Option<NodeId> {
+    async fn wait_for_successor(&self) -> Option<NodeId> {
         let inner = &*self.inner;
         let own = self.member();
         let mut leadership = inner.leadership.clone();
@@ -97,7 +97,7 @@ impl Consensus {
                     leadership.wait_for(|current| current.leader_other_than(own.node).is_some());
                 other_leader.await.ok()?.leader_other_than(own.node)?
             };
-            if self.serves(leader).await {
+            if self.reports_serving(leader).await {
                 return Some(leader);
             }
             tokio::time::sleep(SUCCESSOR_POLL_INTERVAL).await;
@@ -105,7 +105,7 @@ impl Consensus {
     }
 
     /// Whether a member reports that it leads and serves.
-    async fn serves(&self, node: NodeId) -> bool {
+    async fn reports_serving(&self, node: NodeId) -> bool {
         let inner = &*self.inner;
         let address = {
             let server = inner.raft.server_metrics();

@@ -4,7 +4,7 @@
 //! below 32 MiB. It returns to enough at 288 MiB.
 
 /// With less than the reserve divided by this free, the leader's entries are rejected.
-pub(super) const FLOOR_PART: u64 = 8;
+pub(super) const FLOOR_DIVISOR: u64 = 8;
 
 /// The alarm level of free disk space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,5 +55,5 @@ impl DiskSpace {
 
 /// The free space at which the alarm clears. More than the reserve, so that it does not flap.
 pub(super) const fn alarm_clear_bytes(reserve_bytes: u64) -> u64 {
-    reserve_bytes.saturating_add(reserve_bytes / FLOOR_PART)
+    reserve_bytes.saturating_add(reserve_bytes / FLOOR_DIVISOR)
 }

@@ -5,7 +5,7 @@
 //! process can still fill the disk suddenly; the log writer then reports that here, and retries its writes when there
 //! is space.
 //!
-//! That eighth, the reserve divided by `FLOOR_PART`, is the *floor*. The *engines* are the storage engines of the log.
+//! That eighth is the *floor*. The *engines* are the storage engines of the log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use regency_log_engine::durable::is_full;
 use regency_telemetry::ClusterEvent;
 use tokio::sync::watch;
 
-use super::free_space::{DiskSpace, DiskSpaceLevel, FLOOR_PART, alarm_clear_bytes};
+use super::free_space::{DiskSpace, DiskSpaceLevel, FLOOR_DIVISOR, alarm_clear_bytes};
 use crate::metrics;
 
 /// Interval between two measurements of free space.
@@ -28,12 +28,12 @@ const ALLOWANCE_BYTES: u64 = 1024 * 1024;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Measures the number of free bytes.
-type Probe = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
+type FreeBytesProbe = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
 
 /// Tracks the free space on the disk of a data directory.
 pub(crate) struct DiskMonitor {
     dir: PathBuf,
-    probe: Probe,
+    probe: FreeBytesProbe,
     disk_space: watch::Sender<DiskSpace>,
     /// Whether a write failed on a full disk and has not yet been retried successfully.
     is_write_blocked: AtomicBool,
@@ -67,7 +67,7 @@ impl DiskMonitor {
     }
 
     /// Creates a monitor with a custom source for the number of free bytes.
-    pub(crate) fn with_probe(dir: &Path, reserve_bytes: u64, probe: Probe) -> Arc<Self> {
+    pub(crate) fn with_probe(dir: &Path, reserve_bytes: u64, probe: FreeBytesProbe) -> Arc<Self> {
         let disk_space = DiskSpace {
             level: DiskSpaceLevel::Enough,
             free_bytes: u64::MAX,
@@ -96,14 +96,14 @@ impl DiskMonitor {
         *self.disk_space.borrow()
     }
 
-    /// Whether the disk is full. See [`Self::accepts_entries`] for what is still written then.
+    /// Whether the disk is full. See [`Self::try_reserve_for_entries`] for what is still written then.
     pub(crate) fn is_full(&self) -> bool {
         self.disk_space().level == DiskSpaceLevel::Full
     }
 
     /// Whether entries of this size are accepted from a leader. A full disk still accepts a little: the engines have
     /// preallocated space for it, and no leader can begin its term without its first entries.
-    pub(crate) fn accepts_entries(&self, bytes: u64) -> bool {
+    pub(crate) fn try_reserve_for_entries(&self, bytes: u64) -> bool {
         if !self.is_full() {
             return true;
         }
@@ -119,7 +119,7 @@ impl DiskMonitor {
     /// Returns the free bytes if they are too few for `bytes` plus the floor that entries may not use.
     pub(crate) fn free_bytes_if_short_of(&self, bytes: u64) -> Option<u64> {
         let disk_space = self.disk_space();
-        let required_bytes = bytes.saturating_add(disk_space.reserve_bytes / FLOOR_PART);
+        let required_bytes = bytes.saturating_add(disk_space.reserve_bytes / FLOOR_DIVISOR);
         (disk_space.free_bytes < required_bytes).then_some(disk_space.free_bytes)
     }
 
@@ -248,7 +248,7 @@ fn level(
     reserve_bytes: u64,
     is_write_blocked: bool,
 ) -> DiskSpaceLevel {
-    if is_write_blocked || free_bytes < reserve_bytes / FLOOR_PART {
+    if is_write_blocked || free_bytes < reserve_bytes / FLOOR_DIVISOR {
         return DiskSpaceLevel::Full;
     }
     let alarm_below = match previous {
@@ -334,18 +334,18 @@ mod tests {
     fn a_full_disk_takes_a_little_and_a_stuck_one_nothing() {
         let free = Arc::new(AtomicU64::new(1000));
         let disk_monitor = space(&free, 800);
-        assert!(disk_monitor.accepts_entries(u64::MAX));
+        assert!(disk_monitor.try_reserve_for_entries(u64::MAX));
         free.store(0, Ordering::Relaxed);
         disk_monitor.measure();
-        assert!(disk_monitor.accepts_entries(ALLOWANCE_BYTES - 1));
-        assert!(!disk_monitor.accepts_entries(2));
-        assert!(disk_monitor.accepts_entries(1));
-        assert!(!disk_monitor.accepts_entries(1));
+        assert!(disk_monitor.try_reserve_for_entries(ALLOWANCE_BYTES - 1));
+        assert!(!disk_monitor.try_reserve_for_entries(2));
+        assert!(disk_monitor.try_reserve_for_entries(1));
+        assert!(!disk_monitor.try_reserve_for_entries(1));
         free.store(1000, Ordering::Relaxed);
         disk_monitor.measure();
-        assert!(disk_monitor.accepts_entries(1));
+        assert!(disk_monitor.try_reserve_for_entries(1));
         disk_monitor.set_write_blocked(true);
-        assert!(!disk_monitor.accepts_entries(1));
+        assert!(!disk_monitor.try_reserve_for_entries(1));
     }
 
     #[test]

@@ -88,10 +88,11 @@ impl FastCampaign {
         silent_since: Instant,
     ) -> CampaignOutcome {
         let _running = self.running.lock().await;
-        let deadline = Instant::now() + self.networks.timing.for_votes().campaign_timeout();
-        self.evidence.hold(leader.vote, silent_since, deadline);
+        let deadline = Instant::now() + self.networks.timing.for_log_syncs().campaign_timeout();
+        self.evidence
+            .begin_suspicion(leader.vote, silent_since, deadline);
         let outcome = self.take_turns(leader, silent_since, deadline).await;
-        self.evidence.withdraw();
+        self.evidence.end_suspicion();
         outcome
     }
 
@@ -102,8 +103,7 @@ impl FastCampaign {
         silent_since: Instant,
         deadline: Instant,
     ) -> CampaignOutcome {
-        // The configured timing sets the pace of attempts. That of `for_votes`, which may be stretched at run time,
-        // only lengthens the wait for their results.
+        // The configured timing sets the pace of attempts. The stretched timing only lengthens the wait for results.
         let configured = self.networks.timing.configured();
         let rank_delay = configured.stagger() * leader.rank;
         let mut last_attempt = Instant::now();
@@ -111,7 +111,7 @@ impl FastCampaign {
         while Instant::now() < deadline {
             tokio::time::sleep(pause).await;
             pause = configured.campaign_retry();
-            let stagger = self.networks.timing.for_votes().stagger();
+            let stagger = self.networks.timing.for_log_syncs().stagger();
             let vote = self.vote();
             if vote != leader.vote && vote.committed {
                 return CampaignOutcome::Elected;
@@ -132,7 +132,7 @@ impl FastCampaign {
             }
             // A candidate that was just granted this master's pre-vote goes first. This master's own pre-vote takes
             // time, so check afterwards that no election has begun and that the leader is still silent.
-            let may_elect = !self.evidence.granted_within(stagger)
+            let may_elect = !self.evidence.has_granted_pre_vote_within(stagger)
                 && self.would_win(leader).await
                 && self.vote() == leader.vote
                 && !self.evidence.has_contact_since(silent_since);
@@ -154,7 +154,7 @@ impl FastCampaign {
 
     /// Whether the other voters, besides the lost leader, would elect this master.
     async fn would_win(&self, leader: &FollowedLeader) -> bool {
-        let timeout = self.networks.timing.for_votes().probe_timeout();
+        let timeout = self.networks.timing.for_log_syncs().probe_timeout();
         would_win(
             &self.raft,
             &self.networks,

@@ -142,7 +142,7 @@ impl ConnectionWatch {
                 self.probe_replaced_leader(leader, process, lockout);
             }
             CampaignOutcome::Undecided => metrics::fast_election("undecided"),
-            CampaignOutcome::FalseAlarm => false_alarm(lockout, leader.node),
+            CampaignOutcome::FalseAlarm => note_false_alarm(lockout, leader.node),
         }
     }
 
@@ -166,7 +166,7 @@ impl ConnectionWatch {
                     identify(&peers, own, &address, REPLACED_PROBE_INTERVAL * 4).await
                 {
                     if response.process == process.to_be_bytes().as_slice() {
-                        false_alarm(&lockout, node);
+                        note_false_alarm(&lockout, node);
                     }
                     return;
                 }
@@ -200,10 +200,10 @@ fn is_locked(lockout: &Mutex<Lockout>) -> bool {
     lockout.is_locked(Instant::now())
 }
 
-fn false_alarm(lockout: &Mutex<Lockout>, leader: NodeId) {
+fn note_false_alarm(lockout: &Mutex<Lockout>, leader: NodeId) {
     let duration = {
         let mut lockout = lockout.lock().unwrap_or_else(PoisonError::into_inner);
-        lockout.false_alarm(Instant::now())
+        lockout.note_false_alarm(Instant::now())
     };
     metrics::fast_election("false_alarm");
     tracing::warn!(

@@ -61,7 +61,7 @@ impl FailureEvidence {
     }
 
     /// Records the election timer's count of the leader's silence.
-    pub(super) fn leader_silent_for(&self, silence: Duration) {
+    pub(super) fn set_leader_silence(&self, silence: Duration) {
         *self.silence.lock().unwrap_or_else(PoisonError::into_inner) = silence;
     }
 
@@ -76,16 +76,20 @@ impl FailureEvidence {
         // Both measures must agree: the timer's count lags by a tick, and the clock includes pauses of this process.
         let silence = *self.silence.lock().unwrap_or_else(PoisonError::into_inner);
         silence + self.timing.configured().heartbeat > lease
-            && self.contact.age().is_some_and(|age| age > lease)
+            && self
+                .contact
+                .time_since_last()
+                .is_some_and(|age| age > lease)
     }
 
     /// Whether this master may ignore its lease for the leader of `vote`.
-    fn ends_lease(&self, raft: &Raft, vote: &Vote) -> bool {
+    fn may_waive_lease(&self, raft: &Raft, vote: &Vote) -> bool {
         // openraft renews the lease of the stored leader at a start (`startup` in its `src/engine/engine_impl.rs`), for
         // the sake of lease reads, which Regency does not use.
         let own = raft.server_metrics().borrow_watched().id;
-        let is_lease_from_startup = vote.leader_id.voted_for != own && self.contact.age().is_none();
-        if self.holds(vote) {
+        let is_lease_from_startup =
+            vote.leader_id.voted_for != own && self.contact.time_since_last().is_none();
+        if self.is_suspected(vote) {
             return true;
         }
         let has_leader = vote.committed;
@@ -106,11 +110,12 @@ impl FailureEvidence {
     /// Records that the leader of `vote` broke its connections and refuses new ones.
     pub(super) fn note_connection_loss(&self, vote: Vote) {
         let term = vote.leader_id.term;
-        self.contact.lost(term, LeaderChangeReason::ConnectionLost);
+        self.contact
+            .note_leader_loss(term, LeaderChangeReason::ConnectionLost);
     }
 
     /// Suspects the leader of `vote` until `deadline`, or until it makes contact later than `silent_since`.
-    pub(super) fn hold(&self, vote: Vote, silent_since: Instant, deadline: Instant) {
+    pub(super) fn begin_suspicion(&self, vote: Vote, silent_since: Instant, deadline: Instant) {
         *self.lock() = Some(Suspicion {
             vote,
             silent_since,
@@ -120,7 +125,7 @@ impl FailureEvidence {
     }
 
     /// Ends the suspicion.
-    pub(super) fn withdraw(&self) {
+    pub(super) fn end_suspicion(&self) {
         *self.lock() = None;
     }
 
@@ -129,7 +134,7 @@ impl FailureEvidence {
     }
 
     /// Whether a suspicion of the leader of `vote` is valid at this moment.
-    fn holds(&self, vote: &Vote) -> bool {
+    fn is_suspected(&self, vote: &Vote) -> bool {
         self.lock().is_some_and(|suspicion| {
             suspicion.vote == *vote
                 && Instant::now() < suspicion.deadline
@@ -138,7 +143,7 @@ impl FailureEvidence {
     }
 
     /// Whether another candidate was promised this vote less than `period` ago.
-    pub(super) fn granted_within(&self, period: Duration) -> bool {
+    pub(super) fn has_granted_pre_vote_within(&self, period: Duration) -> bool {
         let suspicion = *self.lock();
         suspicion
             .and_then(|suspicion| suspicion.granted_at)
@@ -153,7 +158,7 @@ impl FailureEvidence {
         request: &VoteRequest,
     ) -> Option<VoteResponse> {
         let vote = raft.server_metrics().borrow_watched().vote;
-        if !self.ends_lease(raft, &vote) {
+        if !self.may_waive_lease(raft, &vote) {
             return None;
         }
         let (vote, last_log_id) = raft
@@ -161,7 +166,7 @@ impl FailureEvidence {
             .await
             .ok()?;
         // Check again: the vote may have changed, or the leader may have made contact, during the wait for the core.
-        if !self.ends_lease(raft, &vote) {
+        if !self.may_waive_lease(raft, &vote) {
             return None;
         }
         let is_log_up_to_date = request.last_log_id >= last_log_id;
@@ -175,7 +180,7 @@ impl FailureEvidence {
     /// Waives the leader's lease for this vote request, if there is evidence against the leader.
     pub(crate) fn waive_lease(&self, raft: &Raft, mut request: VoteRequest) -> VoteRequest {
         let vote = raft.server_metrics().borrow_watched().vote;
-        if self.ends_lease(raft, &vote) {
+        if self.may_waive_lease(raft, &vote) {
             // openraft ignores the lease in a leadership transfer. It still compares terms and logs.
             request.leadership_transfer_from = Some(vote);
         }
@@ -201,13 +206,13 @@ mod tests {
         let vote = Vote::new_committed(3, 1);
         evidence.contact.note_contact();
         let contact = evidence.contact.last_contact().expect("heard");
-        assert!(!evidence.holds(&vote));
-        evidence.hold(vote, contact, contact + HOUR);
-        assert!(evidence.holds(&vote));
-        assert!(!evidence.holds(&Vote::new_committed(4, 1)));
+        assert!(!evidence.is_suspected(&vote));
+        evidence.begin_suspicion(vote, contact, contact + HOUR);
+        assert!(evidence.is_suspected(&vote));
+        assert!(!evidence.is_suspected(&Vote::new_committed(4, 1)));
         std::thread::sleep(Duration::from_millis(1));
         evidence.contact.note_contact();
-        assert!(!evidence.holds(&vote));
+        assert!(!evidence.is_suspected(&vote));
     }
 
     #[test]
@@ -215,10 +220,10 @@ mod tests {
         let evidence = evidence();
         let vote = Vote::new_committed(3, 1);
         let now = Instant::now();
-        evidence.hold(vote, now, now);
-        assert!(!evidence.holds(&vote));
-        evidence.hold(vote, now, now + HOUR);
-        evidence.withdraw();
-        assert!(!evidence.holds(&vote));
+        evidence.begin_suspicion(vote, now, now);
+        assert!(!evidence.is_suspected(&vote));
+        evidence.begin_suspicion(vote, now, now + HOUR);
+        evidence.end_suspicion();
+        assert!(!evidence.is_suspected(&vote));
     }
 }

@@ -5,8 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-const FIRST: Duration = Duration::from_secs(1);
-const MAX: Duration = Duration::from_secs(60);
+const LOCKOUT_FIRST: Duration = Duration::from_secs(1);
+const LOCKOUT_MAX: Duration = Duration::from_secs(60);
 /// After so long without a false alarm the next one counts as the first.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
@@ -24,14 +24,14 @@ impl Lockout {
     }
 
     /// Starts a lockout, and returns its duration.
-    pub(super) fn false_alarm(&mut self, now: Instant) -> Duration {
+    pub(super) fn note_false_alarm(&mut self, now: Instant) -> Duration {
         let duration = match self.last {
             Some((alarm_at, duration))
                 if now.saturating_duration_since(alarm_at) < FORGOTTEN_AFTER =>
             {
-                (duration * 2).min(MAX)
+                (duration * 2).min(LOCKOUT_MAX)
             }
-            _ => FIRST,
+            _ => LOCKOUT_FIRST,
         };
         self.last = Some((now, duration));
         duration
@@ -47,15 +47,18 @@ mod tests {
         let begin = Instant::now();
         let mut lock = Lockout::default();
         assert!(!lock.is_locked(begin));
-        assert_eq!(lock.false_alarm(begin), FIRST);
-        assert!(lock.is_locked(begin + FIRST / 2));
-        let mut alarm_at = begin + FIRST;
+        assert_eq!(lock.note_false_alarm(begin), LOCKOUT_FIRST);
+        assert!(lock.is_locked(begin + LOCKOUT_FIRST / 2));
+        let mut alarm_at = begin + LOCKOUT_FIRST;
         assert!(!lock.is_locked(alarm_at));
         for expected in [2, 4, 8, 16, 32, 60, 60] {
-            let duration = lock.false_alarm(alarm_at);
+            let duration = lock.note_false_alarm(alarm_at);
             assert_eq!(duration, Duration::from_secs(expected));
             alarm_at += duration;
         }
-        assert_eq!(lock.false_alarm(alarm_at + FORGOTTEN_AFTER), FIRST);
+        assert_eq!(
+            lock.note_false_alarm(alarm_at + FORGOTTEN_AFTER),
+            LOCKOUT_FIRST
+        );
     }
 }

@@ -14,4 +14,4 @@ mod timer;
 pub(crate) use self::campaign::FastCampaign;
 pub(crate) use self::connection_watch::ConnectionWatch;
 pub(crate) use self::evidence::FailureEvidence;
-pub(crate) use self::timer::{ElectionTimer, Tick};
+pub(crate) use self::timer::{ElectionTimer, TickDurations};

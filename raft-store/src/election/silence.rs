@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 /// The probe gets the silence timeout divided by this.
-const PROBE_PART: u32 = 4;
+const PROBE_TIMEOUT_DIVISOR: u32 = 4;
 
 /// The next step against a silent leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(super) enum SilenceAction {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
+enum SilencePhase {
     #[default]
     Listening,
     /// The probe was sent after this much silence.
@@ -31,7 +31,7 @@ enum Phase {
 pub(super) struct Silence {
     /// The time for which this master has listened without a contact.
     duration: Duration,
-    phase: Phase,
+    phase: SilencePhase,
 }
 
 impl Silence {
@@ -44,20 +44,20 @@ impl Silence {
     }
 
     pub(super) fn note_probe_response(&mut self) {
-        self.phase = Phase::Alive;
+        self.phase = SilencePhase::Alive;
     }
 
     pub(super) fn leader_is_alive(&self) -> bool {
-        self.phase == Phase::Alive
+        self.phase == SilencePhase::Alive
     }
 
     /// Returns the time until the next action, if one is left.
     pub(super) fn remaining(&self, timeout: Duration) -> Option<Duration> {
-        let probe_timeout = timeout / PROBE_PART;
+        let probe_timeout = timeout / PROBE_TIMEOUT_DIVISOR;
         let due = match self.phase {
-            Phase::Listening => timeout - probe_timeout,
-            Phase::Probing(sent) => timeout.max(sent + probe_timeout),
-            Phase::Alive | Phase::Suspected => return None,
+            SilencePhase::Listening => timeout - probe_timeout,
+            SilencePhase::Probing(sent) => timeout.max(sent + probe_timeout),
+            SilencePhase::Alive | SilencePhase::Suspected => return None,
         };
         Some(due.saturating_sub(self.duration))
     }
@@ -67,11 +67,11 @@ impl Silence {
         if !self.remaining(timeout)?.is_zero() {
             return None;
         }
-        if self.phase == Phase::Listening {
-            self.phase = Phase::Probing(self.duration);
+        if self.phase == SilencePhase::Listening {
+            self.phase = SilencePhase::Probing(self.duration);
             return Some(SilenceAction::Probe);
         }
-        self.phase = Phase::Suspected;
+        self.phase = SilencePhase::Suspected;
         Some(SilenceAction::Campaign)
     }
 }

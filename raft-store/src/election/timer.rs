@@ -32,7 +32,7 @@ use crate::types::Vote;
 
 /// The time since the previous tick.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Tick {
+pub(crate) struct TickDurations {
     /// The elapsed time, with at most one heartbeat interval of lateness.
     pub(crate) awake: Duration,
     /// The elapsed time if the tick was punctual, and otherwise zero: messages may be waiting in unread sockets.
@@ -100,7 +100,7 @@ impl ElectionTimer {
     }
 
     /// Counts the silence, and probes or campaigns if that is due. Returns the time until the next such step.
-    pub(crate) fn tick(&mut self, tick: Tick) -> Option<Duration> {
+    pub(crate) fn tick(&mut self, tick: TickDurations) -> Option<Duration> {
         let VoterStatus {
             vote,
             state,
@@ -109,7 +109,7 @@ impl ElectionTimer {
         } = self.voter_status();
         if state == ServerState::Leader {
             self.wait = ElectionWait::default();
-            self.evidence.leader_silent_for(Duration::ZERO);
+            self.evidence.set_leader_silence(Duration::ZERO);
             let last_quorum_ack = self.raft.data_metrics().borrow_watched().last_quorum_acked;
             if last_quorum_ack.is_some() {
                 self.set_failed_campaigns(0);
@@ -124,12 +124,14 @@ impl ElectionTimer {
             // A sole voter is only waiting for its own vote to be synced.
             return None;
         }
-        if is_sole_voter || self.wait.silence >= self.campaign_due(vote) {
+        if is_sole_voter || self.wait.silence >= self.silence_at_next_campaign(vote) {
             self.wait.campaigned_at = Some(self.wait.silence);
             self.wait.jitter = rand::random();
-            self.campaign(vote);
+            self.spawn_ordinary_election(vote);
         }
-        let until_campaign = self.campaign_due(vote).saturating_sub(self.wait.silence);
+        let until_campaign = self
+            .silence_at_next_campaign(vote)
+            .saturating_sub(self.wait.silence);
         match self.check_silence() {
             Some(until_silence_step) => Some(until_campaign.min(until_silence_step)),
             None => Some(until_campaign),
@@ -153,7 +155,7 @@ impl ElectionTimer {
     }
 
     /// Adds this tick to the silence. A new vote or a contact restarts the wait, and only the time since then counts.
-    fn count_silence(&mut self, vote: Vote, tick: Tick) {
+    fn count_silence(&mut self, vote: Vote, tick: TickDurations) {
         let last_contact = self.contact.last_contact();
         let longest_gap = self.contact.take_longest_gap();
         // Caps the part of this tick that counts. Without a restart there is no cap.
@@ -171,7 +173,7 @@ impl ElectionTimer {
             since_restart = Duration::ZERO;
             self.restart_wait(vote, last_contact);
         } else if self.wait.last_contact != last_contact {
-            since_restart = self.contact.age().unwrap_or_default();
+            since_restart = self.contact.time_since_last().unwrap_or_default();
             if self.wait.is_established {
                 let listened = self.wait.observed_silence.duration()
                     + tick.listened.saturating_sub(since_restart);
@@ -190,7 +192,7 @@ impl ElectionTimer {
             .observed_silence
             .extend(tick.listened.min(since_restart));
         self.poll_probe_response();
-        self.evidence.leader_silent_for(self.wait.silence);
+        self.evidence.set_leader_silence(self.wait.silence);
     }
 
     /// Records the leader's response to the probe, if it has arrived.
@@ -232,8 +234,8 @@ impl ElectionTimer {
             && self.wait.vote == Some(leader.vote)
         {
             match action {
-                SilenceAction::Probe => self.wait.probe_response = Some(self.probe(leader)),
-                SilenceAction::Campaign => self.suspect(leader, last_contact),
+                SilenceAction::Probe => self.wait.probe_response = Some(self.spawn_probe(leader)),
+                SilenceAction::Campaign => self.spawn_fast_election(leader, last_contact),
             }
         }
         self.wait.observed_silence.remaining(timeout)
@@ -241,7 +243,7 @@ impl ElectionTimer {
 
     /// Asks the leader for its identity. Its replication thread answers that, in every release, on a connection that
     /// carries no heartbeats.
-    fn probe(&self, leader: FollowedLeader) -> oneshot::Receiver<()> {
+    fn spawn_probe(&self, leader: FollowedLeader) -> oneshot::Receiver<()> {
         let (sender, response) = oneshot::channel();
         let peers = Arc::clone(&self.networks.peers);
         let own = self.networks.gate.identity().member();
@@ -259,7 +261,7 @@ impl ElectionTimer {
     }
 
     /// Starts a fast election against `leader` in the background.
-    fn suspect(&self, leader: FollowedLeader, last_contact: Instant) {
+    fn spawn_fast_election(&self, leader: FollowedLeader, last_contact: Instant) {
         let campaign = Arc::clone(&self.fast_campaign);
         regency_runtime::spawn(async move {
             metrics::silent_leader(match campaign.run(&leader, last_contact).await {
@@ -271,7 +273,7 @@ impl ElectionTimer {
     }
 
     /// The silence at which the next ordinary campaign begins.
-    fn campaign_due(&self, vote: Vote) -> Duration {
+    fn silence_at_next_campaign(&self, vote: Vote) -> Duration {
         // The timing in force is only for detecting a failed leader. Any other wait may include a sync of the log, and
         // takes the longer timing for votes.
         let is_detection = self.wait.is_established
@@ -280,7 +282,7 @@ impl ElectionTimer {
         let timing = if is_detection {
             self.timing.in_force()
         } else {
-            self.timing.for_votes()
+            self.timing.for_log_syncs()
         };
         let has_lease = vote.committed && self.wait.last_contact.is_some();
         let lease = if has_lease {
@@ -296,7 +298,7 @@ impl ElectionTimer {
     }
 
     /// Starts an ordinary election with a pre-vote: openraft's, or Regency's own while openraft's lease prevents that.
-    fn campaign(&self, vote: Vote) {
+    fn spawn_ordinary_election(&self, vote: Vote) {
         let raft = self.raft.clone();
         let networks = self.networks.clone();
         let contact = Arc::clone(&self.contact);
@@ -317,8 +319,8 @@ impl ElectionTimer {
                 && raft.server_metrics().borrow_watched().vote == vote
             {
                 // The pre-vote was won, and neither a contact nor another election came in between.
-                let repeat_pre_vote = false;
-                let _ = raft.trigger().elect(repeat_pre_vote).await;
+                let with_pre_vote = false;
+                let _ = raft.trigger().elect(with_pre_vote).await;
             }
         });
     }

@@ -4,8 +4,8 @@
 //! described in the kernel's `Documentation/`: `scheduler/sched-stats.rst`, `scheduler/sched-bwc.rst`,
 //! `admin-guide/cgroup-v2.rst` and `filesystems/proc.rst`. A counter that the system lacks gives no evidence.
 //!
-//! *Runnable* time is what a thread spent on a processor or in a run queue. *Withheld* time is what the cgroup's CPU
-//! limit throttled, plus what the hypervisor stole.
+//! *Runnable* time is what a thread spent on a processor or in a run queue. The cgroup's CPU limit causes
+//! *throttled* time, and the hypervisor *stolen* time.
 
 use std::collections::HashMap;
 use std::fs::read_to_string;
@@ -24,7 +24,7 @@ pub(crate) struct ProcessorDemand {
     /// The last reading for each thread: the calling task moves between the workers of its runtime.
     runnable: HashMap<ThreadId, Duration>,
     /// The time of the last reading of throttled and stolen time, and their sum.
-    withheld: Option<(Instant, Duration)>,
+    throttled_and_stolen: Option<(Instant, Duration)>,
 }
 
 impl ProcessorDemand {
@@ -33,7 +33,7 @@ impl ProcessorDemand {
         Self {
             cpu_stat: cgroups.as_deref().and_then(cpu_stat_path),
             runnable: HashMap::new(),
-            withheld: None,
+            throttled_and_stolen: None,
         }
     }
 
@@ -43,14 +43,16 @@ impl ProcessorDemand {
             return Duration::ZERO;
         }
         let is_due = self
-            .withheld
+            .throttled_and_stolen
             .is_none_or(|(at, _)| at.elapsed() >= BASELINE_INTERVAL);
-        let withheld = if is_late || is_due {
-            self.sample_withheld()
+        let throttled_and_stolen = if is_late || is_due {
+            self.sample_throttled_and_stolen()
         } else {
             None
         };
-        self.sample_runnable().max(withheld).unwrap_or_default()
+        self.sample_runnable()
+            .max(throttled_and_stolen)
+            .unwrap_or_default()
     }
 
     /// Returns the growth of the calling thread's runnable time since its previous reading.
@@ -60,8 +62,8 @@ impl ProcessorDemand {
         total.checked_sub(before)
     }
 
-    /// Returns the growth of the withheld time since the previous reading.
-    fn sample_withheld(&mut self) -> Option<Duration> {
+    /// Returns the growth of the throttled and stolen time since the previous reading.
+    fn sample_throttled_and_stolen(&mut self) -> Option<Duration> {
         let cpu_stat = self
             .cpu_stat
             .as_ref()
@@ -72,7 +74,7 @@ impl ProcessorDemand {
             .as_deref()
             .and_then(stolen_time);
         let total = throttled.unwrap_or_default() + stolen.unwrap_or_default();
-        let (_, before) = self.withheld.replace((Instant::now(), total))?;
+        let (_, before) = self.throttled_and_stolen.replace((Instant::now(), total))?;
         total.checked_sub(before)
     }
 }

@@ -13,13 +13,13 @@ const REPORTS_MAX: usize = 64;
 const ABORT_MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A log message or metric update from a watchdog.
-pub(super) enum Report {
+pub(super) enum WatchdogReport {
     /// The leader is in doubt: it is unfit to serve, and holds back its responses.
-    Doubt(UnfitReason),
+    DoubtBegan(UnfitReason),
     /// The doubt ended after this long.
-    DoubtOver(Duration),
+    DoubtEnded(Duration),
     /// The doubt lasted too long, and the leader stopped serving.
-    Closed(UnfitReason),
+    SteppedDown(UnfitReason),
     /// The time since the Raft core last responded, and the age of the log write in progress.
     Stalls { core: Duration, disk: Duration },
     /// Startup progress, for metrics.
@@ -31,7 +31,7 @@ pub(super) enum Report {
 }
 
 /// The handle of the thread, which runs until this is dropped.
-pub(super) struct Reporter(SyncSender<Report>);
+pub(super) struct Reporter(SyncSender<WatchdogReport>);
 
 impl Reporter {
     pub(super) fn start() -> std::io::Result<Self> {
@@ -47,45 +47,47 @@ impl Reporter {
     }
 
     /// Queues a report without blocking.
-    pub(super) fn send(&self, report: Report) {
+    pub(super) fn send(&self, report: WatchdogReport) {
         // If the reporter thread hangs, the queue fills up and reports are dropped.
         let _ = self.0.try_send(report);
     }
 
     /// Ends the process.
     pub(super) fn abort(&self, reason: String) -> ! {
-        self.send(Report::Abort(reason));
+        self.send(WatchdogReport::Abort(reason));
         // The reporter thread aborts as soon as it has logged the reason. This is the fallback if it hangs.
         std::thread::sleep(ABORT_MESSAGE_TIMEOUT);
         std::process::abort();
     }
 }
 
-fn write_out(reports: Receiver<Report>) {
+fn write_out(reports: Receiver<WatchdogReport>) {
     let mut starting = false;
     for report in reports {
         match report {
-            Report::Closed(unfit_reason) => {
+            WatchdogReport::SteppedDown(unfit_reason) => {
                 metrics::gate_closed(unfit_reason.name());
                 tracing::error!(
                     reason = unfit_reason.name(),
                     "leader stopped serving until it recovers"
                 );
             }
-            Report::Doubt(unfit_reason) => {
+            WatchdogReport::DoubtBegan(unfit_reason) => {
                 metrics::doubt(unfit_reason.name());
                 tracing::warn!(
                     reason = unfit_reason.name(),
                     "leader lease lapsed; holding answers"
                 );
             }
-            Report::DoubtOver(lasted) => tracing::info!(?lasted, "leader is serving again"),
-            Report::Stalls { core, disk } => metrics::stalls(core, disk),
-            Report::Starting(status) => {
+            WatchdogReport::DoubtEnded(lasted) => {
+                tracing::info!(?lasted, "leader is serving again")
+            }
+            WatchdogReport::Stalls { core, disk } => metrics::stalls(core, disk),
+            WatchdogReport::Starting(status) => {
                 starting = true;
                 metrics::starting(status.step.name(), status.in_step, status.stalled_for);
             }
-            Report::StillStarting(status) => tracing::warn!(
+            WatchdogReport::StillStarting(status) => tracing::warn!(
                 step = status.step.name(),
                 seconds = status.in_step.as_secs(),
                 done = status.done,
@@ -93,7 +95,7 @@ fn write_out(reports: Receiver<Report>) {
                 "still starting: {}",
                 status.step.description()
             ),
-            Report::Abort(reason) => {
+            WatchdogReport::Abort(reason) => {
                 tracing::error!(why = reason, "watchdog is aborting this master");
                 // Also to stderr, which the supervisor keeps even if logs go elsewhere.
                 regency_telemetry::print_error(
@@ -105,6 +107,6 @@ fn write_out(reports: Receiver<Report>) {
         }
     }
     if starting {
-        metrics::start_over();
+        metrics::start_finished();
     }
 }

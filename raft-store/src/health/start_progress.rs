@@ -57,7 +57,7 @@ impl StartStep {
 pub(crate) struct StartProgress {
     /// Index in [`StartStep::ALL`].
     step: Arc<AtomicU8>,
-    pieces: Progress,
+    work_counter: Progress,
 }
 
 impl StartProgress {
@@ -65,7 +65,7 @@ impl StartProgress {
     pub(crate) fn new() -> Self {
         Self {
             step: Arc::default(),
-            pieces: Progress::watched(),
+            work_counter: Progress::watched(),
         }
     }
 
@@ -76,12 +76,12 @@ impl StartProgress {
             .and_then(|index| u8::try_from(index).ok())
             .unwrap_or(0);
         self.step.store(index, Ordering::Release);
-        self.pieces.advance(1);
+        self.work_counter.advance(1);
     }
 
     /// Returns the counter on which the current step reports each completed unit of work: an entry, a file.
-    pub(crate) fn pieces(&self) -> &Progress {
-        &self.pieces
+    pub(crate) fn work_counter(&self) -> &Progress {
+        &self.work_counter
     }
 
     fn read(&self) -> (StartStep, u64) {
@@ -90,7 +90,7 @@ impl StartProgress {
             .get(index)
             .copied()
             .unwrap_or(StartStep::Threads);
-        (step, self.pieces.done())
+        (step, self.work_counter.done())
     }
 }
 
@@ -160,7 +160,7 @@ mod tests {
         progress.begin(StartStep::Log);
         // An hour, with an entry now and then.
         for _ in 0..720 {
-            progress.pieces().advance(1);
+            progress.work_counter().advance(1);
             for _ in 0..10 {
                 at.update(&progress, AWAKE);
                 assert_eq!(at.stall_message(LIMIT), None);

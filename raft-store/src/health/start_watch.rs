@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::periodic::PeriodicThread;
-use super::reporter::{Report, Reporter};
+use super::reporter::{Reporter, WatchdogReport};
 use super::start_progress::{StartProgress, StartStatus};
 
 /// Interval between two checks.
@@ -33,13 +33,13 @@ impl StartWatchdog {
         let thread = PeriodicThread::start("watchdog-start", CHECK_INTERVAL, move |awake| {
             let previous_step = status.step;
             status.update(&progress, awake);
-            reporter.send(Report::Starting(status));
+            reporter.send(WatchdogReport::Starting(status));
             if status.step != previous_step {
                 next_log_at = LOG_INTERVAL;
             }
             if status.in_step >= next_log_at {
                 next_log_at += LOG_INTERVAL;
-                reporter.send(Report::StillStarting(status));
+                reporter.send(WatchdogReport::StillStarting(status));
             }
             if let Some(limit) = abort_after
                 && let Some(reason) = status.stall_message(limit)

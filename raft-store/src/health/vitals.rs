@@ -60,9 +60,9 @@ pub(crate) struct Vitals {
     /// Wakes the callers of [`ServingGate::confirmed`] when the leader recovers or steps down.
     doubt_ended: Notify,
     /// Time of the core's last response, in microseconds of [`now`].
-    core_us: AtomicU64,
+    core_responded_at_us: AtomicU64,
     /// Send time of the newest message that a majority acknowledged; 0 for never.
-    quorum_us: AtomicU64,
+    quorum_acked_at_us: AtomicU64,
     /// The time for which the watchdog has seen the same log write in progress.
     disk_stall_us: AtomicU64,
 }
@@ -75,8 +75,8 @@ impl Vitals {
             leading: AtomicBool::new(false),
             has_stepped_down: AtomicBool::new(false),
             doubt_ended: Notify::new(),
-            core_us: AtomicU64::new(micros(now())),
-            quorum_us: AtomicU64::new(0),
+            core_responded_at_us: AtomicU64::new(micros(now())),
+            quorum_acked_at_us: AtomicU64::new(0),
             disk_stall_us: AtomicU64::new(0),
         }
     }
@@ -107,13 +107,14 @@ impl Vitals {
     }
 
     pub(crate) fn note_core_response(&self) {
-        self.core_us.store(micros(now()), Ordering::Release);
+        self.core_responded_at_us
+            .store(micros(now()), Ordering::Release);
     }
 
     /// Records the age of the newest message that a majority acknowledged; `None` if there is no such message.
     pub(crate) fn note_quorum_ack(&self, age: Option<Duration>) {
         let at = age.map_or(0, |age| micros(now().saturating_sub(age)));
-        self.quorum_us.store(at, Ordering::Release);
+        self.quorum_acked_at_us.store(at, Ordering::Release);
         if self.may_serve() {
             self.doubt_ended.notify_waiters();
         }
@@ -121,7 +122,7 @@ impl Vitals {
 
     /// A value that changes with each response of the core.
     pub(crate) fn core_mark(&self) -> u64 {
-        self.core_us.load(Ordering::Acquire)
+        self.core_responded_at_us.load(Ordering::Acquire)
     }
 
     pub(crate) fn disk(&self) -> &DiskWatch {
@@ -147,14 +148,14 @@ impl Vitals {
 
     /// Returns why a leader cannot serve right now, if there is a reason.
     pub(crate) fn unfit_reason(&self, now: Duration) -> Option<UnfitReason> {
-        let quorum_us = self.quorum_us.load(Ordering::Acquire);
-        let quorum_age = now.saturating_sub(Duration::from_micros(quorum_us));
-        let support_max = self.timing.common().support_max();
+        let quorum_acked_at_us = self.quorum_acked_at_us.load(Ordering::Acquire);
+        let quorum_age = now.saturating_sub(Duration::from_micros(quorum_acked_at_us));
+        let support_max = self.timing.shortest_among_members().support_max();
         if self.core_age(now) > support_max {
             Some(UnfitReason::CoreStalled)
         } else if self.disk_stall() >= self.timing.disk_stall_max() * STOP_FACTOR {
             Some(UnfitReason::DiskStalled)
-        } else if quorum_us == 0 || quorum_age > support_max {
+        } else if quorum_acked_at_us == 0 || quorum_age > support_max {
             Some(UnfitReason::QuorumLost)
         } else {
             None

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::periodic::PeriodicThread;
-use super::reporter::{Report, Reporter};
+use super::reporter::{Reporter, WatchdogReport};
 use super::vitals::Vitals;
 use crate::uptime::now;
 
@@ -69,7 +69,7 @@ impl WatchdogState {
         self.check_doubt(now, awake);
         if now.saturating_sub(self.metrics_reported_at) >= METRICS_INTERVAL {
             self.metrics_reported_at = now;
-            self.reporter.send(Report::Stalls {
+            self.reporter.send(WatchdogReport::Stalls {
                 core: self.vitals.core_age(now),
                 disk: self.vitals.disk_stall(),
             });
@@ -89,12 +89,12 @@ impl WatchdogState {
         }
         let Some(reason) = self.vitals.unfit_reason(now) else {
             if let Some(duration) = self.doubt.take() {
-                self.reporter.send(Report::DoubtOver(duration));
+                self.reporter.send(WatchdogReport::DoubtEnded(duration));
             }
             return;
         };
         if self.doubt.is_none() {
-            self.reporter.send(Report::Doubt(reason));
+            self.reporter.send(WatchdogReport::DoubtBegan(reason));
         }
         let duration = self
             .doubt
@@ -103,7 +103,7 @@ impl WatchdogState {
         if duration >= self.vitals.timing().in_force().doubt_max() {
             self.vitals.step_down();
             self.gate.send_replace(false);
-            self.reporter.send(Report::Closed(reason));
+            self.reporter.send(WatchdogReport::SteppedDown(reason));
         }
     }
 }

@@ -11,7 +11,7 @@ use regency_types::{ClusterId, Term};
 use tokio::sync::watch;
 
 use super::new_cluster::initial_feature_level;
-use super::proposal::{WriteError, outcome, write};
+use super::proposal::{WriteError, classify_write_result, write};
 use super::session::TermStart;
 use super::term::TermTask;
 use crate::data_dir::identity::Identity;
@@ -48,7 +48,7 @@ impl TermTask {
     /// # Errors
     /// When the state machine refuses it. That recurs whenever this master is elected, and no client is served while it
     /// leads.
-    pub(super) fn begin(
+    pub(super) fn propose_begin_term(
         &self,
         term: u64,
     ) -> impl Future<Output = Result<TermStart, BeginTermError>> + Send + 'static {
@@ -105,7 +105,7 @@ impl TermTask {
                 let is_cluster_change = matches!(proposal.command, Command::ChangeCluster(_));
                 let bytes = Bytes::from(regency_stored::encode_proposal(&proposal));
                 let result = match write(&raft, bytes, Term(term)).await {
-                    Ok(written) => outcome(written.await),
+                    Ok(written) => classify_write_result(written.await),
                     Err(error) => Err(error),
                 };
                 // The outer result says whether the entry was applied, the inner one whether the state accepted it.
@@ -126,9 +126,10 @@ impl TermTask {
                         });
                     }
                     Ok(Err(Refusal::WrongCluster))
-                        if !is_cluster_change && former_cluster(&states, &identity).is_some() =>
+                        if !is_cluster_change
+                            && parent_cluster_of_state(&states, &identity).is_some() =>
                     {
-                        parent_cluster = former_cluster(&states, &identity);
+                        parent_cluster = parent_cluster_of_state(&states, &identity);
                         // A recovered log without a snapshot shows only now that the cluster is new.
                         if initial_level.is_none() {
                             initial_level = initial_feature_level(&raft, &peer_statuses).await;
@@ -158,7 +159,7 @@ impl TermTask {
 }
 
 /// Returns the parent cluster of this directory and the applied index, if the state still belongs to that cluster.
-fn former_cluster(
+fn parent_cluster_of_state(
     states: &watch::Receiver<Arc<AppliedState>>,
     identity: &Identity,
 ) -> Option<(ClusterId, u64)> {

@@ -44,7 +44,10 @@ impl<T: Copy + PartialEq> MismatchTable<T> {
     }
 
     /// Removes and returns the nodes that are no longer members.
-    pub(super) fn retain(&self, members: &BTreeMap<Member, MemberInfo>) -> Vec<NodeId> {
+    pub(super) fn remove_former_members(
+        &self,
+        members: &BTreeMap<Member, MemberInfo>,
+    ) -> Vec<NodeId> {
         let is_member = |node: &NodeId| members.keys().any(|member| member.node == *node);
         let mut table = self.lock();
         let removed = table.keys().copied().filter(|node| !is_member(node));

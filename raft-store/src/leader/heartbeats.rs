@@ -87,12 +87,15 @@ impl Heartbeats {
     /// Whether heartbeats are paused: a leader that stepped down after losing its quorum is silent every other period.
     /// Otherwise a master that hears it and both halves of a partition would never vote for another one.
     fn is_paused(&self) -> bool {
-        let timing = self.timing.for_votes();
+        let timing = self.timing.for_log_syncs();
         let step_down_after = timing.support_max() + timing.doubt_max();
         let Some(since_step_down) = self.since_ack.checked_sub(step_down_after) else {
             return false;
         };
-        let period = self.timing.slowest().quorum_loss_probe();
+        let period = self
+            .timing
+            .longest_among_members()
+            .heartbeat_pause_without_quorum();
         let elapsed_periods = since_step_down.as_millis() / period.as_millis();
         elapsed_periods.is_multiple_of(2)
     }

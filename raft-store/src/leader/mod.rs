@@ -18,7 +18,7 @@ pub(crate) use self::config_mismatches::ConfigMismatches;
 pub(crate) use self::heartbeats::Heartbeats;
 pub(crate) use self::peer_probe::{PeerProbe, timing_from_proto, timing_to_proto};
 pub(crate) use self::peer_status::{PeerStatus, PeerStatuses};
-pub(crate) use self::proposal::{WriteError, outcome, write};
+pub(crate) use self::proposal::{WriteError, classify_write_result, write};
 pub use self::quorum_disk_full::QuorumDiskFull;
 pub(crate) use self::read_index::ReadIndex;
 pub(crate) use self::session::Session;

@@ -26,7 +26,7 @@ pub(crate) async fn initial_feature_level(
                 let nodes = server.membership_config.membership().nodes();
                 nodes.map(|(node, _)| NodeId(*node)).collect()
             };
-            if let Some(level) = peer_statuses.level_supported(members.into_iter()) {
+            if let Some(level) = peer_statuses.common_feature_level(members.into_iter()) {
                 return level;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

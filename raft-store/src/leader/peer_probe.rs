@@ -48,7 +48,7 @@ pub(crate) struct PeerProbe {
     pub(crate) peer_statuses: Arc<PeerStatuses>,
     pub(crate) commit_age: Arc<CommitAge>,
     /// Whether members may have addresses other than those in `--peers`.
-    pub(crate) may_move: bool,
+    pub(crate) peers_may_change_address: bool,
     /// This master's advertised addresses.
     pub(crate) advertised: MemberInfo,
     /// Whether this master listens on the ports advertised to clients and agents.
@@ -90,7 +90,7 @@ impl PeerProbe {
     }
 
     /// All members but this one.
-    fn others(&self) -> BTreeMap<Member, MemberInfo> {
+    fn other_members(&self) -> BTreeMap<Member, MemberInfo> {
         let server = self.raft.server_metrics();
         let server = server.borrow_watched();
         let nodes = server.membership_config.membership().nodes();
@@ -108,7 +108,7 @@ impl PeerProbe {
 
     /// Saves the high-water marks if they have changed.
     async fn save_high_water(&self) {
-        let others = self.others();
+        let others = self.other_members();
         if others.is_empty() || regency_runtime::simulated() {
             return;
         }
@@ -123,19 +123,21 @@ impl PeerProbe {
 
     /// Probes all other members concurrently, and drops the records of former members.
     async fn probe_all(&self) {
-        let others = self.others();
-        let former_members = self.mismatches.timing.retain(&others);
+        let others = self.other_members();
+        let former_members = self.mismatches.timing.remove_former_members(&others);
         for node in former_members {
             let differs = false;
             metrics::timing_differs(node, differs);
         }
-        self.mismatches.state_hash_every_entries.retain(&others);
+        self.mismatches
+            .state_hash_every_entries
+            .remove_former_members(&others);
         self.networks
             .peers
             .addresses
             .retain(|member| *member == self.own || others.contains_key(member));
         let probes = others.iter().map(|(member, info)| async move {
-            match self.find(*member, info).await {
+            match self.probe_member(*member, info).await {
                 Some(response) => {
                     self.record_response(*member, &response);
                     if !self.leads() {
@@ -145,7 +147,7 @@ impl PeerProbe {
                         connect_ahead(peers, self.own, member.node, &address, PROBE_TIMEOUT).await;
                     }
                 }
-                None => self.peer_statuses.missed(member.node),
+                None => self.peer_statuses.note_missed_probe(member.node),
             }
         });
         futures::future::join_all(probes).await;
@@ -154,26 +156,30 @@ impl PeerProbe {
     }
 
     /// Probes a member at its last known address, then at its other candidate addresses.
-    async fn find(&self, member: Member, info: &MemberInfo) -> Option<proto::IdentifyResponse> {
+    async fn probe_member(
+        &self,
+        member: Member,
+        info: &MemberInfo,
+    ) -> Option<proto::IdentifyResponse> {
         let peers = &self.networks.peers;
         let address = peers.raft_address(member.node, info);
         let reason = match self.probe_at(member, &address).await {
             Ok(response) => {
-                if self.may_move {
-                    self.compare_address(member, &address, &response).await;
+                if self.peers_may_change_address {
+                    self.record_addresses(member, &address, &response).await;
                 }
                 return Some(response);
             }
-            Err(_) if !self.may_move => return None,
+            Err(_) if !self.peers_may_change_address => return None,
             Err(error) => error.to_string(),
         };
-        peers.addresses.expect(member);
+        peers.addresses.accept_claims_for(member);
         let configured = peers.configured_raft(member.node);
         let alternatives = peers
             .addresses
             .alternatives(member, configured, info, &address);
         let probes = alternatives.iter().map(|address| async move {
-            let response = self.try_at(member, address).await.ok()?;
+            let response = self.probe_unverified(member, address).await.ok()?;
             Some((address, response))
         });
         let responses = futures::future::join_all(probes).await;
@@ -185,7 +191,7 @@ impl PeerProbe {
             why = reason,
             "found a member at another address"
         );
-        self.compare_address(member, new_address, &response).await;
+        self.record_addresses(member, new_address, &response).await;
         Some(response)
     }
 
@@ -222,7 +228,7 @@ impl PeerProbe {
     }
 
     /// Probes a member at an unverified address.
-    async fn try_at(
+    async fn probe_unverified(
         &self,
         member: Member,
         address: &str,
@@ -236,7 +242,7 @@ impl PeerProbe {
     }
 
     /// Records the address at which a member responded, and whether that is its advertised address.
-    async fn compare_address(
+    async fn record_addresses(
         &self,
         member: Member,
         address: &str,
@@ -250,7 +256,7 @@ impl PeerProbe {
             self.listens_on_advertised_ports,
             response,
         );
-        match addresses.to_try(member, response, address) {
+        match addresses.advertised_to_probe(member, response, address) {
             None if response.raft_address == address => {
                 let is_reachable = true;
                 addresses.note_advertised(member, response, is_reachable)
@@ -258,7 +264,7 @@ impl PeerProbe {
             // The advertised address is invalid, or was probed recently.
             None => {}
             Some(advertised_address) => {
-                let result = self.try_at(member, &advertised_address).await;
+                let result = self.probe_unverified(member, &advertised_address).await;
                 // Warn only if this address was not already known to be unreachable.
                 if let Err(error) = &result
                     && addresses.unreachable_advertised(member).as_ref()
@@ -279,10 +285,10 @@ impl PeerProbe {
     }
 
     fn record_response(&self, member: Member, response: &proto::IdentifyResponse) {
-        self.networks.peers.high_water.learn(response);
-        self.networks.peers.addresses.learn(response);
+        self.networks.peers.high_water.merge_marks_from(response);
+        self.networks.peers.addresses.note_claims_in(response);
         self.peer_statuses
-            .note(member.node, PeerStatus::from_response(response));
+            .note_status(member.node, PeerStatus::from_response(response));
         if response.serves == Some(true) && !response.probes_commits {
             // The leader is of an older version, which appends no entries while there are no writes. So a long time
             // since the last commit is no sign of a fault.
@@ -376,7 +382,10 @@ mod tests {
         assert_eq!(mismatches.get(), BTreeMap::from([(NodeId(2), fast)]));
         assert!(mismatches.note(NodeId(2), None));
         assert!(mismatches.note(NodeId(3), Some(fast)));
-        assert_eq!(mismatches.retain(&BTreeMap::new()), [NodeId(3)]);
+        assert_eq!(
+            mismatches.remove_former_members(&BTreeMap::new()),
+            [NodeId(3)]
+        );
         assert!(mismatches.get().is_empty());
     }
 }

@@ -17,7 +17,7 @@ use crate::network::{MisconfiguredPeer, ProcessReport};
 /// A status older than this counts as unknown.
 const STATUS_TTL: Duration = Duration::from_secs(5);
 /// A member that has not responded for this long is not counted towards a quorum.
-const MISSED_MAX: Duration = Duration::from_secs(1);
+const UNRESPONSIVE_MAX: Duration = Duration::from_secs(1);
 
 /// The status that a member reported about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,7 +107,10 @@ impl PeerStatuses {
     }
 
     /// The highest feature level that all `members` support; `None` while the version of one is not known.
-    pub(crate) fn level_supported(&self, members: impl Iterator<Item = NodeId>) -> Option<u32> {
+    pub(crate) fn common_feature_level(
+        &self,
+        members: impl Iterator<Item = NodeId>,
+    ) -> Option<u32> {
         let levels = members.map(|node| Some(self.build_version(node)?.feature_level_max));
         // `None` is less than any level.
         levels.min().flatten()
@@ -128,7 +131,7 @@ impl PeerStatuses {
     }
 
     /// Whether a member rejects entries because its disk is full.
-    pub(crate) fn is_full(&self, node: NodeId) -> bool {
+    pub(crate) fn is_disk_full(&self, node: NodeId) -> bool {
         self.disk_space(node)
             .is_some_and(|disk_space| disk_space.level == DiskSpaceLevel::Full)
     }
@@ -136,17 +139,21 @@ impl PeerStatuses {
     /// Returns another member's process report, with its clock advanced to now.
     pub(crate) fn process_report(&self, node: NodeId) -> Option<ProcessReport> {
         let status = self.recent_status(node)?;
-        Some(status.report?.after(status.received_at.elapsed()))
+        Some(
+            status
+                .report?
+                .with_clock_advanced(status.received_at.elapsed()),
+        )
     }
 
     /// Whether another member reports that it leads and serves, and still responds.
     pub(crate) fn serves(&self, node: NodeId) -> bool {
         self.recent_status(node).is_some_and(|status| status.serves)
-            && self.missed_for(node).is_zero()
+            && self.unresponsive_for(node).is_zero()
     }
 
     /// For how long a member has answered nothing.
-    pub(crate) fn missed_for(&self, node: NodeId) -> Duration {
+    pub(crate) fn unresponsive_for(&self, node: NodeId) -> Duration {
         let missed = self.missed.read().unwrap_or_else(PoisonError::into_inner);
         missed.get(&node).map_or(Duration::ZERO, Instant::elapsed)
     }
@@ -204,11 +211,11 @@ impl PeerStatuses {
         let silent: BTreeSet<NodeId> = voter_ids
             .iter()
             .map(|node| NodeId(*node))
-            .filter(|node| *node != self.own && self.missed_for(*node) >= MISSED_MAX)
+            .filter(|node| *node != self.own && self.unresponsive_for(*node) >= UNRESPONSIVE_MAX)
             .collect();
-        let cannot_append = |node| self.is_full(node) || silent.contains(&node);
+        let cannot_append = |node| self.is_disk_full(node) || silent.contains(&node);
         let lacks_space = |node: NodeId| lacking.contains_key(&node);
-        let is_any_disk_full = || lacking.keys().any(|node| self.is_full(*node));
+        let is_any_disk_full = || lacking.keys().any(|node| self.is_disk_full(*node));
         let is_blocked = is_leader_blocked
             || no_majority_without(&lacks_space)
             || (is_any_disk_full() && no_majority_without(&cannot_append));
@@ -226,7 +233,7 @@ impl PeerStatuses {
     }
 
     /// Records the status that a member just reported.
-    pub(crate) fn note(&self, node: NodeId, status: PeerStatus) {
+    pub(crate) fn note_status(&self, node: NodeId, status: PeerStatus) {
         let mut others = self.others.write().unwrap_or_else(PoisonError::into_inner);
         others.insert(node, status);
         drop(others);
@@ -235,7 +242,7 @@ impl PeerStatuses {
     }
 
     /// Records that a member did not respond to a probe.
-    pub(crate) fn missed(&self, node: NodeId) {
+    pub(crate) fn note_missed_probe(&self, node: NodeId) {
         let mut missed = self.missed.write().unwrap_or_else(PoisonError::into_inner);
         missed.entry(node).or_insert_with(Instant::now);
     }
@@ -288,7 +295,7 @@ mod tests {
             wrong_peers: Vec::new(),
             received_at: Instant::now(),
         };
-        peer_statuses.note(NodeId(node), status);
+        peer_statuses.note_status(NodeId(node), status);
     }
 
     fn lacking(peer_statuses: &PeerStatuses, voters: &[&[u64]]) -> Vec<u64> {
@@ -303,8 +310,9 @@ mod tests {
     #[test]
     fn the_level_is_that_of_the_oldest_member_and_unknown_while_one_is_silent() {
         let (_free, peer_statuses) = peer_statuses();
-        let supported =
-            |nodes: &[u64]| peer_statuses.level_supported(nodes.iter().map(|node| NodeId(*node)));
+        let supported = |nodes: &[u64]| {
+            peer_statuses.common_feature_level(nodes.iter().map(|node| NodeId(*node)))
+        };
         assert_eq!(supported(&[1]), Some(3));
         assert_eq!(supported(&[1, 2]), None);
         report_disk_level(&peer_statuses, 2, DiskSpaceLevel::Enough);
@@ -336,9 +344,9 @@ mod tests {
         let (_free, peer_statuses) = peer_statuses();
         let voters: &[&[u64]] = &[&[1, 2, 3]];
         report_disk_level(&peer_statuses, 2, DiskSpaceLevel::Full);
-        peer_statuses.missed(NodeId(3));
+        peer_statuses.note_missed_probe(NodeId(3));
         assert!(lacking(&peer_statuses, voters).is_empty(), "only just");
-        let long_ago = Instant::now().checked_sub(MISSED_MAX).expect("later");
+        let long_ago = Instant::now().checked_sub(UNRESPONSIVE_MAX).expect("later");
         peer_statuses
             .missed
             .write()

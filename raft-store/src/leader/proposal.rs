@@ -44,7 +44,7 @@ pub(crate) async fn write(
 }
 
 /// Classifies the result of a written proposal.
-pub(crate) fn outcome(
+pub(crate) fn classify_write_result(
     result: Result<ClientWriteResult<TypeConfig>, oneshot::error::RecvError>,
 ) -> Result<Verdict, WriteError> {
     match result {

@@ -51,7 +51,7 @@ impl ReadIndex {
 
     /// Returns an index that covers everything committed anywhere before the call. `None` if this master does not lead,
     /// or no majority confirmed that in time.
-    pub(crate) async fn confirmed(&self) -> Option<u64> {
+    pub(crate) async fn confirm_with_quorum(&self) -> Option<u64> {
         let (reader, index) = oneshot::channel();
         self.0.send(reader).ok()?;
         index.await.ok()?

@@ -26,7 +26,7 @@ pub struct Takeover {
 
 /// One sample of this master's election state.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Observation {
+pub(super) struct ElectionObservation {
     pub(super) now: Instant,
     pub(super) term: u64,
     pub(super) leader: Option<NodeId>,
@@ -41,7 +41,7 @@ pub(super) struct Observation {
 
 /// The start of a campaign, and what was known at that time.
 #[derive(Debug, Clone, Copy)]
-struct Campaign {
+struct CampaignStart {
     at: Instant,
     last_contact: Option<Instant>,
     reason: LeaderChangeReason,
@@ -49,11 +49,11 @@ struct Campaign {
 
 /// An election that this master won.
 #[derive(Debug, Clone, Copy)]
-struct Election {
+struct WonElection {
     term: u64,
     at: Instant,
     /// `None` if the campaign began and ended between two observations.
-    campaign: Option<Campaign>,
+    campaign: Option<CampaignStart>,
     former: Option<PreviousLeader>,
     reason: LeaderChangeReason,
 }
@@ -74,8 +74,8 @@ pub(super) struct TakeoverObserver {
     /// The shortest silence of a leader after which its followers may vote for another.
     silence_min: Duration,
     last_leader: Option<PreviousLeader>,
-    campaign: Option<Campaign>,
-    election: Option<Election>,
+    campaign: Option<CampaignStart>,
+    election: Option<WonElection>,
     /// The reason why this master does not serve although it leads.
     unfit_reason: Option<UnfitReason>,
 }
@@ -94,14 +94,14 @@ impl TakeoverObserver {
     }
 
     /// Records the current observation.
-    pub(super) fn observe(&mut self, observation: &Observation) {
+    pub(super) fn observe(&mut self, observation: &ElectionObservation) {
         if observation.elected {
             let is_new_election = self
                 .election
                 .is_none_or(|election| election.term != observation.term);
             if is_new_election {
                 let campaign = self.campaign.take();
-                self.election = Some(Election {
+                self.election = Some(WonElection {
                     term: observation.term,
                     at: observation.now,
                     campaign,
@@ -117,7 +117,7 @@ impl TakeoverObserver {
             });
         } else if observation.campaigning {
             if self.campaign.is_none() {
-                self.campaign = Some(Campaign {
+                self.campaign = Some(CampaignStart {
                     at: observation.now,
                     last_contact: observation.last_contact,
                     reason: self.reason(observation),
@@ -138,7 +138,7 @@ impl TakeoverObserver {
     }
 
     /// Returns why the previous leader was lost.
-    fn reason(&self, observation: &Observation) -> LeaderChangeReason {
+    fn reason(&self, observation: &ElectionObservation) -> LeaderChangeReason {
         use LeaderChangeReason as Reason;
         let was_last_leader = self
             .last_leader
@@ -174,7 +174,7 @@ impl TakeoverObserver {
     }
 
     /// Returns the leader before this master's election, as far as this master observed.
-    pub(super) fn former(&self) -> Option<PreviousLeader> {
+    pub(super) fn previous_leader(&self) -> Option<PreviousLeader> {
         self.election?.former
     }
 
@@ -224,7 +224,7 @@ mod tests {
     struct Fixture {
         observer: TakeoverObserver,
         began: Instant,
-        look: Observation,
+        look: ElectionObservation,
     }
 
     impl Fixture {
@@ -235,7 +235,7 @@ mod tests {
             Self {
                 observer: TakeoverObserver::new(OWN, in_flight_max, silence_min),
                 began: now,
-                look: Observation {
+                look: ElectionObservation {
                     now,
                     term: 0,
                     leader: None,
@@ -303,7 +303,7 @@ mod tests {
             term: Term(4),
             node: OTHER,
         };
-        assert_eq!(given.observer.former(), Some(former));
+        assert_eq!(given.observer.previous_leader(), Some(former));
     }
 
     #[test]
@@ -334,7 +334,7 @@ mod tests {
             LeaderChangeReason::ClusterStarted
         );
         assert_eq!(given.stages(215), [None, Some(10), Some(5)]);
-        assert_eq!(given.observer.former(), None);
+        assert_eq!(given.observer.previous_leader(), None);
     }
 
     #[test]
@@ -357,7 +357,7 @@ mod tests {
             given.win(910);
             assert_eq!(given.takeover(911).reason, expect);
             assert_eq!(given.stages(911), [None, Some(10), Some(1)]);
-            assert_eq!(given.observer.former().expect("itself").node, OWN);
+            assert_eq!(given.observer.previous_leader().expect("itself").node, OWN);
         }
     }
 

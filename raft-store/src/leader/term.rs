@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use super::begin_term::BeginTermError;
 use super::peer_status::PeerStatuses;
 use super::session::{Session, TermStart};
-use super::takeover::{Observation, Takeover, TakeoverObserver};
+use super::takeover::{ElectionObservation, Takeover, TakeoverObserver};
 use super::transfer_target::{has_follower_ahead, transfer_target};
 use crate::adaptive_timing::AdaptiveTiming;
 use crate::data_dir::identity::Identity;
@@ -117,7 +117,7 @@ impl TermTask {
         let mut former_leader = None;
         let mut takeover = None;
         loop {
-            let view = self.view();
+            let view = self.sample_core();
             observer.observe(&self.observation(&view));
             if view.campaigning && view.term > last_campaign_term {
                 last_campaign_term = view.term;
@@ -134,7 +134,7 @@ impl TermTask {
             }
             if view.elected && term_start.is_none() && pending_begin.is_none() {
                 former_leader = self.former_leader(&view, &observer);
-                pending_begin = Some((view.term, Box::pin(self.begin(view.term))));
+                pending_begin = Some((view.term, Box::pin(self.propose_begin_term(view.term))));
             }
             if term_start.is_some() {
                 observer.note_fitness(view.unfit_reason);
@@ -145,12 +145,12 @@ impl TermTask {
             tokio::select! {
                 changed = server.changed() => if changed.is_err() { break },
                 _ = tick.tick() => {
-                    if let Some(reason) = self.failure() {
+                    if let Some(reason) = self.poll_fatal_error() {
                         self.halt(reason);
                         break;
                     }
                     if let Some(rollback) = self.peers.high_water.halt_reason() {
-                        self.halt_and_stop_core(rolled_back(&rollback)).await;
+                        self.halt_and_stop_core(rollback_message(&rollback)).await;
                         break;
                     }
                 }
@@ -170,7 +170,7 @@ impl TermTask {
                 }
             }
         }
-        if let Some(reason) = self.failure() {
+        if let Some(reason) = self.poll_fatal_error() {
             self.halt(reason);
         }
         self.vitals.set_leading(false);
@@ -183,7 +183,7 @@ impl TermTask {
     }
 
     /// Samples the core, and records the age of the last quorum acknowledgement in the health signals.
-    fn view(&self) -> CoreView {
+    fn sample_core(&self) -> CoreView {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let vote = server.vote;
         // This task running does not prove that the core does; the core's own probe shows that.
@@ -205,8 +205,8 @@ impl TermTask {
         }
     }
 
-    fn observation(&self, view: &CoreView) -> Observation {
-        Observation {
+    fn observation(&self, view: &CoreView) -> ElectionObservation {
+        ElectionObservation {
             now: Instant::now(),
             term: view.term,
             leader: view.leader.map(NodeId),
@@ -220,7 +220,7 @@ impl TermTask {
     /// Returns the previous leader: the last one that this master followed, unless the state records a later one.
     fn former_leader(&self, view: &CoreView, observer: &TakeoverObserver) -> Option<MasterName> {
         let recorded = self.states.borrow().state.term().cloned();
-        let observed = observer.former().filter(|observed| {
+        let observed = observer.previous_leader().filter(|observed| {
             let recorded = recorded.as_ref();
             recorded.is_none_or(|recorded| recorded.term < observed.term)
         });
@@ -300,7 +300,7 @@ impl TermTask {
 
     fn has_recent_leader_contact(&self) -> bool {
         self.contact
-            .age()
+            .time_since_last()
             .is_some_and(|age| age <= self.timing.in_force().leader_silence_max())
     }
 
@@ -313,7 +313,7 @@ impl TermTask {
         }
         if next.leader.is_none()
             && let Some(silent_leader) = current.leader_other_than(self.master.node)
-            && let Some(age) = self.contact.age()
+            && let Some(age) = self.contact.time_since_last()
             && age >= self.timing.configured().election_min
         {
             ClusterEvent::LeaderSilent {
@@ -409,7 +409,7 @@ impl TermTask {
     }
 
     /// Updates the index metrics, and returns the fatal error of the core, if any.
-    fn failure(&self) -> Option<String> {
+    fn poll_fatal_error(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics::indexes(
@@ -441,7 +441,7 @@ impl TermTask {
     }
 }
 
-fn rolled_back(rollback: &RolledBack) -> String {
+fn rollback_message(rollback: &RolledBack) -> String {
     format!(
         "its data directory was rolled back to an older copy: {rollback}; put the newer one back, or replace \
          this master by a new one"

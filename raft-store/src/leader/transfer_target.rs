@@ -12,7 +12,7 @@ use crate::timing::Timing;
 
 /// A voter besides this master.
 #[derive(Debug, Clone, Copy)]
-struct Candidate {
+struct TransferCandidate {
     node: NodeId,
     /// Time since the candidate's last response.
     silent_for: Duration,
@@ -36,7 +36,7 @@ pub(crate) fn transfer_target(
     let others = membership.voter_ids().filter(|voter| *voter != own.0);
     let candidates = others.filter_map(|voter| {
         let last_response = (*heartbeat.get(&voter)?)?;
-        Some(Candidate {
+        Some(TransferCandidate {
             node: NodeId(voter),
             silent_for: last_response.elapsed(),
             has_disk_space: peer_statuses.has_disk_space(NodeId(voter)),
@@ -58,7 +58,7 @@ pub(super) fn has_follower_ahead(raft: &Raft) -> bool {
 }
 
 /// Picks the best candidate: responsive ones first, then those with free disk space, then the one with the longest log.
-fn best(candidates: impl Iterator<Item = Candidate>, timing: &Timing) -> Option<NodeId> {
+fn best(candidates: impl Iterator<Item = TransferCandidate>, timing: &Timing) -> Option<NodeId> {
     candidates
         .filter(|candidate| candidate.silent_for <= timing.member_silence_max())
         .max_by_key(|candidate| {
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn responsiveness_outranks_log_length_and_dead_voters_are_never_chosen() {
         let timing = Timing::default();
-        let candidate = |node, silent_for, has_disk_space, index| Candidate {
+        let candidate = |node, silent_for, has_disk_space, index| TransferCandidate {
             node: NodeId(node),
             silent_for,
             has_disk_space,
@@ -89,7 +89,8 @@ mod tests {
         let now = Duration::from_millis(10);
         let silent = timing.leader_silence_max() * 2;
         let dead = timing.member_silence_max() * 2;
-        let best = |all: &[Candidate]| best(all.iter().copied(), &timing).map(|node| node.0);
+        let best =
+            |all: &[TransferCandidate]| best(all.iter().copied(), &timing).map(|node| node.0);
         assert_eq!(best(&[]), None);
         assert_eq!(best(&[candidate(2, dead, true, 9)]), None);
         let well = candidate(3, now, true, 5);

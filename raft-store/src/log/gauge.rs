@@ -47,7 +47,7 @@ impl LogGauge {
     /// The high-water mark of entries that are both durable and committed, which no later leader truncates.
     pub(crate) fn stable_high_water(&self) -> HighWater {
         let log = self.shared.read();
-        let durable = log.durable_to.saturating_sub(1);
+        let durable = log.durable_below.saturating_sub(1);
         HighWater {
             term: log.vote.map_or(0, |vote| vote.leader_id.term),
             index: log.committed.map_or(0, |at| at.index.min(durable)),
@@ -84,7 +84,7 @@ impl HighWater {
     }
 
     /// Merges two marks into one with the higher term and the higher index.
-    pub(crate) fn and(self, other: Self) -> Self {
+    pub(crate) fn merged_with(self, other: Self) -> Self {
         Self {
             term: self.term.max(other.term),
             index: self.index.max(other.index),

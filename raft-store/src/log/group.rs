@@ -7,7 +7,7 @@ use std::io;
 
 use regency_log_engine::failpoint;
 
-use super::request::{Done, EngineOp, GroupOutcome, WriteGroup, WriteRequest};
+use super::request::{EngineOp, GroupOutcome, ResultSender, WriteGroup, WriteRequest};
 use super::writer::Writer;
 use crate::metrics;
 
@@ -20,7 +20,7 @@ impl Writer {
         while let Some(request) = next {
             let outcome = match request {
                 WriteRequest::Truncate(from, done) => {
-                    let result = self.finish(&mut group).and_then(|()| {
+                    let result = self.sync_and_acknowledge(&mut group).and_then(|()| {
                         failpoint!("log.truncate");
                         self.execute_durably(EngineOp::Truncate(from))
                     });
@@ -29,7 +29,7 @@ impl Writer {
                 }
                 WriteRequest::Purge(at) => {
                     purged = true;
-                    let result = self.finish(&mut group).and_then(|()| {
+                    let result = self.sync_and_acknowledge(&mut group).and_then(|()| {
                         failpoint!("log.purge");
                         self.execute_durably(EngineOp::Purge(at))
                     });
@@ -55,7 +55,7 @@ impl Writer {
         let is_full = group.bytes >= self.engine()?.group_bytes_max();
         // The writer delays the next group according to this number. After a full group it must not wait.
         let batched_entries = if is_full { 0 } else { group.entries };
-        self.finish(&mut group)?;
+        self.sync_and_acknowledge(&mut group)?;
         Ok(GroupOutcome {
             purged,
             batched_entries,
@@ -75,7 +75,7 @@ impl Writer {
         }
         match op.execute(self.engine()?) {
             Ok(()) => Ok(()),
-            Err(error) => self.retry(group, error),
+            Err(error) => self.retry_after_full_disk(group, error),
         }
     }
 
@@ -96,8 +96,8 @@ impl Writer {
             ops,
             ..WriteGroup::default()
         };
-        match self.retry(&mut group, error) {
-            Ok(()) => self.finish(&mut group),
+        match self.retry_after_full_disk(&mut group, error) {
+            Ok(()) => self.sync_and_acknowledge(&mut group),
             Err(error) => {
                 group.fail(&error);
                 Err(error)
@@ -111,25 +111,29 @@ impl Writer {
             match op {
                 EngineOp::Append { records, .. } => {
                     if let Some(last) = records.last() {
-                        self.synced_next = last.at.index + 1;
+                        self.first_unsynced_index = last.at.index + 1;
                     }
                 }
                 EngineOp::Vote(vote) => self.synced_vote = Some(*vote),
-                EngineOp::Truncate(from) => self.synced_next = self.synced_next.min(*from),
-                EngineOp::Purge(at) => self.synced_next = self.synced_next.max(at.index + 1),
+                EngineOp::Truncate(from) => {
+                    self.first_unsynced_index = self.first_unsynced_index.min(*from)
+                }
+                EngineOp::Purge(at) => {
+                    self.first_unsynced_index = self.first_unsynced_index.max(at.index + 1)
+                }
             }
         }
     }
 
     /// Syncs, and completes every request in the group.
-    fn finish(&mut self, group: &mut WriteGroup) -> io::Result<()> {
+    fn sync_and_acknowledge(&mut self, group: &mut WriteGroup) -> io::Result<()> {
         let mut group = std::mem::take(group);
         if group.ops.is_empty() {
             return Ok(());
         }
         failpoint!("log.sync");
         let synced = self.engine()?.sync();
-        if let Err(error) = synced.or_else(|error| self.retry(&mut group, error)) {
+        if let Err(error) = synced.or_else(|error| self.retry_after_full_disk(&mut group, error)) {
             group.fail(&error);
             return Err(error);
         }
@@ -141,8 +145,8 @@ impl Writer {
         if group.entries > 0 {
             metrics::appended(group.entries);
             let mut log = self.shared.write();
-            let durable_to = group.durable_to.min(log.next_index());
-            log.durable_to = log.durable_to.max(durable_to);
+            let durable_below = group.durable_below.min(log.next_index());
+            log.durable_below = log.durable_below.max(durable_below);
             log.shrink(self.shared.bounds.cache_bytes_max);
         }
         for done in group.votes.drain(..) {
@@ -156,7 +160,7 @@ impl Writer {
 }
 
 /// Sends a copy of the result to the requester, and returns the original.
-fn reply(done: Done, result: io::Result<()>) -> io::Result<()> {
+fn reply(done: ResultSender, result: io::Result<()>) -> io::Result<()> {
     let copy = match &result {
         Ok(()) => Ok(()),
         Err(error) => Err(io::Error::other(error.to_string())),

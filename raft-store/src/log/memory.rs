@@ -22,7 +22,7 @@ pub(super) struct MemoryLog {
     pub(super) cached_from: u64,
     pub(super) cached_bytes: usize,
     /// All entries below this index are durable.
-    pub(super) durable_to: u64,
+    pub(super) durable_below: u64,
     /// A counter that changes when entries are removed, so that a disk reader can detect it.
     pub(super) removals: u64,
 }
@@ -37,14 +37,14 @@ impl MemoryLog {
     }
 
     pub(super) fn push(&mut self, entry: Entry) {
-        self.cached_bytes += cost(&entry);
+        self.cached_bytes += cache_cost_bytes(&entry);
         self.last = Some(entry.log_id);
         self.cache.push_back(entry);
     }
 
     fn pop_front(&mut self) {
         if let Some(entry) = self.cache.pop_front() {
-            self.cached_bytes -= cost(&entry);
+            self.cached_bytes -= cache_cost_bytes(&entry);
             self.cached_from += 1;
         }
     }
@@ -58,12 +58,12 @@ impl MemoryLog {
             .is_some_and(|entry| entry.log_id.index >= from)
         {
             if let Some(entry) = self.cache.pop_back() {
-                self.cached_bytes -= cost(&entry);
+                self.cached_bytes -= cache_cost_bytes(&entry);
             }
         }
         self.cached_from = self.cached_from.min(from);
         self.last = last;
-        self.durable_to = self.durable_to.min(from);
+        self.durable_below = self.durable_below.min(from);
         self.removals += 1;
     }
 
@@ -80,20 +80,20 @@ impl MemoryLog {
         if self.cache.is_empty() {
             self.cached_from = self.cached_from.max(upto.index + 1);
         }
-        self.durable_to = self.durable_to.max(upto.index + 1);
+        self.durable_below = self.durable_below.max(upto.index + 1);
         self.removals += 1;
     }
 
     /// Evicts the oldest durable entries until the cache fits `bytes_max`.
     pub(super) fn shrink(&mut self, bytes_max: usize) {
-        while self.cached_bytes > bytes_max && self.cached_from < self.durable_to {
+        while self.cached_bytes > bytes_max && self.cached_from < self.durable_below {
             self.pop_front();
         }
     }
 }
 
 /// Returns the bytes that an entry counts towards the cache's limit.
-fn cost(entry: &Entry) -> usize {
+fn cache_cost_bytes(entry: &Entry) -> usize {
     ENTRY_OVERHEAD_BYTES + payload_bytes(entry)
 }
 

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use crate::types::TypeConfig;
 
 /// The channel on which a requester receives its result.
-pub(super) type Done = oneshot::Sender<io::Result<()>>;
+pub(super) type ResultSender = oneshot::Sender<io::Result<()>>;
 
 /// A request to the writer thread.
 pub(super) enum WriteRequest {
@@ -19,9 +19,9 @@ pub(super) enum WriteRequest {
         committed: Option<Position>,
         flushed: IOFlushed<TypeConfig>,
     },
-    Vote(Vote, Done),
+    Vote(Vote, ResultSender),
     /// Removes the entries from this index on.
-    Truncate(u64, Done),
+    Truncate(u64, ResultSender),
     /// Removes the entries up to and including this position.
     Purge(Position),
 }
@@ -46,13 +46,13 @@ pub(super) struct WriteGroup {
     /// The callbacks that tell openraft that an append is durable.
     pub(super) flushed: Vec<IOFlushed<TypeConfig>>,
     /// The requesters that wait for a vote to be durable.
-    pub(super) votes: Vec<Done>,
+    pub(super) votes: Vec<ResultSender>,
     /// The engine calls, kept so that they can be repeated if the disk is full.
     pub(super) ops: Vec<EngineOp>,
     pub(super) entries: usize,
     pub(super) bytes: usize,
     /// The index after the last appended entry. The sync makes all entries below it durable.
-    pub(super) durable_to: u64,
+    pub(super) durable_below: u64,
 }
 
 /// The facts about a finished group that decide the writer's next step.
@@ -79,7 +79,7 @@ impl WriteGroup {
                 self.entries += records.len();
                 self.bytes += records.iter().map(Record::encoded_bytes).sum::<usize>();
                 if let Some(last) = records.last() {
-                    self.durable_to = last.at.index + 1;
+                    self.durable_below = last.at.index + 1;
                 }
                 self.ops.push(EngineOp::Append { records, committed });
             }

@@ -27,14 +27,18 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 /// Room for the engine's own structures, besides what is to be written.
 const OVERHEAD_BYTES: u64 = 1024 * 1024;
 /// A record takes up to this many times its size in an engine.
-const OVERHEAD_TIMES: u64 = 3;
+const OVERHEAD_FACTOR: u64 = 3;
 
 impl Writer {
     /// Repeats and syncs all operations since the last sync, after a write failed with `error`.
     ///
     /// # Errors
     /// If the cause is not a full disk, or the reopened log has lost synced data.
-    pub(super) fn retry(&mut self, group: &mut WriteGroup, mut error: io::Error) -> io::Result<()> {
+    pub(super) fn retry_after_full_disk(
+        &mut self,
+        group: &mut WriteGroup,
+        mut error: io::Error,
+    ) -> io::Result<()> {
         if self.reopen.is_none() || !is_full(&error) {
             return Err(error);
         }
@@ -47,7 +51,7 @@ impl Writer {
         self.shared.watch.set_waiting_for_space(true);
         self.set_write_blocked(true);
         let result = loop {
-            match self.attempt(group, &error) {
+            match self.reopen_and_rewrite(group, &error) {
                 Ok(()) => break Ok(()),
                 Err(next) if is_full(&next) => error = next,
                 Err(fatal) => break Err(fatal),
@@ -74,12 +78,12 @@ impl Writer {
     }
 
     /// Reopens the log, waits for disk space, and writes the group.
-    fn attempt(&mut self, group: &mut WriteGroup, error: &io::Error) -> io::Result<()> {
+    fn reopen_and_rewrite(&mut self, group: &mut WriteGroup, error: &io::Error) -> io::Result<()> {
         let recovered = self.reopen(group, error)?;
         // Everything after the synced entries is cut off. The reopened log may begin later than that, if it holds a
         // purge that has not been reported yet.
         let first = recovered.purged.map_or(0, |purged| purged.index + 1);
-        let from = self.synced_next.max(first);
+        let from = self.first_unsynced_index.max(first);
         self.wait_for_disk_space(group)?;
         let Some(engine) = self.engine.as_deref_mut() else {
             return Err(stopped());
@@ -121,13 +125,13 @@ impl Writer {
     fn verify_recovered(&self, recovered: &RecoveredLog) -> io::Result<()> {
         let next = recovered.last.map_or(0, |last| last.index + 1);
         let vote = &self.synced_vote;
-        if next < self.synced_next || recovered.vote < *vote {
+        if next < self.first_unsynced_index || recovered.vote < *vote {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
                     "the log was opened again after the disk was full, and came back with {:?} and \
                      vote {:?}; entries below {} and vote {vote:?} were durable",
-                    recovered.last, recovered.vote, self.synced_next
+                    recovered.last, recovered.vote, self.first_unsynced_index
                 ),
             ));
         }
@@ -142,7 +146,7 @@ impl Writer {
             self.sleep_and_collect_requests(group, delay)?;
             let bytes = group.ops.iter().map(EngineOp::bytes).sum::<u64>();
             let required_bytes = bytes
-                .saturating_mul(OVERHEAD_TIMES)
+                .saturating_mul(OVERHEAD_FACTOR)
                 .saturating_add(OVERHEAD_BYTES);
             let Some(disk_monitor) = self.disk_monitor() else {
                 return Ok(());

@@ -15,10 +15,10 @@ use super::writer::Writer;
 pub(super) struct TaskWriter {
     /// The data directory on whose disk it writes.
     disk: Option<PathBuf>,
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<WriterState>>,
 }
 
-struct Inner {
+struct WriterState {
     pub(crate) writer: Writer,
     /// The request that the task dequeued and holds during the simulated disk delay.
     dequeued_request: Option<WriteRequest>,
@@ -28,7 +28,7 @@ struct Inner {
 
 impl TaskWriter {
     pub(super) fn new(writer: Writer, disk: Option<PathBuf>) -> Self {
-        let inner = Inner {
+        let inner = WriterState {
             writer,
             dequeued_request: None,
             failure: None,
@@ -39,7 +39,7 @@ impl TaskWriter {
         }
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, WriterState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -68,7 +68,7 @@ impl TaskWriter {
     }
 }
 
-impl Inner {
+impl WriterState {
     fn take(&mut self, request: WriteRequest) {
         self.writer.shared.watch.write_requested();
         self.dequeued_request = Some(request);
@@ -82,7 +82,7 @@ impl Inner {
         };
         if let Some(error) = &self.failure {
             request.refuse(error);
-        } else if let Err(error) = self.writer.group_and_tidy(request) {
+        } else if let Err(error) = self.writer.write_group_and_tidy(request) {
             self.fail(error);
         }
         true
@@ -103,7 +103,7 @@ impl Inner {
 }
 
 impl Writer {
-    fn group_and_tidy(&mut self, request: WriteRequest) -> io::Result<()> {
+    fn write_group_and_tidy(&mut self, request: WriteRequest) -> io::Result<()> {
         let mut needs_tidying = self.write_group(request)?.purged;
         self.note_write_finished();
         while needs_tidying {

@@ -18,7 +18,7 @@ use super::entry::{record_from_entry, stored_vote, vote_from_stored};
 use super::gauge::{LogGauge, PurgeView};
 use super::memory::MemoryLog;
 use super::reader::LogReader;
-use super::request::{Done, WriteRequest};
+use super::request::{ResultSender, WriteRequest};
 use super::shared::{LogBounds, QUEUE_MAX, SharedLog, stopped};
 #[cfg(feature = "simulation")]
 use super::simulated::TaskWriter;
@@ -63,7 +63,7 @@ impl LogStore {
                 cache: VecDeque::new(),
                 cached_from: next,
                 cached_bytes: 0,
-                durable_to: next,
+                durable_below: next,
                 removals: 0,
             }),
             disk: watch::Sender::new(Some(engine.reader())),
@@ -82,7 +82,7 @@ impl LogStore {
             queue,
             shared: Arc::clone(&shared),
             reopen,
-            synced_next: next,
+            first_unsynced_index: next,
             synced_vote: recovered.vote,
         };
         #[cfg(feature = "simulation")]
@@ -117,12 +117,12 @@ impl LogStore {
     }
 
     /// Returns a view of how far the log is purged.
-    pub(crate) fn purged(&self) -> PurgeView {
+    pub(crate) fn purge_view(&self) -> PurgeView {
         PurgeView(Arc::clone(&self.shared))
     }
 
     /// Returns the watch that detects disk stalls.
-    pub(crate) fn watch(&self) -> Arc<DiskWatch> {
+    pub(crate) fn disk_watch(&self) -> Arc<DiskWatch> {
         Arc::clone(&self.shared.watch)
     }
 
@@ -138,7 +138,7 @@ impl LogStore {
 
     async fn send_and_wait(
         &self,
-        make_request: impl FnOnce(Done) -> WriteRequest,
+        make_request: impl FnOnce(ResultSender) -> WriteRequest,
     ) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
         self.send(make_request(done)).await?;

@@ -79,7 +79,7 @@ pub(super) struct Writer {
     pub(super) shared: Arc<SharedLog>,
     pub(super) reopen: Option<ReopenContext>,
     /// All entries below this index are durable, and no later entry was acknowledged.
-    pub(super) synced_next: u64,
+    pub(super) first_unsynced_index: u64,
     pub(super) synced_vote: Option<Vote>,
 }
 

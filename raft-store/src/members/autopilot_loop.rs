@@ -20,7 +20,7 @@ impl Consensus {
     /// The cluster's health as this leader sees it. On other masters, no member counts as responding.
     #[must_use]
     pub fn health(&self) -> (Members, QuorumHealth) {
-        let (members, term) = self.members_in_term();
+        let (members, term) = self.members_with_term();
         let health = self.health_of(&members, term);
         (members, health)
     }
@@ -55,9 +55,9 @@ impl Consensus {
         let mut silence = SilenceTracker::default();
         loop {
             tick.tick().await;
-            let (members, term) = self.members_in_term();
+            let (members, term) = self.members_with_term();
             if !members.leads {
-                metrics::autopilot_idle(&std::mem::take(&mut exported_nodes));
+                metrics::clear_autopilot_metrics(&std::mem::take(&mut exported_nodes));
                 last_message = None;
                 continue;
             }
@@ -145,7 +145,7 @@ impl Consensus {
         exported_nodes: &mut BTreeSet<NodeId>,
     ) {
         let nodes: BTreeSet<NodeId> = health.members.iter().map(|member| member.node).collect();
-        metrics::autopilot_left(exported_nodes.difference(&nodes));
+        metrics::clear_member_metrics(exported_nodes.difference(&nodes));
         metrics::autopilot_health(health);
         let others = members.members.iter().zip(&health.members);
         for (member, health) in others.filter(|(member, _)| member.node != self.node()) {

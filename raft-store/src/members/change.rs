@@ -75,9 +75,9 @@ impl Consensus {
     }
 
     async fn add(&self, spec: &PeerSpec, promote: bool) -> Result<(), MemberError> {
-        self.finish_change().await?;
-        let (members, log_id) = self.leading()?;
-        self.refuse_former(spec.id, log_id).await?;
+        self.finish_interrupted_change().await?;
+        let (members, log_id) = self.members_as_leader()?;
+        self.refuse_removed_id(spec.id, log_id).await?;
         let mut info = self.check_admission(spec).await?;
         info.promote = promote;
         let member = members.members.iter().find(|member| member.node == spec.id);
@@ -135,13 +135,13 @@ impl Consensus {
         change: &MembershipChange,
         forced: &BTreeSet<NodeId>,
     ) -> Result<(), MemberError> {
-        let has_finished_earlier_change = self.finish_change().await?;
+        let has_finished_earlier_change = self.finish_interrupted_change().await?;
         let mut change = change.clone();
         let mut forced = forced.clone();
         if has_finished_earlier_change {
             // The interrupted change may have just removed members that this one names. Drop them from the request, or
             // they would be refused as unknown.
-            let (members, _) = self.leading()?;
+            let (members, _) = self.members_as_leader()?;
             let is_member =
                 |node: &NodeId| members.members.iter().any(|member| member.node == *node);
             change.remove.retain(is_member);
@@ -153,7 +153,7 @@ impl Consensus {
         self.omit_already_removed(&mut change, &mut forced).await?;
         let change = &change;
         let forced = &forced;
-        let (members, mut log_id, voters) = self.decide(change, forced).await?;
+        let (members, mut log_id, voters) = self.wait_until_allowed(change, forced).await?;
         if change.remove.contains(&self.node()) {
             return Err(self.transfer_before_removal(&voters).await);
         }
@@ -166,7 +166,7 @@ impl Consensus {
                 log_id,
             )
             .await?;
-            (_, log_id) = self.leading()?;
+            (_, log_id) = self.members_as_leader()?;
         }
         if voters != old_voters {
             let voters = voters.iter().map(|node| node.0).collect();
@@ -188,8 +188,8 @@ impl Consensus {
     }
 
     /// Returns the members and the log id of their membership entry, if this master leads.
-    pub(super) fn leading(&self) -> Result<(Members, Option<LogId>), MemberError> {
-        let (members, log_id) = self.members_at();
+    pub(super) fn members_as_leader(&self) -> Result<(Members, Option<LogId>), MemberError> {
+        let (members, log_id) = self.members_with_log_id();
         if members.leads {
             Ok((members, log_id))
         } else {
@@ -198,8 +198,8 @@ impl Consensus {
     }
 
     /// Completes a change of voters that an earlier leader left unfinished. Returns whether there was one.
-    async fn finish_change(&self) -> Result<bool, MemberError> {
-        let (members, log_id) = self.leading()?;
+    async fn finish_interrupted_change(&self) -> Result<bool, MemberError> {
+        let (members, log_id) = self.members_as_leader()?;
         if !members.joint {
             return Ok(false);
         }
@@ -218,13 +218,13 @@ impl Consensus {
         change: &mut MembershipChange,
         forced: &mut BTreeSet<NodeId>,
     ) -> Result<(), MemberError> {
-        let (members, log_id) = self.leading()?;
+        let (members, log_id) = self.members_as_leader()?;
         let is_member = |node: &NodeId| members.members.iter().any(|member| member.node == *node);
         let has_other_work = !change.promote.is_empty() || change.remove.iter().any(is_member);
         if !has_other_work || change.remove.iter().all(is_member) {
             return Ok(());
         }
-        let removed = self.former_at(log_id).await?;
+        let removed = self.removed_members_at(log_id).await?;
         let is_retained = |node: &NodeId| is_member(node) || removed.get(*node).is_none();
         change.remove.retain(is_retained);
         forced.retain(is_retained);
@@ -233,14 +233,14 @@ impl Consensus {
 
     /// Checks the change, and retries briefly after a transient objection. Returns the members, the log id of their
     /// membership entry, and the voters after the change.
-    async fn decide(
+    async fn wait_until_allowed(
         &self,
         change: &MembershipChange,
         forced: &BTreeSet<NodeId>,
     ) -> Result<(Members, Option<LogId>, BTreeSet<NodeId>), MemberError> {
         let deadline = tokio::time::Instant::now() + READINESS_TIMEOUT;
         loop {
-            let (members, log_id) = self.leading()?;
+            let (members, log_id) = self.members_as_leader()?;
             let lag_entries_max = self.autopilot_config().max_trailing_entries;
             match decide::check(&members.member_states(), change, forced, lag_entries_max) {
                 Ok(voters) => return Ok((members, log_id, voters)),
@@ -276,8 +276,12 @@ impl Consensus {
     }
 
     /// Refuses the node id of a member that was removed before the membership at `log_id`.
-    async fn refuse_former(&self, node: NodeId, log_id: Option<LogId>) -> Result<(), MemberError> {
-        match self.former_at(log_id).await?.get(node) {
+    async fn refuse_removed_id(
+        &self,
+        node: NodeId,
+        log_id: Option<LogId>,
+    ) -> Result<(), MemberError> {
+        match self.removed_members_at(log_id).await?.get(node) {
             Some(incarnation) => Err(MemberError::IdUsed {
                 node,
                 known: incarnation,
@@ -287,7 +291,10 @@ impl Consensus {
     }
 
     /// Returns the members removed before the membership at `log_id`.
-    async fn former_at(&self, log_id: Option<LogId>) -> Result<RemovedMembers, MemberError> {
+    async fn removed_members_at(
+        &self,
+        log_id: Option<LogId>,
+    ) -> Result<RemovedMembers, MemberError> {
         // Removed members are recorded when their entry is applied.
         let index = log_id.map_or(0, |log_id| log_id.index);
         let applied = self.state().wait_for(index, CHANGE_TIMEOUT).await;

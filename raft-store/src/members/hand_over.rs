@@ -18,7 +18,7 @@ impl Consensus {
     /// When this master does not lead, the target is dead or behind, or no master took over.
     pub async fn hand_over(&self, to: Option<NodeId>) -> Result<NodeId, MemberError> {
         if to == Some(self.node()) {
-            self.leading()?;
+            self.members_as_leader()?;
             return Ok(self.node());
         }
         let target = self.wait_for_transfer_target(to, None).await?;
@@ -40,7 +40,7 @@ impl Consensus {
         let lag_entries_max = self.autopilot_config().max_trailing_entries;
         let lag_entries_max = lag_entries_max.max(decide::TRANSFER_LAG_ENTRIES_MAX);
         loop {
-            let (members, _) = self.leading()?;
+            let (members, _) = self.members_as_leader()?;
             let voters = members.voters();
             let target = match to {
                 Some(to) => Ok(to),

@@ -85,17 +85,17 @@ impl Consensus {
     /// Returns the cluster's members; on the leader, also their health.
     #[must_use]
     pub fn members(&self) -> Members {
-        self.members_at().0
+        self.members_with_log_id().0
     }
 
     /// Returns the members and this master's term.
-    pub(super) fn members_in_term(&self) -> (Members, u64) {
+    pub(super) fn members_with_term(&self) -> (Members, u64) {
         let term = self.raft().metrics().borrow_watched().current_term;
         (self.members(), term)
     }
 
     /// Returns the members, and the log entry that set this membership, on which a change must be based.
-    pub(super) fn members_at(&self) -> (Members, Option<LogId>) {
+    pub(super) fn members_with_log_id(&self) -> (Members, Option<LogId>) {
         let silence_max = self.autopilot_config().silence_max(&self.timing_in_force());
         let own = self.node();
         let former = self.state().get().removed_members.clone();
@@ -164,10 +164,10 @@ impl Consensus {
             node: NodeId(node),
             incarnation: info.incarnation,
         };
-        if self.peers().high_water.rolled_back(member).is_some() {
+        if self.peers().high_water.rollback_of(member).is_some() {
             return Some(MemberFault::RolledBack);
         }
-        let is_full = self.peer_statuses().is_full(member.node);
+        let is_full = self.peer_statuses().is_disk_full(member.node);
         is_full.then_some(MemberFault::DiskFull)
     }
 }

@@ -74,7 +74,7 @@ impl AddressBook {
     }
 
     /// Returns the address at which a member last responded.
-    pub(crate) fn found(&self, member: Member) -> Option<String> {
+    pub(crate) fn last_responding_address(&self, member: Member) -> Option<String> {
         let addresses = self.lock();
         let (found, _) = addresses.get(&member)?.found.as_ref()?;
         Some(found.clone())
@@ -111,7 +111,7 @@ impl AddressBook {
     }
 
     /// Records the addresses at which another member reaches its peers.
-    pub(crate) fn learn(&self, response: &proto::IdentifyResponse) {
+    pub(crate) fn note_claims_in(&self, response: &proto::IdentifyResponse) {
         for entry in &response.addresses {
             let member = entry.member.as_ref().map(convert::member_from_proto);
             if let Some(Ok(member)) = member {
@@ -135,7 +135,7 @@ impl AddressBook {
     }
 
     /// Creates a member's record, so that claims about its address are kept.
-    pub(crate) fn expect(&self, member: Member) {
+    pub(crate) fn accept_claims_for(&self, member: Member) {
         self.lock().entry(member).or_default();
     }
 
@@ -166,7 +166,7 @@ impl AddressBook {
     }
 
     /// Returns the advertised address of a member that responded at `address`, if it must be probed too.
-    pub(crate) fn to_try(
+    pub(crate) fn advertised_to_probe(
         &self,
         member: Member,
         response: &proto::IdentifyResponse,
@@ -373,18 +373,21 @@ mod tests {
         let elsewhere = || addresses.alternatives(TWO, Some("typed"), &known("old"), "typed");
         addresses.note_claim(TWO, "nobody looks for it");
         assert_eq!(elsewhere(), ["old"]);
-        addresses.expect(TWO);
+        addresses.accept_claims_for(TWO);
         addresses.note_claim(TWO, "new");
         addresses.note_claim(TWO, &"x".repeat(ADDRESS_BYTES_MAX + 1));
         addresses.note_claim(TWO, "");
         assert_eq!(elsewhere(), ["new", "old"]);
         addresses.note_response(TWO, "new");
-        assert_eq!(addresses.found(TWO).as_deref(), Some("new"));
+        assert_eq!(
+            addresses.last_responding_address(TWO).as_deref(),
+            Some("new")
+        );
         // Another master that is looking for the member learns this address.
         let others = AddressBook::default();
         let entries = addresses.to_proto();
-        others.expect(TWO);
-        others.learn(&proto::IdentifyResponse {
+        others.accept_claims_for(TWO);
+        others.note_claims_in(&proto::IdentifyResponse {
             addresses: entries,
             ..Default::default()
         });
@@ -398,7 +401,7 @@ mod tests {
         let tried = others.alternatives(TWO, None, &known("old"), "old");
         assert_eq!(tried, ["4", "5", "6", "7"]);
         addresses.retain(|_| false);
-        assert_eq!(addresses.found(TWO), None);
+        assert_eq!(addresses.last_responding_address(TWO), None);
     }
 
     #[test]
@@ -407,7 +410,7 @@ mod tests {
         let new = answer("new", true);
         assert_eq!(addresses.correction(TWO, &known("old")), None);
         addresses.note_response(TWO, "new");
-        assert_eq!(addresses.to_try(TWO, &new, "new"), None);
+        assert_eq!(addresses.advertised_to_probe(TWO, &new, "new"), None);
         addresses.note_advertised(TWO, &new, true);
         let corrected = addresses.correction(TWO, &known("old")).expect("it moved");
         assert_eq!(
@@ -432,12 +435,14 @@ mod tests {
         let typed = answer("typed wrong", true);
         addresses.note_response(TWO, "right");
         assert_eq!(
-            addresses.to_try(TWO, &typed, "right").as_deref(),
+            addresses
+                .advertised_to_probe(TWO, &typed, "right")
+                .as_deref(),
             Some("typed wrong")
         );
         addresses.note_advertised(TWO, &typed, false);
         assert_eq!(
-            addresses.to_try(TWO, &typed, "right"),
+            addresses.advertised_to_probe(TWO, &typed, "right"),
             None,
             "not again at once"
         );

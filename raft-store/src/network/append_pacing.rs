@@ -1,8 +1,8 @@
 //! Pacing of appends to followers that are not needed for the commit quorum.
 //!
 //! An entry is committed once a majority has it: with three masters, the leader and one follower. The other follower
-//! gets its entries in batches, [`RoundTrip::spare_interval`] apart. That saves requests, syncs and responses, and so CPU and
-//! disk time on shared machines.
+//! gets its entries in batches, [`RoundTrip::paced_interval`] apart. That saves requests, syncs and responses, and so
+//! CPU and disk time on shared machines.
 //!
 //! The choice is stable: the paced followers are those with the highest ids. The others have all committed entries, and
 //! campaign first when the leader is lost (`election`). As soon as one of those falls behind, no follower is paced.
@@ -44,7 +44,7 @@ impl RoundTrip {
     }
 
     /// The interval between requests to a follower that no commit waits for.
-    pub(super) fn spare_interval(self) -> Duration {
+    pub(super) fn paced_interval(self) -> Duration {
         (self.0 * 4).clamp(Self::MIN * 2, Self::MAX * 3)
     }
 }
@@ -55,7 +55,7 @@ pub(crate) struct AppendPacer(OnceLock<Metrics>);
 
 impl AppendPacer {
     /// Sets the core's metrics as the source for pacing.
-    pub(crate) fn follow(&self, metrics: Metrics) {
+    pub(crate) fn set_metrics_source(&self, metrics: Metrics) {
         // Called only once, so this cannot fail.
         let _ = self.0.set(metrics);
     }
@@ -74,14 +74,14 @@ impl AppendPacer {
         let metrics = self.0.get()?.borrow_watched();
         let matched = metrics.replication.as_ref()?;
         let voter_sets = metrics.membership_config.membership().get_joint_config();
-        is_spare(target, metrics.id, previous_index, matched, voter_sets)
-            .then_some(round_trip.spare_interval())
+        has_majority_without(target, metrics.id, previous_index, matched, voter_sets)
+            .then_some(round_trip.paced_interval())
     }
 }
 
 /// Whether the leader `own` and the followers with lower ids than `node` are a majority that has all entries up to
 /// `previous_index`.
-fn is_spare(
+fn has_majority_without(
     node: u64,
     own: u64,
     previous_index: u64,
@@ -115,24 +115,30 @@ mod tests {
         };
         let three = sets(&[&[1, 2, 3]]);
         let two = matched(&[(1, 10), (3, 10)]);
-        assert!(is_spare(3, 2, 10, &two, &three));
-        assert!(!is_spare(1, 2, 10, &two, &three));
+        assert!(has_majority_without(3, 2, 10, &two, &three));
+        assert!(!has_majority_without(1, 2, 10, &two, &three));
         // The other one is behind.
-        assert!(!is_spare(3, 2, 11, &two, &three));
+        assert!(!has_majority_without(3, 2, 11, &two, &three));
 
         let five = sets(&[&[1, 2, 3, 4, 5]]);
         let four = matched(&[(2, 10), (3, 10), (4, 7), (5, 7)]);
-        let spare = |node| is_spare(node, 1, 10, &four, &five);
+        let spare = |node| has_majority_without(node, 1, 10, &four, &five);
         assert_eq!([2, 3, 4, 5].map(spare), [false, false, true, true]);
         // 2 and 3 are not enough for the second set.
         let joint = sets(&[&[1, 2, 4], &[1, 3, 4, 5, 6]]);
-        assert!(!is_spare(4, 1, 10, &four, &joint));
+        assert!(!has_majority_without(4, 1, 10, &four, &joint));
 
         // Who does not vote is no help.
         let learner = matched(&[(1, 10), (3, 0), (4, 10)]);
-        assert!(!is_spare(5, 2, 10, &learner, &sets(&[&[2, 3, 5]])));
+        assert!(!has_majority_without(
+            5,
+            2,
+            10,
+            &learner,
+            &sets(&[&[2, 3, 5]])
+        ));
         // Alone, or with a learner that is sent everything a little later.
-        assert!(is_spare(7, 2, 10, &learner, &sets(&[&[2]])));
+        assert!(has_majority_without(7, 2, 10, &learner, &sets(&[&[2]])));
     }
 
     #[test]
@@ -140,7 +146,7 @@ mod tests {
         let delays_ms = |sample_us| {
             let mut round_trip = RoundTrip::default();
             (0..100).for_each(|_| round_trip.record(Duration::from_micros(sample_us)));
-            [round_trip.commit_linger(), round_trip.spare_interval()].map(|it| it.as_millis())
+            [round_trip.commit_linger(), round_trip.paced_interval()].map(|it| it.as_millis())
         };
         assert_eq!(
             [300, 2_100, 80_000].map(delays_ms),

@@ -26,7 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::append_pacing::RoundTrip;
-use super::client::{AppendOutcome, PeerNetwork, RpcError, rolled_back};
+use super::client::{AppendOutcome, PeerNetwork, RpcError, rolled_back_error};
 use super::peers::ChannelPurpose;
 use crate::convert;
 use crate::types::{TypeConfig, Vote};
@@ -52,7 +52,7 @@ impl PeerNetwork {
         // The capacity is above the in-flight limit: an opener and a held request are always sent.
         let (outgoing, body) = mpsc::channel(APPENDS_IN_FLIGHT_MAX + 2);
         let opener = opener(&first);
-        let is_opening = opener.is_some();
+        let awaits_opener_response = opener.is_some();
         // The new channel has capacity for both.
         if let Some(opener) = opener {
             let _ = outgoing.try_send(opener);
@@ -69,10 +69,10 @@ impl PeerNetwork {
         let call = tokio::time::timeout(timeout, client.append(body));
         let responses = match call.await {
             Ok(Ok(response)) => response.into_inner(),
-            Ok(Err(status)) => return Err(self.failed(&status)),
+            Ok(Err(status)) => return Err(self.status_to_error(&status)),
             Err(_) => {
-                self.timed_out(self.purpose);
-                return Err(self.timeout(RPCTypes::AppendEntries, timeout));
+                self.note_timeout(self.purpose);
+                return Err(self.timeout_error(RPCTypes::AppendEntries, timeout));
             }
         };
         Ok(Some(AppendPipeline {
@@ -82,11 +82,11 @@ impl PeerNetwork {
             outgoing,
             responses,
             held_request: None,
-            not_before: None,
+            paced_until: None,
             round_trip: RoundTrip::default(),
-            timed_since: None,
+            round_trip_started_at: None,
             in_flight: 1,
-            is_opening,
+            awaits_opener_response,
             _in_use: in_use,
             last_progress: Instant::now(),
         }))
@@ -117,15 +117,15 @@ pub(super) struct AppendPipeline<'s, S> {
     /// openraft does not need a response to each request: a later response covers all earlier ones.
     held_request: Option<(AppendEntriesRequest<TypeConfig>, tokio::time::Instant)>,
     /// Earliest time for the next request, if the follower is paced (`append_pacing.rs`).
-    not_before: Option<tokio::time::Instant>,
+    paced_until: Option<tokio::time::Instant>,
     round_trip: RoundTrip,
     /// Send time of the request whose round trip is being measured. Only a request sent into an empty pipeline is
     /// measured.
-    timed_since: Option<tokio::time::Instant>,
+    round_trip_started_at: Option<tokio::time::Instant>,
     /// The number of requests that were sent and have no response yet.
     in_flight: usize,
     /// Whether the response to an [`opener`] is still to come.
-    is_opening: bool,
+    awaits_opener_response: bool,
     /// Dropping it discards the queued requests, which would compete with their own retry.
     _in_use: oneshot::Sender<()>,
     /// Time of the last response, or of the last request sent into an empty pipeline.
@@ -139,10 +139,10 @@ where
     /// Returns the next response, sending pending requests while it waits.
     pub(super) async fn next(&mut self) -> Option<AppendOutcome> {
         loop {
-            let not_before = self.not_before;
+            let paced_until = self.paced_until;
             let may_send = self.input.is_some()
                 && self.in_flight < APPENDS_IN_FLIGHT_MAX
-                && not_before.is_none();
+                && paced_until.is_none();
             let held_until = self.held_request.as_ref().map(|(_, until)| *until);
             // The end of the stream is awaited like a response.
             let is_waiting = self.in_flight > 0 || self.outgoing.is_none();
@@ -153,12 +153,12 @@ where
                     response => return self.handle_response(response),
                 },
                 () = sleep_until(held_until), if held_until.is_some() => self.send_held(),
-                () = sleep_until(not_before), if not_before.is_some() => self.not_before = None,
+                () = sleep_until(paced_until), if paced_until.is_some() => self.paced_until = None,
                 // Checks for a stall several times per timeout.
                 () = tokio::time::sleep(self.network.append_timeout() / 6), if is_waiting => {
-                    let timeout = self.network.patience.timeout(self.network.append_timeout());
+                    let timeout = self.network.append_backoff.timeout(self.network.append_timeout());
                     if self.last_progress.elapsed() > timeout {
-                        return Some(Err(self.stalled(timeout)));
+                        return Some(Err(self.handle_stall(timeout)));
                     }
                 }
             }
@@ -186,7 +186,7 @@ where
                     .network
                     .pacer
                     .delay_after(&request, follower, self.round_trip);
-                self.not_before = wait.map(|wait| tokio::time::Instant::now() + wait);
+                self.paced_until = wait.map(|wait| tokio::time::Instant::now() + wait);
                 self.send(&request);
             }
             None => {
@@ -204,7 +204,7 @@ where
     fn is_interim(&self, response: &proto::AppendResponse) -> bool {
         match response.result {
             Some(ResponseKind::Receipt(_)) => true,
-            Some(ResponseKind::Matched(_)) => self.is_opening,
+            Some(ResponseKind::Matched(_)) => self.awaits_opener_response,
             Some(ResponseKind::Conflict(_) | ResponseKind::HigherVote(_)) | None => false,
         }
     }
@@ -212,22 +212,24 @@ where
     fn note_interim(&mut self, response: &proto::AppendResponse) {
         self.last_progress = Instant::now();
         if matches!(response.result, Some(ResponseKind::Matched(_))) {
-            self.is_opening = false;
+            self.awaits_opener_response = false;
         }
     }
 
     /// Records that the stream made no progress for `timeout`, and returns the error for openraft.
-    fn stalled(&self, timeout: Duration) -> RpcError {
+    fn handle_stall(&self, timeout: Duration) -> RpcError {
         let network = self.network;
         if network.purpose == ChannelPurpose::Entries {
-            network.patience.stalled();
-            network
-                .peers
-                .stalled(&network.address, network.target.node, network.purpose);
+            network.append_backoff.note_stall();
+            network.peers.drop_stalled_channel(
+                &network.address,
+                network.target.node,
+                network.purpose,
+            );
         } else {
-            network.timed_out(network.purpose);
+            network.note_timeout(network.purpose);
         }
-        network.timeout(RPCTypes::AppendEntries, timeout)
+        network.timeout_error(RPCTypes::AppendEntries, timeout)
     }
 
     fn send_held(&mut self) {
@@ -239,7 +241,8 @@ where
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
         if self.in_flight == 0 {
             self.last_progress = Instant::now();
-            self.timed_since = (!request.entries.is_empty()).then(tokio::time::Instant::now);
+            self.round_trip_started_at =
+                (!request.entries.is_empty()).then(tokio::time::Instant::now);
         }
         self.in_flight += 1;
         // Only the start of the stream has the envelope, which names sender, receiver and cluster.
@@ -262,13 +265,13 @@ where
         match &response.result {
             Some(ResponseKind::Matched(matched)) => {
                 if let Some(at) = &matched.log_id {
-                    marks.confirmed(member, &self.vote, at.index);
+                    marks.note_acknowledged(member, &self.vote, at.index);
                 }
             }
             Some(ResponseKind::Conflict(at)) => {
                 let is_rolled_back = marks.note_conflict(member, &self.vote, at.index);
                 if is_rolled_back {
-                    return Err(rolled_back());
+                    return Err(rolled_back_error());
                 }
             }
             Some(ResponseKind::HigherVote(_) | ResponseKind::Receipt(_)) | None => {}
@@ -284,17 +287,17 @@ where
         let network = self.network;
         match response {
             Ok(Some(response)) => {
-                if let Some(sent) = self.timed_since.take() {
+                if let Some(sent) = self.round_trip_started_at.take() {
                     self.round_trip.record(sent.elapsed());
                 }
                 self.in_flight = self.in_flight.saturating_sub(1);
                 if self.in_flight == 0 {
                     network
-                        .patience
-                        .caught_up(self.last_progress.elapsed(), network.append_timeout());
+                        .append_backoff
+                        .note_caught_up(self.last_progress.elapsed(), network.append_timeout());
                 }
                 self.last_progress = Instant::now();
-                network.answered(network.purpose);
+                network.note_response(network.purpose);
                 network
                     .timing
                     .note_follower_level(network.target.node, response.timing_level);
@@ -302,7 +305,7 @@ where
                     return Some(Err(error));
                 }
                 Some(
-                    convert::appended_from_proto(&response)
+                    convert::append_response_from_proto(&response)
                         .map_err(|error| RPCError::Network(NetworkError::new(&error))),
                 )
             }
@@ -310,7 +313,7 @@ where
             Ok(None) => Some(Err(RPCError::Network(NetworkError::from_string(
                 "the peer ended the stream before it answered everything",
             )))),
-            Err(status) => Some(Err(network.failed(&status))),
+            Err(status) => Some(Err(network.status_to_error(&status))),
         }
     }
 }

@@ -35,8 +35,8 @@ use regency_types::NodeId;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use super::append_backoff::AppendBackoff;
 use super::append_pacing::AppendPacer;
-use super::append_patience::AppendPatience;
 use super::gate::PeerGate;
 use super::peers::{ChannelPurpose, Peers};
 use crate::adaptive_timing::AdaptiveTiming;
@@ -87,7 +87,7 @@ impl PeerNetworks {
             pacer: Arc::clone(&self.pacer),
             transfer: None,
             timeouts: AtomicU32::new(0),
-            patience: AppendPatience::default(),
+            append_backoff: AppendBackoff::default(),
         }
     }
 }
@@ -125,13 +125,13 @@ pub(crate) struct PeerNetwork {
     /// Calls in a row that were not answered in time.
     timeouts: AtomicU32,
     /// The number of times that the append timeout of this follower is doubled.
-    pub(super) patience: AppendPatience,
+    pub(super) append_backoff: AppendBackoff,
 }
 
 impl PeerNetwork {
     /// Returns how long an append may stay unanswered while no other response arrives either.
     pub(super) fn append_timeout(&self) -> Duration {
-        let timing = self.timing.for_votes();
+        let timing = self.timing.for_log_syncs();
         match self.purpose {
             // openraft never cancels a heartbeat, and sends the next one only after it (`HeartbeatSend::send` in its
             // `src/core/heartbeat/heartbeat_send.rs`).
@@ -151,8 +151,10 @@ impl PeerNetwork {
     fn check_not_rolled_back(&self, response: &proto::VoteResponse) -> Result<(), RpcError> {
         // The high-water marks record how far each member has acknowledged the log.
         let marks = &self.peers.high_water;
-        if response.granted && marks.lacks_entries(self.target, response.last_log_id.as_ref()) {
-            return Err(rolled_back());
+        if response.granted
+            && marks.lacks_acknowledged_entries(self.target, response.last_log_id.as_ref())
+        {
+            return Err(rolled_back_error());
         }
         Ok(())
     }
@@ -164,16 +166,16 @@ impl PeerNetwork {
             .map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 
-    pub(super) fn answered(&self, purpose: ChannelPurpose) {
+    pub(super) fn note_response(&self, purpose: ChannelPurpose) {
         self.timeouts.store(0, Ordering::Relaxed);
         self.peers
-            .answered(&self.address, Some(self.target.node), purpose);
+            .note_response(&self.address, Some(self.target.node), purpose);
     }
 
-    pub(super) fn timed_out(&self, purpose: ChannelPurpose) {
+    pub(super) fn note_timeout(&self, purpose: ChannelPurpose) {
         self.timeouts.fetch_add(1, Ordering::Relaxed);
         self.peers
-            .timed_out(&self.address, Some(self.target.node), purpose);
+            .note_timeout(&self.address, Some(self.target.node), purpose);
     }
 
     /// The header of a request, which names the cluster, the sender and the target.
@@ -183,7 +185,7 @@ impl PeerNetwork {
         })
     }
 
-    pub(super) fn timeout(&self, action: RPCTypes, timeout: Duration) -> RpcError {
+    pub(super) fn timeout_error(&self, action: RPCTypes, timeout: Duration) -> RpcError {
         RPCError::Timeout(Timeout {
             action,
             id: self.gate.identity().member().node.0,
@@ -192,13 +194,14 @@ impl PeerNetwork {
         })
     }
 
-    pub(super) fn failed(&self, status: &Status) -> RpcError {
+    pub(super) fn status_to_error(&self, status: &Status) -> RpcError {
         match classify_failure(status) {
             CallFailure::NotConnected => {
                 RPCError::Unreachable(Unreachable::from_string(describe(status)))
             }
             CallFailure::Refused => {
-                self.gate.refused_by(self.target.node, status.message());
+                self.gate
+                    .log_rejection_by(self.target.node, status.message());
                 RPCError::Unreachable(Unreachable::from_string(describe(status)))
             }
             CallFailure::Timeout | CallFailure::Broken => {
@@ -216,19 +219,19 @@ impl PeerNetwork {
     ) -> Result<T, RpcError> {
         match tokio::time::timeout(option.soft_ttl(), call).await {
             Ok(Ok(response)) => {
-                self.answered(ChannelPurpose::Control);
+                self.note_response(ChannelPurpose::Control);
                 Ok(response.into_inner())
             }
-            Ok(Err(status)) => Err(self.failed(&status)),
+            Ok(Err(status)) => Err(self.status_to_error(&status)),
             Err(_) => {
-                self.timed_out(ChannelPurpose::Control);
-                Err(self.timeout(action, option.soft_ttl()))
+                self.note_timeout(ChannelPurpose::Control);
+                Err(self.timeout_error(action, option.soft_ttl()))
             }
         }
     }
 }
 
-pub(super) fn rolled_back() -> RpcError {
+pub(super) fn rolled_back_error() -> RpcError {
     let reason =
         "the data directory of the member was rolled back: it lacks entries that it confirmed";
     RPCError::Unreachable(Unreachable::from_string(reason))
@@ -323,7 +326,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 client.transfer_leader(message),
             )
             .await?;
-        convert::transferred_from_proto(&response)
+        convert::transfer_response_from_proto(&response)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))
     }
 

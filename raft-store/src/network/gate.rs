@@ -107,7 +107,7 @@ impl PeerGate {
     }
 
     /// Index of the last entry that this master applied.
-    pub(crate) fn applied(&self) -> u64 {
+    pub(crate) fn applied_index(&self) -> u64 {
         self.states.borrow().index
     }
 
@@ -240,7 +240,7 @@ impl PeerGate {
     }
 
     /// Logs once that a peer rejects this master, with the peer's message.
-    pub(crate) fn refused_by(&self, peer: NodeId, message: &str) {
+    pub(crate) fn log_rejection_by(&self, peer: NodeId, message: &str) {
         let mut logged_rejections = self
             .logged_rejections
             .lock()

@@ -67,7 +67,7 @@ impl OwnDisk {
 #[derive(Default)]
 pub(crate) struct HighWaterMarks {
     own: OnceLock<OwnDisk>,
-    table: Mutex<Table>,
+    table: Mutex<MarkTable>,
     /// This master's own rollback, set once the other masters were informed.
     halt_reason: OnceLock<RolledBack>,
 }
@@ -81,7 +81,7 @@ impl std::fmt::Debug for HighWaterMarks {
 }
 
 #[derive(Default)]
-struct Table {
+struct MarkTable {
     /// The mark of each member, merged from all sources. It never falls.
     marks: BTreeMap<Member, HighWater>,
     /// The positions that followers acknowledged to this master as leader of the term.
@@ -96,7 +96,7 @@ struct Table {
 
 impl HighWaterMarks {
     /// Attaches this master's disk and loads the saved marks. Blocks on the disk.
-    pub(crate) fn begin(&self, own: OwnDisk) {
+    pub(crate) fn attach_own_disk(&self, own: OwnDisk) {
         let cluster = own.identity.cluster();
         if let Some(saved) = cluster.and_then(|cluster| read(&own.file, cluster)) {
             let mut table = self.table();
@@ -106,7 +106,7 @@ impl HighWaterMarks {
         let _ = self.own.set(own);
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, MarkTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -114,13 +114,17 @@ impl HighWaterMarks {
         self.own.get()?.identity.cluster()
     }
 
-    fn is_ours(&self, cluster: &[u8]) -> bool {
+    fn is_own_cluster(&self, cluster: &[u8]) -> bool {
         let cluster = convert::cluster_from_proto(cluster).ok();
         cluster.is_some() && cluster == self.cluster()
     }
 
     /// Builds this master's identify request, which reports its own rollback, if any.
-    pub(crate) fn request(&self, sender: Member, raft_address: String) -> proto::IdentifyRequest {
+    pub(crate) fn identify_request(
+        &self,
+        sender: Member,
+        raft_address: String,
+    ) -> proto::IdentifyRequest {
         let cluster = self.cluster();
         let rollback = self.own_rollback();
         proto::IdentifyRequest {
@@ -151,8 +155,8 @@ impl HighWaterMarks {
     }
 
     /// Merges the marks in another master's response.
-    pub(crate) fn learn(&self, response: &proto::IdentifyResponse) {
-        if !self.is_ours(&response.cluster_id) {
+    pub(crate) fn merge_marks_from(&self, response: &proto::IdentifyResponse) {
+        if !self.is_own_cluster(&response.cluster_id) {
             return;
         }
         let mut table = self.table();
@@ -167,7 +171,7 @@ impl HighWaterMarks {
         let Some(Ok(sender)) = sender else {
             return;
         };
-        if !self.is_ours(&request.cluster_id) {
+        if !self.is_own_cluster(&request.cluster_id) {
             return;
         }
         let mut table = self.table();
@@ -223,13 +227,17 @@ impl HighWaterMarks {
     }
 
     /// Returns a member's rollback, if one was detected.
-    pub(crate) fn rolled_back(&self, member: Member) -> Option<RolledBack> {
+    pub(crate) fn rollback_of(&self, member: Member) -> Option<RolledBack> {
         self.table().rolled_back.get(&member).copied()
     }
 
     /// Whether a log that ends at `last` lacks entries that its member acknowledged. Such a member's vote must elect no
     /// leader.
-    pub(crate) fn lacks_entries(&self, member: Member, last: Option<&proto::LogId>) -> bool {
+    pub(crate) fn lacks_acknowledged_entries(
+        &self,
+        member: Member,
+        last: Option<&proto::LogId>,
+    ) -> bool {
         let index = last.map_or(0, |last| last.index);
         let table = self.table();
         let acknowledged = table.marks.get(&member);
@@ -237,7 +245,7 @@ impl HighWaterMarks {
     }
 
     /// Records that a follower acknowledged entries up to `index` to this master, the leader of `vote`.
-    pub(crate) fn confirmed(&self, member: Member, vote: &Vote, index: u64) {
+    pub(crate) fn note_acknowledged(&self, member: Member, vote: &Vote, index: u64) {
         let term = vote.leader_id.term;
         let position = HighWater { term, index };
         let committed = self.own.get().and_then(|own| own.log.committed_in(term));
@@ -251,7 +259,7 @@ impl HighWaterMarks {
         if confirmed.term != position.term {
             *confirmed = position;
         }
-        *confirmed = confirmed.and(position);
+        *confirmed = confirmed.merged_with(position);
         if !table.rolled_back.is_empty() {
             table.rolled_back.remove(&member);
         }
@@ -305,10 +313,10 @@ impl HighWaterMarks {
     }
 }
 
-impl Table {
+impl MarkTable {
     fn raise_mark(&mut self, member: Member, mark: HighWater) {
         let stored_mark = self.marks.entry(member).or_default();
-        *stored_mark = stored_mark.and(mark);
+        *stored_mark = stored_mark.merged_with(mark);
     }
 
     fn note_rollback(&mut self, member: Member, rollback: RolledBack) {
@@ -390,30 +398,30 @@ mod tests {
         assert!(at(3, 9).is_reached_by(at(4, 10)));
         assert!(!at(3, 9).is_reached_by(at(2, 10)));
         assert!(!at(3, 9).is_reached_by(at(4, 8)));
-        assert_eq!(at(3, 9).and(at(4, 8)), at(4, 9));
+        assert_eq!(at(3, 9).merged_with(at(4, 8)), at(4, 9));
     }
 
     #[test]
     fn a_member_that_lacks_what_it_confirmed_in_the_same_term_is_rolled_back() {
         let marks = HighWaterMarks::default();
         let vote = |term| Vote::new_committed(term, 1);
-        marks.confirmed(TWO, &vote(3), 9);
-        marks.confirmed(TWO, &vote(3), 7);
+        marks.note_acknowledged(TWO, &vote(3), 9);
+        marks.note_acknowledged(TWO, &vote(3), 7);
         assert!(!marks.note_conflict(TWO, &vote(3), 10), "it never had that");
         assert!(
             !marks.note_conflict(TWO, &vote(4), 9),
             "a later leader may take it away"
         );
-        assert_eq!(marks.rolled_back(TWO), None);
+        assert_eq!(marks.rollback_of(TWO), None);
         assert!(marks.note_conflict(TWO, &vote(3), 9));
-        let rollback = marks.rolled_back(TWO).expect("noted").to_string();
+        let rollback = marks.rollback_of(TWO).expect("noted").to_string();
         assert!(
             rollback.contains("entry 8") && rollback.contains("entry 9"),
             "{rollback}"
         );
         // The right disk was put back.
-        marks.confirmed(TWO, &vote(3), 9);
-        assert_eq!(marks.rolled_back(TWO), None);
+        marks.note_acknowledged(TWO, &vote(3), 9);
+        assert_eq!(marks.rollback_of(TWO), None);
     }
 
     #[test]

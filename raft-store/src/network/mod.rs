@@ -4,8 +4,8 @@
 //! rejection is counted, and logged as a warning with advice once per peer and reason.
 
 mod addresses;
+mod append_backoff;
 mod append_pacing;
-mod append_patience;
 mod appends;
 mod client;
 mod gate;

@@ -34,7 +34,7 @@ const TIMEOUTS_MAX: u32 = 3;
 
 /// The key of a channel in the pool.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Key {
+struct ChannelKey {
     address: String,
     /// The master whose certificate the channel requires; `None` for any master.
     node: Option<NodeId>,
@@ -50,13 +50,13 @@ pub(crate) struct Peers {
     /// (`connect_with_connector_lazy` in tonic's `src/transport/channel/endpoint.rs` spawns its worker), regardless of
     /// which caller requests it first.
     runtime: Handle,
-    channels: Mutex<HashMap<Key, PooledChannel>>,
+    channels: Mutex<HashMap<ChannelKey, PooledChannel>>,
     /// The addresses at which members were found.
     pub(crate) addresses: AddressBook,
     /// How far each member is known to have acknowledged the log, to detect one that has lost entries.
     pub(crate) high_water: HighWaterMarks,
     /// The reports that masters exchange for operators.
-    pub(crate) reports: super::reports::Reports,
+    pub(crate) reports: super::reports::ProcessReports,
     /// Whether this master's last leadership transfer was because of its disk.
     because_of_disk: AtomicBool,
 }
@@ -81,7 +81,7 @@ impl Peers {
             channels: Mutex::default(),
             addresses: AddressBook::default(),
             high_water: HighWaterMarks::default(),
-            reports: super::reports::Reports::default(),
+            reports: super::reports::ProcessReports::default(),
             because_of_disk: AtomicBool::new(false),
         }
     }
@@ -126,7 +126,7 @@ impl Peers {
             node,
             incarnation: info.incarnation,
         };
-        let found = self.addresses.found(member);
+        let found = self.addresses.last_responding_address(member);
         let configured = || self.configured_raft(node).map(str::to_owned);
         found
             .or_else(configured)
@@ -209,14 +209,24 @@ impl Peers {
     }
 
     /// Records a response on this channel.
-    pub(crate) fn answered(&self, address: &str, node: Option<NodeId>, purpose: ChannelPurpose) {
+    pub(crate) fn note_response(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+        purpose: ChannelPurpose,
+    ) {
         if let Some(pooled) = self.lock().get_mut(&self.key(address, node, purpose)) {
             pooled.timeouts = 0;
         }
     }
 
     /// Records a timeout on this channel, and drops the channel after [`TIMEOUTS_MAX`] in a row.
-    pub(crate) fn timed_out(&self, address: &str, node: Option<NodeId>, purpose: ChannelPurpose) {
+    pub(crate) fn note_timeout(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+        purpose: ChannelPurpose,
+    ) {
         let mut channels = self.lock();
         let key = self.key(address, node, purpose);
         if let Some(pooled) = channels.get_mut(&key) {
@@ -228,7 +238,12 @@ impl Peers {
     }
 
     /// A stream on this channel stalled. The next one gets a new connection, so as not to wait behind its bytes.
-    pub(super) fn stalled(&self, address: &str, node: NodeId, purpose: ChannelPurpose) {
+    pub(super) fn drop_stalled_channel(
+        &self,
+        address: &str,
+        node: NodeId,
+        purpose: ChannelPurpose,
+    ) {
         self.lock().remove(&self.key(address, Some(node), purpose));
     }
 
@@ -236,17 +251,17 @@ impl Peers {
         self.tls.mode() != Mode::Off
     }
 
-    fn key(&self, address: &str, node: Option<NodeId>, purpose: ChannelPurpose) -> Key {
+    fn key(&self, address: &str, node: Option<NodeId>, purpose: ChannelPurpose) -> ChannelKey {
         // Without certificates all channels to an address are alike.
         let node = node.filter(|_| self.uses_tls());
-        Key {
+        ChannelKey {
             address: address.to_owned(),
             node,
             purpose,
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, PooledChannel>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ChannelKey, PooledChannel>> {
         self.channels.lock().unwrap_or_else(|e| e.into_inner())
     }
 }
@@ -263,14 +278,14 @@ mod tests {
             .channel(address, None, ChannelPurpose::Control)
             .expect("address");
         for _ in 0..TIMEOUTS_MAX - 1 {
-            peers.timed_out(address, None, ChannelPurpose::Control);
+            peers.note_timeout(address, None, ChannelPurpose::Control);
         }
-        peers.answered(address, None, ChannelPurpose::Control);
+        peers.note_response(address, None, ChannelPurpose::Control);
         for _ in 0..TIMEOUTS_MAX - 1 {
-            peers.timed_out(address, None, ChannelPurpose::Control);
+            peers.note_timeout(address, None, ChannelPurpose::Control);
         }
         assert_eq!(peers.lock().len(), 1);
-        peers.timed_out(address, None, ChannelPurpose::Control);
+        peers.note_timeout(address, None, ChannelPurpose::Control);
         assert_eq!(peers.lock().len(), 0);
     }
 

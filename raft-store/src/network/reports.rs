@@ -34,7 +34,7 @@ impl ProcessReport {
     }
 
     /// Returns the report with its clock advanced by `time`.
-    pub(crate) fn after(mut self, time: Duration) -> Self {
+    pub(crate) fn with_clock_advanced(mut self, time: Duration) -> Self {
         let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         self.wall.0 = self.wall.0.saturating_add(ms);
         self
@@ -53,7 +53,7 @@ impl ProcessReport {
 
 /// This master's own report, and the times of the calls from other masters.
 #[derive(Debug, Default)]
-pub(crate) struct Reports {
+pub(crate) struct ProcessReports {
     /// The report, with the time at which it was set.
     own: Mutex<Option<(Instant, ProcessReport)>>,
     /// The masters that keep calling this one.
@@ -71,14 +71,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Reports {
+impl ProcessReports {
     pub(crate) fn set_own(&self, report: ProcessReport) {
         *lock(&self.own) = Some((Instant::now(), report));
     }
 
     pub(crate) fn own(&self) -> Option<ProcessReport> {
         let (created_at, report) = lock(&self.own).clone()?;
-        Some(report.after(created_at.elapsed()))
+        Some(report.with_clock_advanced(created_at.elapsed()))
     }
 
     pub(crate) fn note_call(&self, node: NodeId) {
@@ -94,7 +94,7 @@ impl Reports {
 
     /// For how long a master has been calling within the last `window`; zero if it has stopped.
     /// With calls from 10 s ago until 1 s ago, and a window of 4 s, that is 3 s.
-    pub(crate) fn calling_within(&self, node: NodeId, window: Duration) -> Duration {
+    pub(crate) fn time_calling_within(&self, node: NodeId, window: Duration) -> Duration {
         match lock(&self.callers).get(&node) {
             Some(CallTimes { first, last }) if last.elapsed() <= CALL_GAP_MAX => {
                 first.elapsed().min(window).saturating_sub(last.elapsed())

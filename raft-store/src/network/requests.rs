@@ -40,8 +40,9 @@ pub(crate) async fn identify(
 ) -> Result<proto::IdentifyResponse, RequestError> {
     let channel = peers.channel(address, None, ChannelPurpose::Control)?;
     let raft_address = peers.configured_raft(own.node).unwrap_or_default();
-    // `high_water` builds the request, to report if this master's data directory was rolled back to an older copy.
-    let request = peers.high_water.request(own, raft_address.to_owned());
+    let request = peers
+        .high_water
+        .identify_request(own, raft_address.to_owned());
     match tokio::time::timeout(timeout, client(channel).identify(request)).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(RequestError::Status(status)),
@@ -66,12 +67,14 @@ pub(crate) async fn connect_ahead(
             return;
         };
         let raft_address = peers.configured_raft(own.node).unwrap_or_default();
-        let request = peers.high_water.request(own, raft_address.to_owned());
+        let request = peers
+            .high_water
+            .identify_request(own, raft_address.to_owned());
         // The call only opens the connection. Failures are not logged, since the periodic probe of the member reports
         // them.
         match tokio::time::timeout(timeout, client(channel).identify(request)).await {
-            Ok(_) => peers.answered(address, Some(node), purpose),
-            Err(_) => peers.timed_out(address, Some(node), purpose),
+            Ok(_) => peers.note_response(address, Some(node), purpose),
+            Err(_) => peers.note_timeout(address, Some(node), purpose),
         }
     };
     tokio::join!(

@@ -60,7 +60,7 @@ impl PeerNetwork {
                 }
                 drop(other);
                 let held = (snapshot.meta.clone(), snapshot.snapshot.clone());
-                self.outgoing.hold(self.target.node, held)
+                self.outgoing.begin_transfer(self.target.node, held)
             }
         };
         let mut has_started = false;
@@ -80,7 +80,7 @@ impl PeerNetwork {
                     tracing::warn!(peer = %self.target.node, %error, "snapshot transfer interrupted");
                     metrics::snapshot_transfer(Direction::Send, TransferEvent::Failed);
                 }
-                transfer.interrupted();
+                transfer.mark_interrupted();
                 self.transfer = Some(transfer);
             }
         }
@@ -107,7 +107,7 @@ impl PeerNetwork {
             file_digest: digest.clone(),
         };
         let offset = self
-            .offset(request.clone(), ChannelPurpose::Snapshot)
+            .request_stored_offset(request.clone(), ChannelPurpose::Snapshot)
             .await?
             .min(file.bytes());
         let head = proto::SnapshotHead {
@@ -161,7 +161,7 @@ impl PeerNetwork {
                             // The local file may be damaged, so verify it again before the next attempt.
                             file.forget_digest();
                         }
-                        self.failed(&status)
+                        self.status_to_error(&status)
                     })?;
                     let response = response.into_inner();
                     let vote = response.vote.as_ref().map(convert::vote_from_proto);
@@ -170,8 +170,8 @@ impl PeerNetwork {
                     });
                 }
                 () = &mut stall => {
-                    self.peers.stalled(&self.address, self.target.node, ChannelPurpose::Snapshot);
-                    return Err(self.timeout(RPCTypes::InstallSnapshot, STALL_TIMEOUT).into());
+                    self.peers.drop_stalled_channel(&self.address, self.target.node, ChannelPurpose::Snapshot);
+                    return Err(self.timeout_error(RPCTypes::InstallSnapshot, STALL_TIMEOUT).into());
                 }
             }
         }
@@ -190,7 +190,10 @@ impl PeerNetwork {
         while last_progress.elapsed() < STALL_TIMEOUT {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
             // A failure counts as no progress.
-            if let Ok(offset) = self.offset(request.clone(), ChannelPurpose::Control).await {
+            if let Ok(offset) = self
+                .request_stored_offset(request.clone(), ChannelPurpose::Control)
+                .await
+            {
                 stored_offset = offset.max(stored_offset);
             }
             let current = (queued_offset.load(Relaxed), stored_offset);
@@ -228,7 +231,7 @@ impl PeerNetwork {
     }
 
     /// Asks the receiver for the offset at which to resume.
-    async fn offset(
+    async fn request_stored_offset(
         &self,
         request: proto::SnapshotOffsetRequest,
         purpose: ChannelPurpose,
@@ -236,7 +239,7 @@ impl PeerNetwork {
         let mut client = self.client(purpose)?;
         match tokio::time::timeout(OFFSET_TIMEOUT, client.snapshot_offset(request)).await {
             Ok(Ok(response)) => {
-                self.answered(purpose);
+                self.note_response(purpose);
                 Ok(response.into_inner().offset)
             }
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
@@ -246,10 +249,10 @@ impl PeerNetwork {
                 );
                 Ok(0)
             }
-            Ok(Err(status)) => Err(self.failed(&status)),
+            Ok(Err(status)) => Err(self.status_to_error(&status)),
             Err(_) => {
-                self.timed_out(purpose);
-                Err(self.timeout(RPCTypes::InstallSnapshot, OFFSET_TIMEOUT))
+                self.note_timeout(purpose);
+                Err(self.timeout_error(RPCTypes::InstallSnapshot, OFFSET_TIMEOUT))
             }
         }
     }
@@ -273,7 +276,7 @@ async fn send(
         outgoing.send(message).map(|result| result.is_ok())
     };
     let mut offset = head.offset;
-    let mut throttle = ProgressThrottle::from(transfer.advance_to(offset));
+    let mut throttle = ProgressThrottle::starting_at(transfer.advance_to(offset));
     if !send(Message::Head(head)).await {
         return Ok(());
     }
@@ -293,7 +296,7 @@ async fn send(
         offset += bytes;
         queued_offset.store(offset, Relaxed);
         metrics::snapshot_sent(bytes);
-        if let Some(percent) = throttle.next(transfer.advance_to(offset)) {
+        if let Some(percent) = throttle.percent_to_log(transfer.advance_to(offset)) {
             tracing::info!(%peer, percent, "sending snapshot");
         }
     }

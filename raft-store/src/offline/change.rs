@@ -39,13 +39,13 @@ enum ConversionStep {
     /// The new log is complete, and was compared with the old one.
     Written,
     /// The new log is renamed to its pending name.
-    Named,
+    RenamedToPending,
     /// The directory's identity file names the new engine, which commits the conversion.
-    Decided,
+    Committed,
     /// The old log is renamed to `log.before`.
-    Aside,
+    OldLogMovedAside,
     /// The new log is in its place.
-    Placed,
+    NewLogInPlace,
 }
 
 /// Rewrites the log in the data directory `dir` for the engine `to`, with the vote and all markers.
@@ -116,17 +116,17 @@ fn change(
     std::fs::rename(&incomplete_path, &pending_path)
         .and_then(|()| sync_dir(dir))
         .map_err(io_error("rename", &incomplete_path))?;
-    after_step(ConversionStep::Named)?;
+    after_step(ConversionStep::RenamedToPending)?;
     let next = identity::IdentityFile {
         engine: to,
         ..identity
     };
     identity::write(dir, &next)?;
-    after_step(ConversionStep::Decided)?;
+    after_step(ConversionStep::Committed)?;
     log_dir::move_old_aside(dir, to).map_err(io_error("move", &log))?;
-    after_step(ConversionStep::Aside)?;
+    after_step(ConversionStep::OldLogMovedAside)?;
     log_dir::finish_conversion(dir, to).map_err(io_error("settle the log in", dir))?;
-    after_step(ConversionStep::Placed)?;
+    after_step(ConversionStep::NewLogInPlace)?;
     if keep_old {
         outcome.kept = Some(replaced_path);
     } else {

@@ -141,7 +141,7 @@ pub fn restore_snapshot(
     let membership = sole_membership(request, member)?;
     meta.last_membership = StoredMembership::new(Some(last), membership);
     let store = SnapshotStore::open(&dir.join("snapshots"), &request.version)?;
-    let written = store.write_descended(
+    let written = store.write_with_parents(
         cluster,
         &identity.parents,
         &meta,

@@ -43,7 +43,7 @@ impl Replacement {
             name: name.to_owned(),
         };
         for part in PARTS {
-            let path = replacement.part(part);
+            let path = replacement.staged_path(part);
             std::fs::create_dir_all(&path).map_err(io_error(&path))?;
         }
         let backup_dir = replacement.backup_dir();
@@ -61,7 +61,7 @@ impl Replacement {
     }
 
     /// Returns the path at which the new `part` is built.
-    pub(super) fn part(&self, part: &str) -> PathBuf {
+    pub(super) fn staged_path(&self, part: &str) -> PathBuf {
         self.staging_dir().join(part)
     }
 
@@ -102,7 +102,7 @@ impl Replacement {
         })?;
         let backup_dir = self.backup_dir();
         for part in PARTS {
-            let from = self.part(part);
+            let from = self.staged_path(part);
             let to = self.dir.join(part);
             let backup_path = backup_dir.join(part);
             if !from.exists() {
@@ -181,7 +181,7 @@ mod tests {
         }
         let replacement = Replacement::begin(dir, "work").expect("begins");
         for part in PARTS {
-            put(&replacement.part(part), "new");
+            put(&replacement.staged_path(part), "new");
         }
         identity::write(&dir.join("work/new"), &content(2)).expect("written");
         let marked = IdentityFile {

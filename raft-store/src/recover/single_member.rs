@@ -145,14 +145,14 @@ impl Recovery {
         parents.dedup();
         // The new log and snapshot are built beside the old ones, and take their place at `commit`.
         let replacement = Replacement::begin(&self.dir, &format!("recovery-{cluster}"))?;
-        let log = replacement.part("log");
+        let log = replacement.staged_path("log");
         let old =
             log_dir::finish_conversion(&self.dir, identity.engine).map_err(io_error(&self.dir))?;
         copy_all(&old, &log)?;
-        self.append(&log)?;
+        self.append_new_membership(&log)?;
         if let Some(newest_snapshot) = &self.newest_snapshot {
-            let store = SnapshotStore::open(&replacement.part("snapshots"), version)?;
-            store.write_descended(
+            let store = SnapshotStore::open(&replacement.staged_path("snapshots"), version)?;
+            store.write_with_parents(
                 cluster,
                 &parents,
                 &newest_snapshot.meta,
@@ -171,7 +171,7 @@ impl Recovery {
     }
 
     /// Appends a membership entry, in a new term, with this master as the only member.
-    fn append(&self, log: &Path) -> Result<(), RecoverError> {
+    fn append_new_membership(&self, log: &Path) -> Result<(), RecoverError> {
         let (mut engine, recovered) = engine::open(self.plan_engine(), log)?;
         let last_term = recovered.last.map_or(0, |last| last.term);
         let vote_term = recovered.vote.as_ref().map_or(0, |vote| vote.term);

@@ -112,7 +112,8 @@ impl RaftService {
         if follows(raft, &message) {
             self.timing.note_leader_level(message.timing_level);
             if let Some(committed) = &message.committed {
-                self.contact.committed(committed.index, self.gate.applied());
+                self.contact
+                    .note_leader_commit(committed.index, self.gate.applied_index());
             }
             if is_disk_full {
                 // Count the contact now: the response may be stuck behind earlier writes.
@@ -122,7 +123,7 @@ impl RaftService {
         if is_disk_full && !message.entries.is_empty() {
             let entries = message.entries.iter();
             let bytes = entries.map(prost::Message::encoded_len).sum::<usize>();
-            if !self.disk_monitor.accepts_entries(bytes as u64) {
+            if !self.disk_monitor.try_reserve_for_entries(bytes as u64) {
                 return Err(disk_full());
             }
         }
@@ -147,7 +148,7 @@ impl RaftService {
         if !matches!(result, Err(AppendError::HigherVote(_))) {
             self.contact.note_contact();
         }
-        let response = convert::appended_to_proto(result, self.timing.level());
+        let response = convert::append_response_to_proto(result, self.timing.level());
         responses.send(Ok(response)).await.is_ok()
     }
 }

@@ -25,11 +25,11 @@ impl RaftService {
         let announcement = SnapshotAnnouncement {
             last: request.last_log_id.as_ref().map(convert::log_id_from_proto),
             bytes: request.file_bytes,
-            digest: digest(&request.file_digest)?,
+            digest: parse_digest(&request.file_digest)?,
         };
         let snapshots = self.snapshots.clone();
         let read_offset = move || Ok(snapshots.received_bytes(&announcement)?);
-        let offset = blocking(read_offset).await?;
+        let offset = run_blocking(read_offset).await?;
         Ok(Response::new(proto::SnapshotOffsetResponse { offset }))
     }
 
@@ -73,15 +73,16 @@ impl RaftService {
         let announcement = SnapshotAnnouncement {
             last: meta.last_log_id,
             bytes: head.file_bytes,
-            digest: digest(&head.file_digest)?,
+            digest: parse_digest(&head.file_digest)?,
         };
         if self.disk_monitor.is_full() {
             return Err(disk_full());
         }
 
         let snapshots = self.snapshots.clone();
-        let mut transfer = blocking(move || snapshots.receive(announcement, head.offset)).await?;
-        let mut throttle = ProgressThrottle::from(transfer.progress());
+        let mut transfer =
+            run_blocking(move || snapshots.receive(announcement, head.offset)).await?;
+        let mut throttle = ProgressThrottle::starting_at(transfer.progress());
         tracing::info!(
             bytes = head.file_bytes,
             offset = head.offset,
@@ -96,17 +97,17 @@ impl RaftService {
             if crc32fast::hash(&chunk.data) != chunk.crc32 {
                 return Err(Status::data_loss("a piece of the snapshot is damaged"));
             }
-            transfer = blocking(move || {
+            transfer = run_blocking(move || {
                 transfer.write(&chunk.data)?;
                 Ok(transfer)
             })
             .await?;
             self.contact.note_contact();
-            if let Some(percent) = throttle.next(transfer.progress()) {
+            if let Some(percent) = throttle.percent_to_log(transfer.progress()) {
                 tracing::info!(percent, "receiving snapshot");
             }
         }
-        let snapshot = blocking(move || transfer.finish()).await?;
+        let snapshot = run_blocking(move || transfer.finish()).await?;
         tracing::info!(bytes = snapshot.bytes(), "received snapshot");
         let response = raft
             .install_full_snapshot(
@@ -124,7 +125,7 @@ impl RaftService {
             snapshots.discard(&snapshot);
             Ok(())
         };
-        blocking(discard).await?;
+        run_blocking(discard).await?;
         Ok(Response::new(proto::SnapshotResponse {
             vote: Some(convert::vote_to_proto(&response.vote)),
         }))
@@ -132,7 +133,7 @@ impl RaftService {
 }
 
 /// Decodes the digest; `None` from versions that send none.
-fn digest(bytes: &[u8]) -> Result<Option<u128>, Status> {
+fn parse_digest(bytes: &[u8]) -> Result<Option<u128>, Status> {
     if bytes.is_empty() {
         return Ok(None);
     }
@@ -143,18 +144,18 @@ fn digest(bytes: &[u8]) -> Result<Option<u128>, Status> {
 }
 
 /// Runs disk work on a blocking thread, and converts its error to the status for the sender.
-async fn blocking<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ReceiveError> + Send + 'static,
 ) -> Result<T, Status> {
     let result = regency_runtime::spawn_blocking(work).await;
     result
         .map_err(|error| Status::internal(error.to_string()))?
-        .map_err(refusal)
+        .map_err(error_to_status)
 }
 
 /// Converts an error to the status for the sender. After invalid data or a full disk the sender must back off; after
 /// other errors it may resume immediately.
-fn refusal(error: ReceiveError) -> Status {
+fn error_to_status(error: ReceiveError) -> Status {
     let message = error.to_string();
     match error {
         ReceiveError::File(error) => not_stored(error.into()),

@@ -123,7 +123,11 @@ impl RaftService {
             return Ok(raft);
         };
         let last_log_id = message.last_log_id.as_ref();
-        if self.peers.high_water.lacks_entries(sender, last_log_id) {
+        if self
+            .peers
+            .high_water
+            .lacks_acknowledged_entries(sender, last_log_id)
+        {
             // The candidate's disk may have been rolled back to an older copy. But a delayed request looks the same,
             // so no rollback is recorded here: the candidate detects a real one itself.
             return Err(Status::aborted(
@@ -306,12 +310,14 @@ impl RaftRpc for RaftService {
         };
         // Record the reason first: the transfer may start an election immediately.
         let term = transfer.from_leader().leader_id.term;
-        self.contact.lost(term, reason);
+        self.contact.note_leader_loss(term, reason);
         let response = raft
             .handle_transfer_leader(transfer)
             .await
             .map_err(stopped)?;
-        Ok(Response::new(convert::transferred_to_proto(&response)))
+        Ok(Response::new(convert::transfer_response_to_proto(
+            &response,
+        )))
     }
 
     async fn install_snapshot(
@@ -343,7 +349,7 @@ impl RaftRpc for RaftService {
         let caller = transport(&request);
         let message = request.into_inner();
         let raft = self.admit(&caller, message.envelope.as_ref()).await?;
-        let response = match self.read_index.confirmed().await {
+        let response = match self.read_index.confirm_with_quorum().await {
             Some(index) => ReadIndexResult::Index(index),
             None => {
                 let leader: Option<u64> = raft.current_leader().await;

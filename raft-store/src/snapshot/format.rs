@@ -340,7 +340,7 @@ fn read_body(snapshot: &SnapshotFile, body: &BodyLayout) -> Result<Vec<u8>, Snap
         path: snapshot.path.to_path_buf(),
         detail,
     };
-    let mut stored = Vec::with_capacity(reserve(body.stored_bytes));
+    let mut stored = Vec::with_capacity(capped_capacity(body.stored_bytes));
     OffsetReader {
         file: &snapshot.file,
         offset: body.offset,
@@ -380,14 +380,14 @@ fn read_body(snapshot: &SnapshotFile, body: &BodyLayout) -> Result<Vec<u8>, Snap
 
 /// Decompresses at most `bytes` plus one, so that a damaged file cannot exhaust memory.
 fn unpack(stored: &[u8], bytes: u64) -> io::Result<Vec<u8>> {
-    let mut unpacked = Vec::with_capacity(reserve(bytes));
+    let mut unpacked = Vec::with_capacity(capped_capacity(bytes));
     zstd::stream::read::Decoder::with_buffer(stored)?
         .take(bytes.saturating_add(1))
         .read_to_end(&mut unpacked)?;
     Ok(unpacked)
 }
 
-fn reserve(bytes: u64) -> usize {
+fn capped_capacity(bytes: u64) -> usize {
     usize::try_from(bytes.min(RESERVE_BYTES_MAX)).unwrap_or(0)
 }
 

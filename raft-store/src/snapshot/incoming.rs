@@ -16,7 +16,7 @@ pub(super) struct IncomingSlot {
 }
 
 impl IncomingSlot {
-    pub(super) fn lock(&self) -> MutexGuard<'_, u64> {
+    pub(super) fn lock_generation(&self) -> MutexGuard<'_, u64> {
         self.generation
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -21,7 +21,7 @@ use crate::types::SnapshotMeta;
 
 /// Time for which the entries after a snapshot are retained once its transfer ended or broke: by then they are being
 /// sent, or the transfer has resumed.
-const NEEDED_FOR: Duration = Duration::from_secs(5);
+const PIN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A snapshot's metadata and file.
 type Snapshot = (SnapshotMeta, SnapshotFile);
@@ -31,11 +31,11 @@ pub(crate) struct OutgoingSnapshots {
     purged: Box<dyn Fn() -> Option<u64> + Send + Sync>,
     /// Decides when the next snapshot is written.
     pub(crate) schedule: SnapshotSchedule,
-    inner: Mutex<Inner>,
+    inner: Mutex<OutgoingState>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct OutgoingState {
     newest: Option<Snapshot>,
     transfers: BTreeMap<NodeId, HeldTransfer>,
     log_pins: LogPins,
@@ -75,12 +75,12 @@ impl LogPins {
         let pin = self.0.get_mut(&node);
         // Retries to a dead member must not extend the expiry.
         if let Some(pin) = pin.filter(|pin| pin.until.is_none()) {
-            pin.until = Some(now + NEEDED_FOR);
+            pin.until = Some(now + PIN_GRACE_PERIOD);
         }
     }
 
     /// Drops the expired pins, and returns the lowest index that is still pinned.
-    fn first(&mut self, now: Instant) -> Option<u64> {
+    fn expire_and_find_lowest(&mut self, now: Instant) -> Option<u64> {
         self.0
             .retain(|_, pin| pin.until.is_none_or(|until| now < until));
         self.0.values().map(|pin| pin.from).min()
@@ -97,7 +97,7 @@ impl OutgoingSnapshots {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, OutgoingState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -112,7 +112,7 @@ impl OutgoingSnapshots {
     }
 
     /// As [`Self::set_newest`], unless there is a newer one.
-    pub(crate) fn offer_newest(&self, meta: &SnapshotMeta, file: &SnapshotFile) {
+    pub(crate) fn set_newest_unless_outdated(&self, meta: &SnapshotMeta, file: &SnapshotFile) {
         let mut inner = self.lock();
         let is_newer = |(current, _): &Snapshot| {
             current.last_log_id.map(|at| at.index) > meta.last_log_id.map(|at| at.index)
@@ -140,8 +140,8 @@ impl OutgoingSnapshots {
     }
 
     /// Returns the index of the first entry needed by a member that is being sent a snapshot.
-    pub(crate) fn needed_from(&self) -> Option<u64> {
-        self.lock().log_pins.first(Instant::now())
+    pub(crate) fn first_pinned_index(&self) -> Option<u64> {
+        self.lock().log_pins.expire_and_find_lowest(Instant::now())
     }
 
     /// Returns the progress of the transfer to a member.
@@ -154,7 +154,11 @@ impl OutgoingSnapshots {
     }
 
     /// Holds a snapshot for its transfer to `node` until what is returned is dropped.
-    pub(crate) fn hold(self: &Arc<Self>, node: NodeId, snapshot: Snapshot) -> SnapshotTransfer {
+    pub(crate) fn begin_transfer(
+        self: &Arc<Self>,
+        node: NodeId,
+        snapshot: Snapshot,
+    ) -> SnapshotTransfer {
         let mut inner = self.lock();
         inner.generation += 1;
         let generation = inner.generation;
@@ -195,7 +199,7 @@ impl SnapshotTransfer {
 
     /// Records that the first `done_bytes` were sent.
     pub(crate) fn advance_to(&self, done_bytes: u64) -> SnapshotProgress {
-        self.change(|held, log_pins| {
+        self.update_if_current(|held, log_pins| {
             held.done_bytes = done_bytes;
             held.interrupted = false;
             log_pins.pin(self.node, &held.snapshot.0);
@@ -214,15 +218,15 @@ impl SnapshotTransfer {
     }
 
     /// Marks the transfer as interrupted, so that the retry sends the same snapshot.
-    pub(crate) fn interrupted(&self) {
-        self.change(|held, log_pins| {
+    pub(crate) fn mark_interrupted(&self) {
+        self.update_if_current(|held, log_pins| {
             held.interrupted = true;
             log_pins.schedule_release(self.node, Instant::now());
         });
     }
 
     /// Updates the transfer's record, unless a newer transfer to the same member has replaced it.
-    fn change(&self, change: impl FnOnce(&mut HeldTransfer, &mut LogPins)) {
+    fn update_if_current(&self, change: impl FnOnce(&mut HeldTransfer, &mut LogPins)) {
         let inner = &mut *self.outgoing.lock();
         let held = inner.transfers.get_mut(&self.node);
         if let Some(held) = held.filter(|held| held.generation == self.generation) {
@@ -291,14 +295,14 @@ mod tests {
         assert!(f.outgoing.to_send().is_none());
         let old = f.snapshot(10);
         f.outgoing.set_newest(old.0.clone(), old.1.clone());
-        let transfer = f.outgoing.hold(NODE, old.clone());
+        let transfer = f.outgoing.begin_transfer(NODE, old.clone());
         transfer.advance_to(40);
         let newer = f.snapshot(20);
-        f.outgoing.offer_newest(&newer.0, &newer.1);
-        f.outgoing.offer_newest(&old.0, &old.1);
+        f.outgoing.set_newest_unless_outdated(&newer.0, &newer.1);
+        f.outgoing.set_newest_unless_outdated(&old.0, &old.1);
         // Others begin with the newest.
         assert_eq!(f.next(), 20);
-        transfer.interrupted();
+        transfer.mark_interrupted();
         assert_eq!(f.next(), 10);
         assert_eq!(f.outgoing.newest().expect("there").0, newer.0);
         let progress = f.outgoing.progress(NODE).expect("not given up");
@@ -307,7 +311,7 @@ mod tests {
 
         transfer.advance_to(50);
         assert_eq!(f.next(), 20);
-        transfer.interrupted();
+        transfer.mark_interrupted();
         drop(transfer);
         assert_eq!(f.next(), 20);
         assert_eq!(f.outgoing.progress(NODE), None);
@@ -319,8 +323,8 @@ mod tests {
         let old = f.snapshot(10);
         let newer = f.snapshot(20);
         f.outgoing.set_newest(newer.0, newer.1);
-        let transfer = f.outgoing.hold(NODE, old);
-        transfer.interrupted();
+        let transfer = f.outgoing.begin_transfer(NODE, old);
+        transfer.mark_interrupted();
         f.purged.store(10, Ordering::Relaxed);
         assert_eq!(f.next(), 10);
         f.purged.store(11, Ordering::Relaxed);
@@ -336,32 +340,38 @@ mod tests {
         let mut now = Instant::now();
         // The member has not been reached yet.
         log_pins.schedule_release(NODE, now);
-        assert_eq!(log_pins.first(now), None);
+        assert_eq!(log_pins.expire_and_find_lowest(now), None);
         log_pins.pin(NODE, &old);
         log_pins.pin(NodeId(3), &newer);
-        now += NEEDED_FOR * 2;
-        assert_eq!(log_pins.first(now), Some(11));
+        now += PIN_GRACE_PERIOD * 2;
+        assert_eq!(log_pins.expire_and_find_lowest(now), Some(11));
         log_pins.schedule_release(NODE, now);
-        now += NEEDED_FOR / 2;
+        now += PIN_GRACE_PERIOD / 2;
         // Tried in vain.
         log_pins.schedule_release(NODE, now);
-        assert_eq!(log_pins.first(now), Some(11));
-        now += NEEDED_FOR / 2;
-        assert_eq!(log_pins.first(now), Some(21));
+        assert_eq!(log_pins.expire_and_find_lowest(now), Some(11));
+        now += PIN_GRACE_PERIOD / 2;
+        assert_eq!(log_pins.expire_and_find_lowest(now), Some(21));
         // The transfer resumes and completes.
         log_pins.pin(NODE, &old);
-        assert_eq!(log_pins.first(now + NEEDED_FOR), Some(11));
+        assert_eq!(
+            log_pins.expire_and_find_lowest(now + PIN_GRACE_PERIOD),
+            Some(11)
+        );
         log_pins.schedule_release(NODE, now);
         log_pins.schedule_release(NodeId(3), now);
-        assert_eq!(log_pins.first(now), Some(11));
-        assert_eq!(log_pins.first(now + NEEDED_FOR), None);
+        assert_eq!(log_pins.expire_and_find_lowest(now), Some(11));
+        assert_eq!(
+            log_pins.expire_and_find_lowest(now + PIN_GRACE_PERIOD),
+            None
+        );
     }
 
     #[test]
     fn the_end_of_a_transfer_leaves_its_successor_alone() {
         let f = fixture();
-        let first = f.outgoing.hold(NODE, f.snapshot(10));
-        let second = f.outgoing.hold(NODE, f.snapshot(20));
+        let first = f.outgoing.begin_transfer(NODE, f.snapshot(10));
+        let second = f.outgoing.begin_transfer(NODE, f.snapshot(20));
         second.advance_to(30);
         first.advance_to(99);
         drop(first);

@@ -39,7 +39,7 @@ pub(crate) struct ProgressThrottle {
 
 impl ProgressThrottle {
     /// Starts at `progress`, which is not logged.
-    pub(crate) fn from(progress: SnapshotProgress) -> Self {
+    pub(crate) fn starting_at(progress: SnapshotProgress) -> Self {
         Self {
             logged_percent: progress.percent(),
             logged_at: Instant::now(),
@@ -47,11 +47,11 @@ impl ProgressThrottle {
     }
 
     /// Returns the percentage to log, if a message is due.
-    pub(crate) fn next(&mut self, progress: SnapshotProgress) -> Option<u64> {
-        self.next_at(progress, Instant::now())
+    pub(crate) fn percent_to_log(&mut self, progress: SnapshotProgress) -> Option<u64> {
+        self.percent_to_log_at(progress, Instant::now())
     }
 
-    fn next_at(&mut self, progress: SnapshotProgress, now: Instant) -> Option<u64> {
+    fn percent_to_log_at(&mut self, progress: SnapshotProgress, now: Instant) -> Option<u64> {
         let percent = progress.percent();
         let stepped = percent / STEP_PERCENT > self.logged_percent / STEP_PERCENT;
         if !stepped || now.saturating_duration_since(self.logged_at) < LOG_INTERVAL_MIN {
@@ -73,17 +73,29 @@ mod tests {
             done_bytes,
             bytes: 1000,
         };
-        let mut steps = ProgressThrottle::from(at(150));
+        let mut steps = ProgressThrottle::starting_at(at(150));
         let begin = steps.logged_at;
-        assert_eq!(steps.next_at(at(500), begin), None);
-        assert_eq!(steps.next_at(at(199), begin + LOG_INTERVAL_MIN), None);
-        assert_eq!(steps.next_at(at(200), begin + LOG_INTERVAL_MIN), Some(20));
-        assert_eq!(steps.next_at(at(1000), begin + LOG_INTERVAL_MIN), None);
+        assert_eq!(steps.percent_to_log_at(at(500), begin), None);
         assert_eq!(
-            steps.next_at(at(1000), begin + LOG_INTERVAL_MIN * 2),
+            steps.percent_to_log_at(at(199), begin + LOG_INTERVAL_MIN),
+            None
+        );
+        assert_eq!(
+            steps.percent_to_log_at(at(200), begin + LOG_INTERVAL_MIN),
+            Some(20)
+        );
+        assert_eq!(
+            steps.percent_to_log_at(at(1000), begin + LOG_INTERVAL_MIN),
+            None
+        );
+        assert_eq!(
+            steps.percent_to_log_at(at(1000), begin + LOG_INTERVAL_MIN * 2),
             Some(100)
         );
-        assert_eq!(steps.next_at(at(1000), begin + LOG_INTERVAL_MIN * 9), None);
+        assert_eq!(
+            steps.percent_to_log_at(at(1000), begin + LOG_INTERVAL_MIN * 9),
+            None
+        );
     }
 
     #[test]

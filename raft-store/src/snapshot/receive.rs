@@ -18,7 +18,7 @@ use regency_log_engine::failpoint;
 use super::error::{SnapshotError, io_error};
 use super::file::SnapshotFile;
 use super::progress::SnapshotProgress;
-use super::store::{SUFFIX, SnapshotStore};
+use super::store::{SNAPSHOT_EXTENSION, SnapshotStore};
 use crate::metrics::{self, Direction, TransferEvent};
 use crate::types::LogId;
 
@@ -137,7 +137,7 @@ impl SnapshotStore {
         offset: u64,
     ) -> Result<IncomingSnapshot, ReceiveError> {
         let path = PartialFileName::from_announcement(&announcement).path(&self.dir);
-        let mut generation = self.incoming.lock();
+        let mut generation = self.incoming.lock_generation();
         for other in self
             .partial_files()?
             .into_iter()
@@ -203,7 +203,7 @@ impl SnapshotStore {
 
     /// Removes the partial files of snapshots that are no newer than the newest local one.
     pub(super) fn remove_stale_partial_files(&self) -> Result<(), SnapshotError> {
-        let _lock = self.incoming.lock();
+        let _lock = self.incoming.lock_generation();
         if self.receiving().is_some() {
             return Ok(());
         }
@@ -220,7 +220,7 @@ impl SnapshotStore {
     /// At startup: turns complete but uninstalled snapshots back into partial files, and keeps only the newest partial
     /// file.
     pub(super) fn recover_partial_files(&self) -> Result<(), SnapshotError> {
-        for complete_path in self.with_extension(COMPLETE_EXTENSION)? {
+        for complete_path in self.files_with_extension(COMPLETE_EXTENSION)? {
             match PartialFileName::read(&complete_path) {
                 Some(name) => {
                     let part = name.path(&self.dir);
@@ -240,13 +240,16 @@ impl SnapshotStore {
     }
 
     fn partial_files(&self) -> Result<Vec<PathBuf>, SnapshotError> {
-        self.with_extension(PARTIAL_EXTENSION)
+        self.files_with_extension(PARTIAL_EXTENSION)
     }
 }
 
 /// Index of the last entry in a snapshot of ours.
 fn index_of(path: &Path) -> Option<u64> {
-    debug_assert!(path.extension().is_some_and(|ext| ext == SUFFIX));
+    debug_assert!(
+        path.extension()
+            .is_some_and(|ext| ext == SNAPSHOT_EXTENSION)
+    );
     path.file_name()?.to_str()?.split('-').next()?.parse().ok()
 }
 
@@ -274,7 +277,7 @@ impl IncomingSnapshot {
 
     /// Appends the next chunk.
     pub(crate) fn write(&mut self, data: &[u8]) -> Result<(), ReceiveError> {
-        let generation = self.store.incoming.lock();
+        let generation = self.store.incoming.lock_generation();
         if *generation != self.generation {
             return Err(ReceiveError::TakenOver);
         }
@@ -330,7 +333,7 @@ impl IncomingSnapshot {
             Err(SnapshotError::Damaged { detail, .. }) => Some(detail),
             Err(error) => return Err(error.into()),
         };
-        let generation = self.store.incoming.lock();
+        let generation = self.store.incoming.lock_generation();
         if *generation != self.generation {
             return Err(ReceiveError::TakenOver);
         }
@@ -358,7 +361,7 @@ impl IncomingSnapshot {
 
 impl Drop for IncomingSnapshot {
     fn drop(&mut self) {
-        let generation = self.store.incoming.lock();
+        let generation = self.store.incoming.lock_generation();
         let event = if self.finished {
             TransferEvent::Finished
         } else {

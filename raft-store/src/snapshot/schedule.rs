@@ -22,12 +22,12 @@ impl SnapshotSchedule {
 
     /// Exempts the next snapshot from the rule. openraft does not say whether it or a caller of `Trigger::snapshot` asks
     /// (`build_snapshot` in its `src/core/sm/worker.rs`).
-    pub(crate) fn require(&self) {
+    pub(crate) fn forbid_next_deferral(&self) {
         self.is_required.store(true, Relaxed);
     }
 
     /// Returns whether a snapshot is to be written now, and starts a new period if so.
-    pub(crate) fn begin(&self, last_bytes: u64) -> bool {
+    pub(crate) fn begin_if_due(&self, last_bytes: u64) -> bool {
         let is_required = self.is_required.swap(false, Relaxed);
         let is_due = is_required
             || last_bytes < DEFERRED_BYTES_MIN
@@ -46,12 +46,18 @@ mod tests {
     #[test]
     fn a_large_snapshot_waits_for_the_log_to_grow_unless_it_is_required() {
         let schedule = SnapshotSchedule::default();
-        assert!(schedule.begin(DEFERRED_BYTES_MIN - 1));
+        assert!(schedule.begin_if_due(DEFERRED_BYTES_MIN - 1));
         schedule.count_applied(3 << 20);
-        assert!(!schedule.begin(4 << 20));
+        assert!(!schedule.begin_if_due(4 << 20));
         schedule.count_applied(1 << 20);
-        assert_eq!([(); 2].map(|()| schedule.begin(4 << 20)), [true, false]);
-        schedule.require();
-        assert_eq!([(); 2].map(|()| schedule.begin(4 << 20)), [true, false]);
+        assert_eq!(
+            [(); 2].map(|()| schedule.begin_if_due(4 << 20)),
+            [true, false]
+        );
+        schedule.forbid_next_deferral();
+        assert_eq!(
+            [(); 2].map(|()| schedule.begin_if_due(4 << 20)),
+            [true, false]
+        );
     }
 }

@@ -22,7 +22,7 @@ use crate::metrics;
 use crate::removed_members::RemovedMembers;
 use crate::types::{LogId, SnapshotMeta};
 
-pub(super) const SUFFIX: &str = "snapshot";
+pub(super) const SNAPSHOT_EXTENSION: &str = "snapshot";
 const TEMPORARY_EXTENSION: &str = "writing";
 
 /// The directory of snapshots. All methods block on the disk.
@@ -70,7 +70,7 @@ impl SnapshotStore {
     }
 
     /// Sets the number of snapshots to keep; at least 1.
-    pub(crate) fn keeping(mut self, snapshots: usize) -> Self {
+    pub(crate) fn with_snapshots_kept(mut self, snapshots: usize) -> Self {
         self.keep = snapshots.max(1);
         self
     }
@@ -93,7 +93,7 @@ impl SnapshotStore {
         }
     }
 
-    /// As [`Self::write_descended`], without parents, when there is room.
+    /// As [`Self::write_with_parents`], without parents, when there is room.
     #[cfg(test)]
     pub(crate) fn write(
         &self,
@@ -103,13 +103,13 @@ impl SnapshotStore {
         state: &State,
     ) -> io::Result<SnapshotFile> {
         self.retry_while_full("write a snapshot", || {
-            self.write_descended(cluster, &[], meta, removed_members, state)
+            self.write_with_parents(cluster, &[], meta, removed_members, state)
         })
     }
 
     /// Writes a snapshot; durable on return. `parents` are the clusters that `cluster` was restored from. If the state
     /// still carries the id of one of them, the file records that.
-    pub(crate) fn write_descended(
+    pub(crate) fn write_with_parents(
         &self,
         cluster: ClusterId,
         parents: &[ClusterId],
@@ -208,16 +208,20 @@ impl SnapshotStore {
     fn path_of(&self, last: Option<&LogId>) -> PathBuf {
         let (index, term) = last.map_or((0, 0), |last| (last.index, last.leader_id.term));
         // The name sorts by index.
-        self.dir.join(format!("{index:020}-{term:020}.{SUFFIX}"))
+        self.dir
+            .join(format!("{index:020}-{term:020}.{SNAPSHOT_EXTENSION}"))
     }
 
     /// All snapshots, the oldest first.
     pub(crate) fn files(&self) -> Result<Vec<PathBuf>, SnapshotError> {
-        self.with_extension(SUFFIX)
+        self.files_with_extension(SNAPSHOT_EXTENSION)
     }
 
     /// Returns the files with this extension, sorted by name.
-    pub(super) fn with_extension(&self, extension: &str) -> Result<Vec<PathBuf>, SnapshotError> {
+    pub(super) fn files_with_extension(
+        &self,
+        extension: &str,
+    ) -> Result<Vec<PathBuf>, SnapshotError> {
         let mut files = Vec::new();
         for entry in std::fs::read_dir(&self.dir).map_err(io_error("list", &self.dir))? {
             let path = entry.map_err(io_error("list", &self.dir))?.path();

@@ -38,7 +38,7 @@ pub(crate) struct Bootstrap {
     pub(crate) own: MemberInfo,
     pub(crate) id_generator: Arc<dyn IdGenerator>,
     /// Whether this master may form a new cluster (`--bootstrap`).
-    pub(crate) enabled: bool,
+    pub(crate) may_form_cluster: bool,
 }
 
 /// The reason that a cluster cannot be formed yet.
@@ -47,7 +47,7 @@ enum BootstrapBlocker {
     /// A peer did not respond.
     Silent(NodeId, String),
     /// A peer already belongs to a cluster, which must add this master or call it.
-    Exists(NodeId, String),
+    AlreadyInCluster(NodeId, String),
     /// A peer's identity does not match the peer list.
     WrongIdentity(NodeId, String),
     /// A peer's response is invalid. With this master's own id: it could not store the cluster id or the membership.
@@ -58,7 +58,7 @@ impl std::fmt::Display for BootstrapBlocker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Silent(node, reason) => write!(f, "node {node} does not answer: {reason}"),
-            Self::Exists(node, cluster) => write!(
+            Self::AlreadyInCluster(node, cluster) => write!(
                 f,
                 "node {node} belongs to cluster {cluster} already, which must call or add this \
                  master"
@@ -82,14 +82,14 @@ impl Bootstrap {
         if self.identity.cluster().is_none() {
             let node = self.identity.member().node;
             let incarnation = self.identity.member().incarnation;
-            if !self.enabled {
+            if !self.may_form_cluster {
                 tracing::info!(
                     %node,
                     %incarnation,
                     "not in a cluster; waiting to be added with 'regency members add', or for --bootstrap on all \
                      masters if this is a new cluster"
                 );
-            } else if !self.is_lowest() {
+            } else if !self.has_lowest_node_id() {
                 tracing::info!(
                     %node,
                     %incarnation,
@@ -104,7 +104,7 @@ impl Bootstrap {
             if initialized && self.identity.cluster().is_some() {
                 return;
             }
-            if !self.enabled || !self.is_lowest() {
+            if !self.may_form_cluster || !self.has_lowest_node_id() {
                 // Wait until a cluster calls. The server then stores its id, and its log brings the membership.
                 if self.identity.cluster().is_some() || cluster.changed().await.is_err() {
                     return;
@@ -128,7 +128,7 @@ impl Bootstrap {
         }
     }
 
-    fn is_lowest(&self) -> bool {
+    fn has_lowest_node_id(&self) -> bool {
         let own = self.identity.member().node;
         self.peers.configured().all(|peer| peer.id >= own)
     }
@@ -149,19 +149,19 @@ impl Bootstrap {
             if let Ok(response) = &response {
                 // The first leader chooses the feature level from these statuses.
                 self.peer_statuses
-                    .note(peer.id, PeerStatus::from_response(response));
+                    .note_status(peer.id, PeerStatus::from_response(response));
             }
             match member_info_from_response(peer, own, response) {
                 Ok(info) => {
                     members.insert(peer.id.0, info);
                 }
-                Err(BootstrapBlocker::Exists(node, peer_cluster)) => {
+                Err(BootstrapBlocker::AlreadyInCluster(node, peer_cluster)) => {
                     // This master's earlier bootstrap may have been interrupted after others had joined.
                     let own_cluster = self.identity.cluster().map(|cluster| cluster.to_string());
                     if own_cluster.as_ref() == Some(&peer_cluster) {
                         return Ok(());
                     }
-                    return Err(BootstrapBlocker::Exists(node, peer_cluster));
+                    return Err(BootstrapBlocker::AlreadyInCluster(node, peer_cluster));
                 }
                 Err(other) => blocker = blocker.or(Some(other)),
             }
@@ -233,7 +233,10 @@ fn member_info_from_response(
     }
     if !response.cluster_id.is_empty() {
         let cluster = convert::cluster_from_proto(&response.cluster_id).map_err(invalid)?;
-        return Err(BootstrapBlocker::Exists(peer.id, cluster.to_string()));
+        return Err(BootstrapBlocker::AlreadyInCluster(
+            peer.id,
+            cluster.to_string(),
+        ));
     }
     Ok(MemberInfo {
         incarnation: member.incarnation,
@@ -302,7 +305,7 @@ mod tests {
         ));
         assert!(matches!(
             check(Ok(answer(2, 22, Some(ClusterId(9))))),
-            BootstrapBlocker::Exists(..)
+            BootstrapBlocker::AlreadyInCluster(..)
         ));
         assert!(matches!(
             check(Ok(proto::IdentifyResponse::default())),

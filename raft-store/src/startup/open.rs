@@ -82,7 +82,7 @@ fn open(
         engine::expect_log(log.engine, &path)?;
     }
     let started_at = Instant::now();
-    let (engine, recovered) = open_log(&path, log, progress.pieces())?;
+    let (engine, recovered) = open_log(&path, log, progress.work_counter())?;
     let is_log_used = recovered.vote.is_some() || recovered.last.is_some();
     if identity.cluster().is_none() && is_log_used {
         return Err(StartError::IdentityLost { path });
@@ -91,8 +91,8 @@ fn open(
         identity.forget_skips(purged.index)?;
     }
     progress.begin(StartStep::Snapshot);
-    let snapshots =
-        SnapshotStore::open(&dir.join("snapshots"), version)?.keeping(log.snapshots_kept);
+    let snapshots = SnapshotStore::open(&dir.join("snapshots"), version)?
+        .with_snapshots_kept(log.snapshots_kept);
     permissions::restrict(dir);
     let newest = snapshots.load_newest(identity.cluster())?;
     let read_in = started_at.elapsed();

@@ -17,7 +17,7 @@ use crate::snapshot::OutgoingSnapshots;
 use crate::state::{AppliedState, Raft, StateMachine};
 use crate::timing::Timing;
 
-pub(super) fn library_config(
+pub(super) fn build_openraft_config(
     timing: &Timing,
     log: &LogConfig,
 ) -> Result<openraft::Config, StartError> {
@@ -51,7 +51,7 @@ pub(super) fn library_config(
     .map_err(|error| StartError::Core(error.to_string()))
 }
 
-pub(super) fn log_bounds(log: &LogConfig) -> RetentionLimits {
+pub(super) fn retention_limits(log: &LogConfig) -> RetentionLimits {
     // Crash tests and the simulator need frequent purges.
     let purges_often = failpoint::small_limits_enabled() || regency_runtime::simulated();
     RetentionLimits {
@@ -96,7 +96,7 @@ pub(super) async fn start(
     )
     .await
     .map_err(|error| StartError::Core(error.to_string()))?;
-    pacer.follow(raft.metrics());
+    pacer.set_metrics_source(raft.metrics());
     raft.run();
     Ok(raft)
 }

@@ -57,14 +57,15 @@ impl Consensus {
                 inner: Arc::new(inner),
             });
         }
-        let watch = StartWatchdog::start(progress.clone(), config.limits.start_abort_after)
-            .map_err(StartError::Threads)?;
+        let start_watchdog =
+            StartWatchdog::start(progress.clone(), config.limits.start_abort_after)
+                .map_err(StartError::Threads)?;
         let runtime = priority::runtime(config.threads, config.limits.raft_nice)
             .map_err(StartError::Threads)?;
         let result = runtime
             .spawn(Self::set_up(config, clock, id_generator, progress))
             .await;
-        drop(watch);
+        drop(start_watchdog);
         match result {
             Ok(Ok(mut inner)) => {
                 inner.runtime = Mutex::new(Some(runtime));
@@ -90,14 +91,14 @@ impl Consensus {
         id_generator: Arc<dyn IdGenerator>,
         progress: StartProgress,
     ) -> Result<ConsensusInner, StartError> {
-        let openraft_config = raft::library_config(&config.timing, &config.log)?;
+        let openraft_config = raft::build_openraft_config(&config.timing, &config.log)?;
         let opened = open::open_on_blocking_thread(&config, &id_generator, &progress).await?;
-        let storage = Storage::new(opened, &config, progress.pieces())?;
+        let storage = Storage::new(opened, &config, progress.work_counter())?;
         let timing = AdaptiveTiming::new(config.timing, config.limits.disk_stall_max);
         let timing = Arc::new(timing);
-        let vitals = Arc::new(Vitals::new(Arc::clone(&timing), storage.log.watch()));
-        gauges::limits(&config.limits, &config.log);
-        let in_flight = tasks::gauges(&config.limits, &storage.log, &storage.effects);
+        let vitals = Arc::new(Vitals::new(Arc::clone(&timing), storage.log.disk_watch()));
+        gauges::publish_limits(&config.limits, &config.log);
+        let in_flight = tasks::spawn_gauges(&config.limits, &storage.log, &storage.effects);
         let log = storage.log.gauge();
         let startup_read_time = storage.read_in;
         let purger_gauge = storage.log.gauge();
@@ -113,7 +114,7 @@ impl Consensus {
         );
         // Masters remember how far each other's votes and logs have got. A disk that is behind its own *high-water*
         // mark was rolled back.
-        networks.peers.high_water.begin(OwnDisk {
+        networks.peers.high_water.attach_own_disk(OwnDisk {
             identity: Arc::clone(&identity),
             log: storage.log.gauge(),
             states: states.clone(),
@@ -166,20 +167,20 @@ impl Consensus {
             vitals,
             states,
             commit_age,
-            may_move: config.listens.is_some(),
+            peers_may_change_address: config.listens.is_some(),
             listens_on_advertised_ports: config.listens_on_advertised_ports(),
         };
         tasks.spawn_elections();
-        tasks.spawn_log_purger(purger_gauge, raft::log_bounds(&config.log));
+        tasks.spawn_log_purger(purger_gauge, raft::retention_limits(&config.log));
         let mismatches = tasks.spawn_peer_probe(storage.audit.every_entries());
         // The gate says whether this master may serve as leader. It starts closed (`false`).
-        let (gate, gate_rx) = watch::channel(false);
+        let (serving_gate, gate_rx) = watch::channel(false);
         let LeadershipChannels {
             leadership,
             session,
             halted,
-        } = tasks.spawn_term_task(Arc::clone(&clock), config.process, gate.clone());
-        let stop_server = tasks.serve(
+        } = tasks.spawn_term_task(Arc::clone(&clock), config.process, serving_gate.clone());
+        let stop_server = tasks.spawn_server(
             config.listener,
             config.process,
             tasks::ServedStorage {
@@ -189,8 +190,8 @@ impl Consensus {
             },
             leadership.clone(),
         );
-        tasks.bootstrap(id_generator, config.bootstrap);
-        let watchdog = tasks.watch(gate, config.limits.stall_abort_after)?;
+        tasks.spawn_bootstrap(id_generator, config.bootstrap);
+        let watchdog = tasks.start_watchdog(serving_gate, config.limits.stall_abort_after)?;
         Ok(ConsensusInner {
             raft: tasks.raft,
             identity: tasks.identity,

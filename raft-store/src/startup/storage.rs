@@ -66,7 +66,7 @@ impl Storage {
         let effects = EffectSink::new(config.limits.effect_batches_max);
         let entries = EntrySink::default();
         let audit = StateAudit::new(config.log.state_hash_every_entries);
-        let purged = log.purged();
+        let purged = log.purge_view();
         let outgoing = OutgoingSnapshots::new(move || purged.index());
         let machine = StateMachine::new(
             snapshots.clone(),

@@ -1,7 +1,6 @@
 //! Spawning of the background tasks around the Raft core: ticker, fast election, peer probe, server, watchdog.
 //!
-//! A *session* is one uninterrupted period in which this master leads and serves. The parameter `gate` publishes
-//! whether it may act as leader now, and `process` is the unique id of this run of the program.
+//! The parameter `process` is the unique id of this run of the program.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -44,7 +43,11 @@ pub(super) struct ServedStorage {
 }
 
 /// Starts the gauges of all bounded queues and caches; returns the semaphore for proposals in flight.
-pub(super) fn gauges(limits: &Limits, log: &LogStore, effects: &EffectSink) -> Arc<Semaphore> {
+pub(super) fn spawn_gauges(
+    limits: &Limits,
+    log: &LogStore,
+    effects: &EffectSink,
+) -> Arc<Semaphore> {
     let permits = (limits.in_flight_bytes_max / PERMIT_BYTES).clamp(1, Semaphore::MAX_PERMITS);
     let in_flight = Arc::new(Semaphore::new(permits));
     regency_runtime::spawn(
@@ -78,7 +81,7 @@ pub(super) struct TaskContext {
     pub(super) states: watch::Receiver<Arc<AppliedState>>,
     pub(super) commit_age: Arc<CommitAge>,
     /// Whether members may have addresses other than those in `--peers`.
-    pub(super) may_move: bool,
+    pub(super) peers_may_change_address: bool,
     /// Whether this master listens on the ports that it advertises.
     pub(super) listens_on_advertised_ports: bool,
 }
@@ -155,7 +158,7 @@ impl TaskContext {
                 mismatches: Arc::clone(&mismatches),
                 peer_statuses: Arc::clone(&self.peer_statuses),
                 commit_age: Arc::clone(&self.commit_age),
-                may_move: self.may_move,
+                peers_may_change_address: self.peers_may_change_address,
                 advertised: self.own.clone(),
                 listens_on_advertised_ports: self.listens_on_advertised_ports,
             }
@@ -179,7 +182,7 @@ impl TaskContext {
     }
 
     /// Serves other masters until it is stopped through the returned value.
-    pub(super) fn serve(
+    pub(super) fn spawn_server(
         &self,
         listener: Listener,
         process: u128,
@@ -227,7 +230,7 @@ impl TaskContext {
         &self,
         clock: Arc<dyn Clock>,
         process: u128,
-        gate: watch::Sender<bool>,
+        serving_gate: watch::Sender<bool>,
     ) -> LeadershipChannels {
         let (leadership, leadership_rx) = watch::channel(Leadership::unknown());
         let (session, session_rx) = watch::channel(None);
@@ -242,7 +245,7 @@ impl TaskContext {
                 clock,
                 contact: Arc::clone(&self.contact),
                 vitals: Arc::clone(&self.vitals),
-                gate,
+                gate: serving_gate,
                 peer_statuses: Arc::clone(&self.peer_statuses),
                 states: self.states.clone(),
                 master: MasterInfo {
@@ -268,8 +271,12 @@ impl TaskContext {
         }
     }
 
-    /// Spawns the task that forms or joins a cluster. It may form a new one only if `enabled` (`--bootstrap`).
-    pub(super) fn bootstrap(&self, id_generator: Arc<dyn IdGenerator>, enabled: bool) {
+    /// Spawns the task that forms or joins a cluster. `may_form_cluster` is the flag `--bootstrap`.
+    pub(super) fn spawn_bootstrap(
+        &self,
+        id_generator: Arc<dyn IdGenerator>,
+        may_form_cluster: bool,
+    ) {
         regency_runtime::spawn(
             Bootstrap {
                 identity: Arc::clone(&self.identity),
@@ -278,16 +285,16 @@ impl TaskContext {
                 peer_statuses: Arc::clone(&self.peer_statuses),
                 own: self.own.clone(),
                 id_generator,
-                enabled,
+                may_form_cluster,
             }
             .run(),
         );
     }
 
     /// Starts the watchdog for core and disk stalls. Call it last: slow steps before it are not stalls.
-    pub(super) fn watch(
+    pub(super) fn start_watchdog(
         &self,
-        gate: watch::Sender<bool>,
+        serving_gate: watch::Sender<bool>,
         abort_after: Option<Duration>,
     ) -> Result<Watchdog, StartError> {
         let interval = self.timing.configured().poll_interval();
@@ -301,7 +308,7 @@ impl TaskContext {
             interval,
         ));
         vitals.note_core_response();
-        Watchdog::start(Arc::clone(vitals), gate, interval / 2, abort_after)
+        Watchdog::start(Arc::clone(vitals), serving_gate, interval / 2, abort_after)
             .map_err(StartError::Threads)
     }
 }

@@ -44,7 +44,7 @@ async fn query_peer_clusters(own: Member, peers: &Peers) -> Vec<ClusterId> {
         let response = identify(peers, own, &peer.raft, IDENTIFY_TIMEOUT)
             .await
             .ok()?;
-        peers.high_water.learn(&response);
+        peers.high_water.merge_marks_from(&response);
         convert::cluster_from_proto(&response.cluster_id).ok()
     }))
     .await;

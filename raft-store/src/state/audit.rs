@@ -112,9 +112,9 @@ impl StateAudit {
         self.digests.get(index)
     }
 
-    /// Waits for digests after an entry above `after`; see [`Digests::after`].
-    pub(crate) async fn digested_after(&self, after: Option<u64>) -> u64 {
-        self.digests.after(after).await
+    /// Waits for digests after an entry above `after`; see [`Digests::wait_for_digest_after`].
+    pub(crate) async fn wait_for_digest_after(&self, after: Option<u64>) -> u64 {
+        self.digests.wait_for_digest_after(after).await
     }
 
     pub(crate) fn last_agreement(&self) -> Option<AuditedState> {
@@ -127,7 +127,7 @@ impl StateAudit {
     }
 
     /// Returns the unresolved divergence if it blocks writes; fast when there is none.
-    pub(crate) fn settled_divergence(&self) -> Option<StateDivergence> {
+    pub(crate) fn write_blocking_divergence(&self) -> Option<StateDivergence> {
         if !self.stops_writes.load(Ordering::Relaxed) {
             return None;
         }
@@ -140,7 +140,7 @@ impl StateAudit {
     }
 
     fn update_divergence_from(&self, reported_digests: &ReportedDigests, voters: &BTreeSet<u64>) {
-        let current = divergence::open(reported_digests, voters);
+        let current = divergence::find_unresolved(reported_digests, voters);
         let settled = current
             .as_ref()
             .is_some_and(|divergence| divergence.settled);

@@ -41,13 +41,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
             let meta = meta.clone();
             priority::run_at_low_priority("raft-snapshot", move || {
                 store.retry_while_full("write a snapshot", || {
-                    store.write_descended(cluster, &parents, &meta, &removed_members, &state)
+                    store.write_with_parents(cluster, &parents, &meta, &removed_members, &state)
                 })
             })
             .await??
         };
         // A newer snapshot may have been installed in the meantime.
-        self.outgoing.offer_newest(&meta, &snapshot);
+        self.outgoing.set_newest_unless_outdated(&meta, &snapshot);
         Ok(Snapshot { meta, snapshot })
     }
 }

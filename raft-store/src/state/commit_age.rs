@@ -17,21 +17,21 @@ pub(crate) struct CommitAge(AtomicU64);
 impl Default for CommitAge {
     fn default() -> Self {
         let newest = Self(AtomicU64::new(0));
-        newest.applied();
+        newest.note_applied();
         newest
     }
 }
 
 impl CommitAge {
     /// An entry was applied.
-    pub(crate) fn applied(&self) {
+    pub(crate) fn note_applied(&self) {
         let us = u64::try_from(now().as_micros()).unwrap_or(u64::MAX);
         self.0.store(us, Ordering::Relaxed);
     }
 
     /// Resets the age: the leader writes no periodic entries, so an old entry proves nothing.
     pub(crate) fn reset(&self) {
-        self.applied();
+        self.note_applied();
     }
 
     pub(crate) fn age(&self) -> Duration {

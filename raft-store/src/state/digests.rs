@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::metrics;
 
 /// One digest in this many covers the whole state, to detect corruption in parts that no entry touches.
-const WHOLE_ONE_IN: u64 = 64;
+const FULL_DIGEST_EVERY: u64 = 64;
 /// The pause after each digest, as a multiple of the digest's duration: a master that applies many entries in a burst,
 /// as after a start, must not spend more than a tenth of a CPU on digests.
 const PAUSE_FACTOR: u32 = 9;
@@ -34,13 +34,13 @@ pub(super) struct Digests {
     by_index: Mutex<BTreeMap<u64, u128>>,
     /// The incremental digest, which reuses its work on the previous state.
     running: Mutex<RunningDigest>,
-    work: Mutex<Work>,
+    work: Mutex<DigestQueue>,
     /// Index of the newest digest.
     newest: watch::Sender<Option<u64>>,
 }
 
 #[derive(Debug, Default)]
-struct Work {
+struct DigestQueue {
     /// Whether a state is being digested.
     busy: bool,
     /// The next state to digest, with the index of its last entry.
@@ -118,7 +118,7 @@ impl Digests {
 
     fn compute(&self, index: u64, state: State) {
         let mut running = lock(&self.running);
-        if (index / self.every_entries).is_multiple_of(WHOLE_ONE_IN) {
+        if (index / self.every_entries).is_multiple_of(FULL_DIGEST_EVERY) {
             *running = RunningDigest::default();
         }
         let digest = running.digest(state);
@@ -143,7 +143,7 @@ impl Digests {
 
     /// Waits for a digest at an index above `after`. Returns the highest-ranked such index, which other masters most
     /// likely have too.
-    pub(super) async fn after(&self, after: Option<u64>) -> u64 {
+    pub(super) async fn wait_for_digest_after(&self, after: Option<u64>) -> u64 {
         let mut newest = self.newest.subscribe();
         // The value is copied out, because the guard from `wait_for` must not be held across an await.
         let found = newest.wait_for(|at| *at > after).await.map(|at| *at);
@@ -176,7 +176,7 @@ mod tests {
         for index in 0..=10 {
             digests.on_applied(index, &state);
         }
-        assert_eq!(digests.after(None).await, 10);
+        assert_eq!(digests.wait_for_digest_after(None).await, 10);
         let digest = RunningDigest::default().digest(state);
         assert_eq!(digests.get(10), Some(digest));
         assert_eq!(digests.get(9), None);
@@ -212,7 +212,7 @@ mod tests {
         assert_eq!(made(&digests), [10, 20]);
         // The queue is empty, so the next digest starts immediately.
         digests.on_applied(30, &State::default());
-        assert_eq!(digests.after(Some(20)).await, 30);
+        assert_eq!(digests.wait_for_digest_after(Some(20)).await, 30);
     }
 
     #[tokio::test]
@@ -221,8 +221,8 @@ mod tests {
         for n in 1..=7 {
             digests.note(n * 10, 1);
         }
-        assert_eq!(digests.after(None).await, 40);
-        assert_eq!(digests.after(Some(40)).await, 60);
-        assert_eq!(digests.after(Some(60)).await, 70);
+        assert_eq!(digests.wait_for_digest_after(None).await, 40);
+        assert_eq!(digests.wait_for_digest_after(Some(40)).await, 60);
+        assert_eq!(digests.wait_for_digest_after(Some(60)).await, 70);
     }
 }

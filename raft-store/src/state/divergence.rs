@@ -42,7 +42,10 @@ impl fmt::Display for StateDivergence {
 ///
 /// A divergence is settled when no majority is possible any more, or when a later round has begun: members that have
 /// not reported by then count as unresponsive.
-pub(super) fn open(reports: &ReportedDigests, voters: &BTreeSet<u64>) -> Option<StateDivergence> {
+pub(super) fn find_unresolved(
+    reports: &ReportedDigests,
+    voters: &BTreeSet<u64>,
+) -> Option<StateDivergence> {
     let mut is_newest_round = true;
     let mut result: Option<StateDivergence> = None;
     for (index, round) in reports.iter().rev() {
@@ -92,7 +95,7 @@ mod tests {
                 .map(|(node, digest)| (NodeId(*node), *digest));
             (*index, reports.collect())
         });
-        let result = open(&reports.collect(), &voters.iter().copied().collect());
+        let result = find_unresolved(&reports.collect(), &voters.iter().copied().collect());
         result.map(|divergence| (divergence.index, divergence.settled))
     }
 

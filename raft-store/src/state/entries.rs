@@ -37,7 +37,7 @@ impl EntryReceiver {
 }
 
 #[derive(Debug)]
-struct Receiver {
+struct Subscription {
     entries: mpsc::Sender<AppliedEntry>,
     /// Whether an entry was dropped since the last one that was delivered.
     gap: bool,
@@ -46,11 +46,11 @@ struct Receiver {
 /// The sending side of the channel, used by the state machine.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EntrySink {
-    receiver: Arc<Mutex<Option<Receiver>>>,
+    receiver: Arc<Mutex<Option<Subscription>>>,
 }
 
 impl EntrySink {
-    fn with<T>(&self, act: impl FnOnce(&mut Option<Receiver>) -> T) -> T {
+    fn with<T>(&self, act: impl FnOnce(&mut Option<Subscription>) -> T) -> T {
         act(&mut self.receiver.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -58,7 +58,7 @@ impl EntrySink {
     pub(crate) fn subscribe(&self, waiting_max: usize) -> EntryReceiver {
         let (sender, entries) = mpsc::channel(waiting_max.max(1));
         self.with(|receiver| {
-            *receiver = Some(Receiver {
+            *receiver = Some(Subscription {
                 entries: sender,
                 gap: true,
             });

@@ -40,7 +40,7 @@ use crate::{feature_level, metrics};
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Entries applied between two publications of the state, when that many are waiting.
-const PUBLISH_EVERY: usize = 256;
+const PUBLISH_EVERY_ENTRIES: usize = 256;
 /// Bytes of entries applied before others get a turn on this thread, heartbeats above all.
 const YIELD_AFTER_BYTES: usize = 64 * 1024;
 
@@ -106,7 +106,7 @@ impl StateMachine {
             apply: State::apply_at,
         };
         if let Some((loaded, file)) = newest {
-            machine.replace(loaded, file);
+            machine.replace_with_snapshot(loaded, file);
         }
         machine
     }
@@ -140,7 +140,7 @@ impl StateMachine {
     }
 
     /// Replaces the state with that of a snapshot, and publishes it.
-    fn replace(&mut self, loaded: LoadedSnapshot, file: SnapshotFile) {
+    fn replace_with_snapshot(&mut self, loaded: LoadedSnapshot, file: SnapshotFile) {
         self.state = loaded.state;
         self.applied = loaded.meta.last_log_id;
         self.membership = loaded.meta.last_membership.clone();
@@ -161,7 +161,7 @@ impl StateMachine {
 
     fn publish(&mut self) {
         self.unpublished.clear();
-        self.commit_age.applied();
+        self.commit_age.note_applied();
         metrics::feature_level(self.state.feature_level());
         self.published.send_replace(Arc::new(AppliedState {
             index: self.applied.map_or(0, |at| at.index),
@@ -196,7 +196,7 @@ impl StateMachine {
             )
         })?;
         if let Command::RaiseFeatureLevel(raise) = &proposal.command {
-            check_level(raise.level, self.feature_level_max)?;
+            check_feature_level(raise.level, self.feature_level_max)?;
         }
         let apply = self.apply;
         let state = &mut self.state;
@@ -250,7 +250,7 @@ impl StateMachine {
 }
 
 /// Fails, which halts this master, if the cluster's feature level is not supported.
-fn check_level(cluster: u32, supported: u32) -> io::Result<()> {
+fn check_feature_level(cluster: u32, supported: u32) -> io::Result<()> {
     feature_level::check_supported(cluster, supported).map_err(|error| {
         tracing::error!("{error}");
         io::Error::new(io::ErrorKind::InvalidData, error)
@@ -278,7 +278,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut chunks = entries.ready_chunks(PUBLISH_EVERY);
+        let mut chunks = entries.ready_chunks(PUBLISH_EVERY_ENTRIES);
         while let Some(chunk) = chunks.next().await {
             let mut responses = Vec::with_capacity(chunk.len());
             let mut effects = Vec::new();
@@ -294,7 +294,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     EntryPayload::Blank => {}
                     EntryPayload::Membership(membership) => {
                         self.removed_members
-                            .note(self.membership.membership(), &membership);
+                            .note_removals(self.membership.membership(), &membership);
                         self.membership = StoredMembership::new(Some(at), membership);
                         // A change of voters changes which digests have a majority.
                         self.audit
@@ -350,7 +350,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotWriter> {
         let last_bytes = self.outgoing.newest().map_or(0, |(_, file)| file.bytes());
-        let is_due = self.outgoing.schedule.begin(last_bytes);
+        let is_due = self.outgoing.schedule.begin_if_due(last_bytes);
         if is_due || force {
             return Some(self.get_snapshot_builder().await);
         }
@@ -382,7 +382,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let level_max = self.feature_level_max;
         let (loaded, file) = regency_runtime::spawn_blocking(move || -> io::Result<_> {
             let loaded = snapshot::load(&snapshot, cluster)?;
-            check_level(loaded.state.feature_level(), level_max)?;
+            check_feature_level(loaded.state.feature_level(), level_max)?;
             if loaded.meta.last_log_id != last {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
@@ -396,7 +396,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         })
         .await??;
         let old = (self.state.clone(), self.published.borrow().clone());
-        self.replace(loaded, file);
+        self.replace_with_snapshot(loaded, file);
         // Freeing a large state is slow, so do it off this thread.
         regency_runtime::spawn_blocking(move || drop(old));
         Ok(())

@@ -212,11 +212,11 @@ async fn while_there_is_no_room_the_core_waits_for_votes_only() {
     .await
     .expect("queued");
     until_true("the writer waits for the full disk", || {
-        disk_monitor.is_full() && log.watch().is_waiting_for_space()
+        disk_monitor.is_full() && log.disk_watch().is_waiting_for_space()
     })
     .await;
     // The full disk is not mistaken for a stalled one, and the core continues.
-    assert_eq!(log.watch().busy_for(), Duration::ZERO);
+    assert_eq!(log.disk_watch().busy_for(), Duration::ZERO);
     log.truncate_after(Some(log_id(1, 2))).await.expect("noted");
     log.purge(log_id(1, 0)).await.expect("noted");
     let mut reader = log.get_log_reader().await;
@@ -224,7 +224,7 @@ async fn while_there_is_no_room_the_core_waits_for_votes_only() {
     assert_eq!(there.len(), 2);
     assert!(waiting.try_recv().is_err(), "acknowledged without room");
     let vote = Vote::new(2, 1);
-    let watch = log.watch();
+    let watch = log.disk_watch();
     let mut saving = Box::pin(log.save_vote(&vote));
     let early = tokio::time::timeout(Duration::from_millis(300), &mut saving).await;
     assert!(early.is_err(), "a vote that is not durable was told");

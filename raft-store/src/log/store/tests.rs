@@ -411,7 +411,7 @@ async fn appends_that_wait_together_share_a_sync_and_end_in_order() {
     assert_eq!(range(&mut log, 0..50).await.len(), 50);
     assert!(waiting.last_mut().expect("some").try_recv().is_err());
     // The blocked sync shows as a disk stall until it completes.
-    let watch = log.watch();
+    let watch = log.disk_watch();
     until_true("the disk stalls", || {
         watch.busy_for() >= Duration::from_millis(20)
     })

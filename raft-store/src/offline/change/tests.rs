@@ -9,10 +9,10 @@ use crate::data_dir::identity::Identity;
 
 const STEPS: [ConversionStep; 5] = [
     ConversionStep::Written,
-    ConversionStep::Named,
-    ConversionStep::Decided,
-    ConversionStep::Aside,
-    ConversionStep::Placed,
+    ConversionStep::RenamedToPending,
+    ConversionStep::Committed,
+    ConversionStep::OldLogMovedAside,
+    ConversionStep::NewLogInPlace,
 ];
 const WAYS: [(EngineKind, EngineKind); 2] = [
     (EngineKind::Sled, EngineKind::Segment),
@@ -117,7 +117,10 @@ fn a_crash_behind_any_step_leaves_a_usable_directory_and_the_change_can_be_repea
                 }
             });
             assert!(crashed.is_err());
-            let decided = !matches!(stop, ConversionStep::Written | ConversionStep::Named);
+            let decided = !matches!(
+                stop,
+                ConversionStep::Written | ConversionStep::RenamedToPending
+            );
             assert_eq!(
                 check(dir.path()),
                 if decided { to } else { from },

@@ -244,7 +244,7 @@ fn progress_can_be_read_while_the_disk_is_stalled() {
     receiving.write(f.half()).expect("written");
     let progress = receiving.progress();
     // As a write does that does not return.
-    let writing = store.incoming.lock();
+    let writing = store.incoming.lock_generation();
     let (sender, response) = std::sync::mpsc::channel();
     let reader = store.clone();
     std::thread::spawn(move || sender.send(reader.receiving()));

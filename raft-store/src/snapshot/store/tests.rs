@@ -112,7 +112,7 @@ fn as_many_snapshots_stay_as_are_wanted() {
     let dir = tempfile::tempdir().expect("temporary directory");
     for (kept, wanted) in [(0, vec![4]), (3, vec![4, 5, 6]), (1, vec![6])] {
         let store = SnapshotStore::open(dir.path(), "test").expect("opens");
-        let store = store.keeping(kept);
+        let store = store.with_snapshots_kept(kept);
         let newest = *wanted.last().expect("not empty");
         for index in [newest - 1, newest] {
             store
