@@ -4,6 +4,7 @@
 //! closes it even if replication is stalled.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use regency_leader_core::decline_history::DeclineHistory;
 use regency_raft_store::{Consensus, Leadership};
@@ -19,6 +20,10 @@ use super::{
     update_retries, weights, write_probe,
 };
 use crate::metrics;
+
+/// The time for which a master starts no duties after one has failed. It limits the rate of restarts and of leadership
+/// transfers if the duty fails each time.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 /// The leader at this master, while there is one.
 pub(crate) type LeaderWatch = watch::Receiver<Option<Arc<Leader>>>;
@@ -209,4 +214,10 @@ async fn lead(
         served_seconds,
     }
     .log();
+    if has_failed {
+        if let Err(error) = consensus.resign().await {
+            tracing::warn!(%error, "cannot transfer leadership after a failed duty");
+        }
+        tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+    }
 }

@@ -48,6 +48,26 @@ impl Consensus {
         self.transfer_within(to, timeout).await
     }
 
+    /// Transfers leadership to the most up-to-date follower. Does nothing unless this master serves as leader and a
+    /// follower can take over.
+    ///
+    /// # Errors
+    /// When that follower did not take over.
+    pub async fn resign(&self) -> Result<(), TransferError> {
+        let inner = &*self.inner;
+        let serves_as_leader = inner.session.borrow().is_some();
+        if !serves_as_leader {
+            return Ok(());
+        }
+        let Some(target) =
+            transfer_target(&inner.raft, &inner.peer_statuses, &self.timing_in_force())
+        else {
+            return Ok(());
+        };
+        let timeout = self.vote_timing().shutdown_transfer_timeout();
+        self.transfer_within(target, timeout).await
+    }
+
     async fn transfer_within(&self, to: NodeId, timeout: Duration) -> Result<(), TransferError> {
         let inner = &*self.inner;
         let own = self.node();
@@ -126,15 +146,8 @@ impl Consensus {
     /// log. Other clones of this handle are unusable afterwards. Safe to call more than once.
     pub async fn shutdown(&self) {
         let inner = &*self.inner;
-        // There is a session only while this master leads and serves.
-        if inner.session.borrow().is_some()
-            && let Some(target) =
-                transfer_target(&inner.raft, &inner.peer_statuses, &self.timing_in_force())
-        {
-            let timeout = self.vote_timing().shutdown_transfer_timeout();
-            if let Err(error) = self.transfer_within(target, timeout).await {
-                tracing::warn!(%error, "leaving without leadership transfer");
-            }
+        if let Err(error) = self.resign().await {
+            tracing::warn!(%error, "leaving without leadership transfer");
         }
         drop(inner.take_watchdog());
         if let Err(error) = inner.raft.shutdown().await {
