@@ -4,10 +4,9 @@
 //! named by its node id and its *incarnation*, the unique id of its data directory, so that one with a new disk is not
 //! taken for the old one.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_tls::Transport;
@@ -15,6 +14,7 @@ use regency_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::logged_rejections::LoggedRejections;
 use crate::convert::{self, ConvertError};
 use crate::data_dir::identity::{self, Identity, IdentityError, io_error};
 use crate::metrics;
@@ -88,8 +88,7 @@ impl PeerRejection {
 pub(crate) struct PeerGate {
     identity: Arc<Identity>,
     states: watch::Receiver<Arc<AppliedState>>,
-    /// The peers and reasons that were logged already; each pair is logged once.
-    logged_rejections: Mutex<BTreeSet<(NodeId, &'static str)>>,
+    logged_rejections: LoggedRejections,
 }
 
 impl PeerGate {
@@ -97,7 +96,7 @@ impl PeerGate {
         Self {
             identity,
             states,
-            logged_rejections: Mutex::default(),
+            logged_rejections: LoggedRejections::default(),
         }
     }
 
@@ -230,22 +229,16 @@ impl PeerGate {
     fn report_rejection(&self, peer: NodeId, rejection: &PeerRejection) {
         let reason = rejection.reason();
         metrics::refused_peer(reason);
-        let mut logged_rejections = self
-            .logged_rejections
-            .lock()
-            .unwrap_or_else(|e| e.into_inner());
-        if logged_rejections.insert((peer, reason)) {
+        let is_new = self.logged_rejections.insert(peer, reason);
+        if is_new {
             tracing::warn!(peer = %peer, reason, "{rejection}");
         }
     }
 
     /// Logs once that a peer rejects this master, with the peer's message.
     pub(crate) fn log_rejection_by(&self, peer: NodeId, message: &str) {
-        let mut logged_rejections = self
-            .logged_rejections
-            .lock()
-            .unwrap_or_else(|e| e.into_inner());
-        if logged_rejections.insert((peer, "refused_by")) {
+        let is_new = self.logged_rejections.insert(peer, "refused_by");
+        if is_new {
             tracing::warn!(peer = %peer, "rejected by peer: {message}");
         }
     }

@@ -10,6 +10,7 @@ mod appends;
 mod client;
 mod gate;
 mod high_water;
+mod logged_rejections;
 mod peers;
 mod reports;
 mod requests;
