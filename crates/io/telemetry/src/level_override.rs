@@ -86,9 +86,8 @@ impl LogLevelOverride {
         tracing::info!(principal, level, ?lasting, "log level changed by operator");
         tokio::spawn(async move {
             tokio::time::sleep(lasting).await;
-            match change.revert() {
-                Ok(()) => tracing::info!("log level restored"),
-                Err(error) => tracing::error!(%error, "cannot restore log level"),
+            if let Err(error) = change.revert() {
+                tracing::error!(%error, "cannot restore log level");
             }
         });
         Ok(())

@@ -87,6 +87,7 @@ impl LevelChange {
         let mut verbosity = lock();
         if verbosity.changes == self.change {
             verbosity.set(0)?;
+            tracing::info!("log level restored");
         }
         Ok(())
     }
