@@ -12,7 +12,7 @@ use regency_state::{ClaimRequest, State};
 use regency_types::{OfferId, TaskId};
 use regency_workload::framework::{JOBS, SERVICES};
 
-use crate::demand::Owner;
+use crate::owner::Owner;
 
 /// The app or run that an offer is meant for, and the number of tasks to launch on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,10 +58,11 @@ impl Assignments {
     /// Groups the offers of a built-in framework by the app or run that they are meant for.
     #[must_use]
     pub fn offers_of(&self, state: &State, framework: &Framework) -> OwnedOffers<'_> {
-        let claim_offers: BTreeSet<OfferId> = state.claims().flat_map(|it| it.offers()).collect();
+        let claim_offers: BTreeSet<OfferId> =
+            state.claims().flat_map(|claim| claim.offers()).collect();
         let mut by_owner: BTreeMap<&Owner, Vec<OfferId>> = BTreeMap::new();
         let mut unowned = Vec::new();
-        for id in framework.offers.iter().filter(|it| it.0 < self.next_offer) {
+        for id in framework.offers.iter().filter(|id| id.0 < self.next_offer) {
             match self.offers.get(id) {
                 Some(assignment) => by_owner.entry(&assignment.owner).or_default().push(*id),
                 // The job engine finds this offer through its run's claim.
@@ -79,8 +80,8 @@ impl Assignments {
     pub fn has_work(&self, state: &State) -> bool {
         let mut frameworks = [SERVICES, JOBS]
             .into_iter()
-            .filter_map(|it| it.current(state));
-        !self.stops.is_empty() || frameworks.any(|it| !it.offers.is_empty())
+            .filter_map(|engine| engine.current(state));
+        !self.stops.is_empty() || frameworks.any(|framework| !framework.offers.is_empty())
     }
 
     /// The permission to stop an instance of an app, if there is one.
@@ -105,9 +106,12 @@ impl Assignments {
             let entries = by_agent.entry(plan.agent.clone()).or_default();
             entries.push((plan, assignment));
         }
-        let frameworks = [SERVICES, JOBS].map(|it| it.current(state));
-        let ids = frameworks.into_iter().flatten().flat_map(|it| &it.offers);
-        let new_ids = ids.filter(|it| it.0 >= self.next_offer);
+        let frameworks = [SERVICES, JOBS].map(|engine| engine.current(state));
+        let ids = frameworks
+            .into_iter()
+            .flatten()
+            .flat_map(|framework| &framework.offers);
+        let new_ids = ids.filter(|id| id.0 >= self.next_offer);
         let claims = state.claims();
         let claimants: BTreeMap<OfferId, &str> = claims
             .flat_map(|claim| claim.offers().map(|id| (id, claim.owner.as_str())))
@@ -125,7 +129,7 @@ impl Assignments {
         };
         for offer in new_ids.filter_map(|id| state.offer(*id)) {
             if let Some(entries) = by_agent.get_mut(&offer.agent)
-                && let Some(index) = entries.iter().position(|it| matches(it, offer))
+                && let Some(index) = entries.iter().position(|entry| matches(entry, offer))
             {
                 let (_, assignment) = entries.remove(index);
                 self.offers.insert(offer.id, assignment);
@@ -139,7 +143,7 @@ impl Assignments {
     fn assign_offers_of_app_claims(&mut self, state: &State) {
         for claim in state
             .claims()
-            .filter(|it| SERVICES.has_id(it.framework.as_str()))
+            .filter(|claim| SERVICES.has_id(claim.framework.as_str()))
         {
             for id in claim.offers().filter(|id| state.offer(*id).is_some()) {
                 self.offers.entry(id).or_insert_with(|| Assignment {

@@ -1,27 +1,13 @@
-//! The reason why a demand gets no room. Queues, `explain`, `plan` and the status of pools all print it.
+//! The reason why an app or run gets no room, and its text. Queues, `explain`, `plan` and the status
+//! of pools all print it.
 //!
-//! The cause is found by elimination. The demand is placed under all rules, then without claims,
-//! then without quotas. The rule whose removal lets it fit is the cause. If there is none, the
-//! agents themselves are too small or too full.
-//!
-//! A *demand* is the tasks that one app or run lacks, and *room* is unused resources. A *claim*
-//! keeps room for one app or run, its *owner*. An *assured* claim has that room *soon*, when pending
-//! kills and offers have ended; a *waiting* claim needs tasks of jobs to end first. A *pool* is a
-//! top-level role, which has the quotas. A *shape* is what one task needs of an agent (a *node*).
-//! *Outside* frameworks are those that are not built in.
+//! A *demand* is the tasks that one app or run lacks. *Outside* frameworks are those that are not built in.
 
-use std::collections::BTreeSet;
-
-use regency_resources::{Milli, Quantities, Resources, Sign};
+use regency_resources::{Milli, Quantities};
 use regency_workload::Rights;
-use regency_workload::explain::{agents, nearest_miss};
-use regency_workload::fit::Mismatch;
+use regency_workload::explain::agents;
 
-use crate::allowance::Shortage;
-use crate::cluster::{Account, Cluster, Horizon, Node, Parts, PoolName};
-use crate::demand::{Demand, Owner};
-use crate::placement::{Access, ClaimRules, OfferRules, Placement, QuotaRules, Request};
-use crate::shape::{Shape, quantities};
+use crate::owner::Owner;
 
 /// The maximum number of pools, claims or frameworks that one message names.
 const NAMED_MAX: usize = 3;
@@ -132,18 +118,22 @@ impl Cause {
     /// The cause in words. `may_see` is whether the reader may know a rival.
     #[must_use]
     pub fn describe(&self, may_see: &dyn Fn(Rival<'_>) -> bool) -> String {
-        let pool_text = |pool: &str| match may_see(Rival::Pool(pool)) {
-            true => format!("pool '{pool}'"),
-            false => "a pool that you may not view".to_owned(),
+        let pool_text = |pool: &str| {
+            if may_see(Rival::Pool(pool)) {
+                format!("pool '{pool}'")
+            } else {
+                "a pool that you may not view".to_owned()
+            }
         };
         match self {
             Self::Room {
                 n_agents,
                 awaits_kills,
             } => {
-                let suffix = match awaits_kills {
-                    true => " once the tasks that are being killed have ended",
-                    false => "; launching",
+                let suffix = if *awaits_kills {
+                    " once the tasks that are being killed have ended"
+                } else {
+                    "; launching"
                 };
                 format!("{} room{suffix}", agents(*n_agents, "has", "have"))
             }
@@ -155,13 +145,13 @@ impl Cause {
                 list_first_names(frameworks.iter().map(|it| format!("framework '{it}'")))
             ),
             Self::Claims(claims) => {
-                let names =
-                    claims
-                        .iter()
-                        .map(|(owner, pool)| match may_see(Rival::Claimant(owner)) {
-                            true => format!("{owner} in {}", pool_text(pool)),
-                            false => format!("another user in {}", pool_text(pool)),
-                        });
+                let names = claims.iter().map(|(owner, pool)| {
+                    if may_see(Rival::Claimant(owner)) {
+                        format!("{owner} in {}", pool_text(pool))
+                    } else {
+                        format!("another user in {}", pool_text(pool))
+                    }
+                });
                 format!(
                     "waits for what is kept by the claim of {}",
                     list_first_names(names)
@@ -185,14 +175,13 @@ impl Cause {
             Self::Guarantees {
                 resource, holders, ..
             } => {
-                let names = holders.iter().map(|(pool, lends)| match lends {
-                    true => {
-                        format!(
-                            "{}, which lends while no framework wants offers in it",
-                            pool_text(pool)
-                        )
-                    }
-                    false => format!("{}, which does not lend", pool_text(pool)),
+                let names = holders.iter().map(|(pool, lends)| {
+                    let policy = if *lends {
+                        "lends while no framework wants offers in it"
+                    } else {
+                        "does not lend"
+                    };
+                    format!("{}, which {policy}", pool_text(pool))
                 });
                 format!(
                     "waits because the free {resource} are kept for the guarantee of {}",
@@ -209,364 +198,6 @@ fn list_first_names(mut names: impl Iterator<Item = String>) -> String {
     match names.count() {
         0 => named.join(", and "),
         n => format!("{}, and {n} more", named.join(", ")),
-    }
-}
-
-impl<'a> Cluster<'a> {
-    /// Finds what blocks the next task of a demand, or its whole gang. `priority` is that of a run in
-    /// its pool, and matters only if it may preempt; an app has none. The room in the model is the same afterwards.
-    pub fn diagnose(
-        &mut self,
-        shape: &Shape<'a>,
-        demand: &Demand<'a>,
-        priority: Option<u8>,
-    ) -> Diagnosis {
-        // The demand may use its own claim, and the room of the instance that it replaces. Both are
-        // freed for the diagnosis, and restored at the end: `Plus` does an action, `Minus` undoes it.
-        let own_claim = self.assured.get(demand.owner.as_str()).cloned();
-        if let Some((tenant, parts)) = &own_claim {
-            self.hold_parts(Sign::Minus, *tenant, parts);
-        }
-        let predecessor = demand.restart.predecessor;
-        if let Some(task) = predecessor {
-            self.vacate(Sign::Plus, task);
-        }
-        self.ensure_account(PoolName::from_role(shape.role()));
-        self.confirm_claims_before(&demand.owner);
-        let request = Request {
-            required: demand.n_required(),
-            is_gang: demand.is_gang,
-            ..Request::up_to(demand.n_required(), shape)
-        };
-        let mut access = Access {
-            borrows: demand.borrows,
-            ..Access::default()
-        };
-        if own_claim.is_some() {
-            // An assured claim goes before waiting claims and the guarantees of other pools.
-            access.claims = ClaimRules::Assured;
-            access.quota = QuotaRules::Limits;
-        }
-        let mut diagnosis = self.diagnose_request(request, &demand.owner, access);
-        if demand.may_preempt && !diagnosis.cause.has_room() {
-            diagnosis.n_victims = self.count_victims(request, priority, access);
-        }
-        if let Some(task) = predecessor {
-            self.vacate(Sign::Minus, task);
-        }
-        if let Some((tenant, parts)) = &own_claim {
-            self.hold_parts(Sign::Plus, *tenant, parts);
-        }
-        diagnosis
-    }
-
-    /// Sets `is_confirmed` on the waiting claims that `owner` must respect if they are in its pool.
-    /// An owner ignores its own claim, and an app ignores those of runs.
-    pub(crate) fn confirm_claims_before(&mut self, owner: &Owner) {
-        for claim in self.waiting.values_mut() {
-            let is_overtaken = owner.as_app().is_some() && claim.owner.as_app().is_none();
-            claim.is_confirmed = claim.owner != *owner && !is_overtaken;
-        }
-    }
-
-    /// Finds the cause by placing the request under fewer and fewer rules.
-    pub(crate) fn diagnose_request(
-        &self,
-        request: Request<'_, 'a>,
-        owner: &Owner,
-        access: Access<'_>,
-    ) -> Diagnosis {
-        let after_jobs = Access {
-            // `after_jobs()` alone would also admit agents that are not connected to the leader.
-            is_awaiting: access.is_awaiting,
-            ..access.after_jobs()
-        };
-        let placement_after_jobs = self.place(request, after_jobs);
-        let ignoring_claims = Access {
-            claims: ClaimRules::None,
-            ..access
-        };
-        let ignoring_quotas = Access {
-            quota: QuotaRules::None,
-            ..ignoring_claims
-        };
-        let without_jobs_and_quotas = Access {
-            horizon: Horizon::AfterJobs,
-            ..ignoring_quotas
-        };
-        let cause = match (
-            self.place(request, access),
-            self.place(request, ignoring_claims),
-        ) {
-            (Ok(placement), _) => self.room_or_offers_cause(request, &placement, access),
-            (Err(_), Ok(placement)) => self.claims_cause(&placement, owner, request.pool()),
-            // A shortage that would outlast all jobs is reported before the present one.
-            (Err(_), Err(shortage)) => match placement_after_jobs.clone().err().unwrap_or(shortage)
-            {
-                Shortage::Limit(resource) => {
-                    let never_fits = placement_after_jobs.is_err();
-                    self.limit_cause(request, resource, never_fits)
-                }
-                // The guarantees are not the cause if the request would not fit without them
-                // either.
-                Shortage::Guarantees(_)
-                    if self.place(request, without_jobs_and_quotas).is_err() =>
-                {
-                    self.agents_cause(request, ignoring_quotas)
-                }
-                Shortage::Guarantees(resource) => {
-                    self.guarantees_cause(request, resource, ignoring_claims)
-                }
-                Shortage::Agents | Shortage::OwnGuarantee => {
-                    self.agents_cause(request, ignoring_claims)
-                }
-            },
-        };
-        Diagnosis {
-            cause,
-            fits_after_jobs: placement_after_jobs.is_ok(),
-            n_victims: None,
-        }
-    }
-
-    /// The cause for a request that fits soon: `Offered` if it needs resources that are offered to
-    /// outside frameworks, and otherwise `Room`.
-    fn room_or_offers_cause(
-        &self,
-        request: Request<'_, 'a>,
-        placement: &Placement,
-        access: Access<'_>,
-    ) -> Cause {
-        let access_now = Access {
-            horizon: Horizon::Now,
-            ..access
-        };
-        let outside_of_offers = Access {
-            offers: OfferRules::ByRank,
-            ..access
-        };
-        let now_ignoring_quotas = Access {
-            quota: QuotaRules::None,
-            ..access_now
-        };
-        let fits_now = self.place(request, access_now).is_ok();
-        let offers: Vec<_> = match self.place(request, outside_of_offers) {
-            _ if fits_now => Vec::new(),
-            // It does not fit beside the offers, so those on its agents are in its way.
-            Err(_) => placement
-                .iter()
-                .flat_map(|(node_index, _)| self.outside_offers(*node_index))
-                .collect(),
-            // The agents have room but the quota does not, and an offer on any agent may use that
-            // up.
-            Ok(_) if self.place(request, now_ignoring_quotas).is_ok() => (0..self.nodes.len())
-                .flat_map(|node_index| self.outside_offers(node_index))
-                .collect(),
-            // It fits beside the offers, but only soon, so it does not wait for them.
-            Ok(_) => Vec::new(),
-        };
-        let frameworks = offers
-            .iter()
-            .filter_map(|it| self.state.framework(&it.framework));
-        let names: BTreeSet<String> = frameworks.map(|it| it.spec.name.clone()).collect();
-        if !names.is_empty() {
-            return Cause::Offered(names.into_iter().collect());
-        }
-        let nodes = self.candidates(0..self.nodes.len(), request.shape, access);
-        let has_room = |node_index: &usize| {
-            let room = self.room(*node_index, request.pool(), access);
-            let port_seed = 0;
-            self.fit(*node_index, request.shape, &room, port_seed)
-                .is_ok()
-        };
-        let has_pending_kills = self.accounts.values().any(|it| !it.ending.is_empty());
-        Cause::Room {
-            n_agents: nodes.filter(has_room).count(),
-            awaits_kills: !fits_now && has_pending_kills,
-        }
-    }
-
-    /// The cause for a request that gets `placement` only if claims are ignored. It names the claims of
-    /// other owners on those agents or, if there are none, their claims in `pool`, which use up its quota.
-    fn claims_cause(&self, placement: &Placement, own: &Owner, pool: PoolName<'_>) -> Cause {
-        let assured = self
-            .assured
-            .iter()
-            .map(|(owner, (it, parts))| (*owner, it.pool, parts));
-        let waiting = self
-            .waiting
-            .iter()
-            .map(|(pool, it)| (it.owner.as_str(), *pool, &it.parts));
-        let others = assured
-            .chain(waiting)
-            .filter(|(owner, ..)| *owner != own.as_str());
-        let is_on_agents = |parts: &Parts| {
-            placement
-                .iter()
-                .any(|(node_index, _)| parts.contains_key(node_index))
-        };
-        let has_any_on_agents = others.clone().any(|(.., parts)| is_on_agents(parts));
-        let claims = others.filter(|(_, holder, parts)| match has_any_on_agents {
-            true => is_on_agents(parts),
-            false => *holder == pool,
-        });
-        Cause::Claims(
-            claims
-                .map(|(owner, pool, _)| (Owner::from_text(owner), pool.to_string()))
-                .collect(),
-        )
-    }
-
-    fn limit_cause(&self, request: Request<'_, 'a>, resource: String, never_fits: bool) -> Cause {
-        let account = self.account(request.pool());
-        let per_task = quantities(request.shape.amounts_with_new_volumes()).get(&resource);
-        Cause::Limit {
-            pool: request.pool().to_string(),
-            used: account.used.get(&resource),
-            limit: account
-                .quota
-                .limits
-                .get(&resource)
-                .copied()
-                .unwrap_or_default(),
-            never_fits: never_fits
-                .then_some(Milli(per_task.0.saturating_mul(request.required as i64))),
-            resource,
-        }
-    }
-
-    fn guarantees_cause(
-        &self,
-        request: Request<'_, 'a>,
-        resource: String,
-        access: Access<'_>,
-    ) -> Cause {
-        let others = self
-            .accounts
-            .iter()
-            .filter(|(pool, _)| **pool != request.pool());
-        let pools_with_unused_guarantee = |used: &dyn Fn(&Account) -> Milli| {
-            let mut holders = Vec::new();
-            for (pool, account) in others.clone() {
-                if account.quota.guarantees.get(&resource) > used(account) {
-                    holders.push((pool.to_string(), account.policy.lend));
-                }
-            }
-            holders
-        };
-        let mut holders = pools_with_unused_guarantee(&|account| account.used.get(&resource));
-        if holders.is_empty() {
-            // No guarantee is unused now, so name the pools whose guarantees will be once jobs have ended.
-            holders = pools_with_unused_guarantee(&|account| {
-                account.used.get(&resource) - account.used_by_runs.get(&resource)
-            });
-        }
-        let borrowing = Access {
-            borrows: true,
-            ..access
-        };
-        Cause::Guarantees {
-            holders,
-            could_borrow: !access.borrows && self.place(request, borrowing).is_ok(),
-            resource,
-        }
-    }
-
-    /// The cause for a request that too few agents have room for, with what the best of them lack.
-    fn agents_cause(&self, request: Request<'_, 'a>, access: Access<'_>) -> Cause {
-        let shape = request.shape;
-        let n_fitting = |horizon| {
-            let access = Access { horizon, ..access };
-            let without_gang = Request::up_to(request.required, shape);
-            self.place(without_gang, access).map_or(0, |it| it.len())
-        };
-        let misses = self.misses_with(shape, access);
-        let hosts: Vec<_> = misses
-            .iter()
-            .map(|(miss, node, _)| (miss.clone(), node.host))
-            .collect();
-        // An instance that must return to its persistent volumes can use only their agent, so the
-        // message is about that one.
-        let idle_volume = shape.volumes.as_ref().and_then(|it| it.idle.first());
-        let agent = idle_volume.and_then(|it| self.state.agent(&it.agent));
-        let nearest = match (agent, hosts.first()) {
-            (Some(agent), None | Some((Mismatch::Volumes, _))) => {
-                let is_available = misses.iter().any(|(_, node, _)| node.agent.id == agent.id);
-                let obstacle = if is_available {
-                    "and are in use"
-                } else {
-                    "which is not available"
-                };
-                format!(
-                    "its persistent volumes are on {}, {obstacle}",
-                    agent.spec.hostname
-                )
-            }
-            _ => nearest_miss(
-                &shape.needs.demand,
-                shape.amounts_with_new_volumes(),
-                &hosts,
-            ),
-        };
-        Cause::Agents {
-            nearest,
-            n_fitting: n_fitting(Horizon::Soon),
-            n_fitting_after_jobs: n_fitting(Horizon::AfterJobs),
-        }
-    }
-
-    /// The number of agents that can take tasks now.
-    #[must_use]
-    pub fn n_available_agents(&self) -> usize {
-        self.nodes
-            .iter()
-            .filter(|it| it.is_in_use && it.is_attached)
-            .count()
-    }
-
-    /// The available agents on which one task does not fit, even if claims and quotas are ignored.
-    /// Each comes with its mismatch and its room, and the nearest miss is first.
-    #[must_use]
-    pub fn misses(&self, shape: &Shape<'_>) -> Vec<(Mismatch, &Node<'a>, Resources)> {
-        self.misses_with(shape, Access::default())
-    }
-
-    fn misses_with(
-        &self,
-        shape: &Shape<'_>,
-        access: Access<'_>,
-    ) -> Vec<(Mismatch, &Node<'a>, Resources)> {
-        let nodes = self.nodes.iter();
-        let nodes = nodes.filter(|it| it.is_in_use && (it.is_attached || access.is_awaiting));
-        let misses = nodes.filter_map(|node| {
-            let room = node.room_with_claims(Horizon::Soon);
-            let port_seed = 0;
-            let mismatch = shape.fit(node.agent, node.host, &room, port_seed).err()?;
-            Some((mismatch, node, room))
-        });
-        let mut misses: Vec<_> = misses.collect();
-        // A greater mismatch is a nearer miss.
-        misses.sort_by(|a, b| b.0.cmp(&a.0));
-        misses
-    }
-
-    /// The number of tasks that a request would preempt; `None` if preemption makes no room for it.
-    fn count_victims(
-        &mut self,
-        request: Request<'_, 'a>,
-        priority: Option<u8>,
-        access: Access<'_>,
-    ) -> Option<usize> {
-        let (kills, _) = self.preempt_for(request, priority, access)?;
-        let victims: Vec<usize> = kills.into_iter().map(|(victim, _)| victim).collect();
-        // `preempt_for` has booked the victims, each a task or a gang, as killed. This takes that back.
-        self.spare(&victims);
-        Some(
-            victims
-                .iter()
-                .map(|it| self.attempts.victims[*it].tasks.len())
-                .sum(),
-        )
     }
 }
 

@@ -1,117 +1,20 @@
 //! The input that the engines give the planner: what their apps and runs lack.
 //!
-//! The *engines* are the built-in frameworks of apps and of jobs. They ask for *room*, which is unused
-//! resources, for tasks of a *shape*, which is what one task needs of an agent. A *claim* is a record
-//! in the replicated state that keeps room for one app or run. A *pool* is a top-level role; in one
-//! with a *price*, runs bid for room.
+//! The *engines* are the built-in frameworks of apps and of jobs. A *shape* is what one task needs of
+//! an agent, and a *claim* is a stored record that keeps resources for one app or run.
 
-use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::fmt;
 
 use regency_resources::{Milli, Resources};
 use regency_state::State;
 use regency_state::model::{Claim, Task};
 use regency_types::{AgentId, ClusterTime, DurationMs};
 use regency_workload::constraint::Hosts;
-use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES};
+use regency_workload::framework::SERVICES;
 
 use crate::cluster::ActiveRun;
+use crate::owner::Owner;
 use crate::shape::Shape;
-
-const APP_PREFIX: &str = "app ";
-const FALLBACK_SUFFIX: &str = " (old version)";
-const STARTING_SUFFIX: &str = " (starting)";
-
-/// The app or run that needs room, as readable text: `app /web` or `run 7 of train`. It is the key
-/// of a claim, and so a stored format.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Owner(String);
-
-impl Owner {
-    /// The app with this id.
-    #[must_use]
-    pub fn app(id: &str) -> Self {
-        Self(format!("{APP_PREFIX}{id}"))
-    }
-
-    /// The old version of the app with this id, which is kept at its count beside a new one.
-    #[must_use]
-    pub fn fallback(id: &str) -> Self {
-        Self(format!("{APP_PREFIX}{id}{FALLBACK_SUFFIX}"))
-    }
-
-    /// A run of a job.
-    #[must_use]
-    pub fn run(id: &str, job: &str) -> Self {
-        Self(format!("run {id} of {job}"))
-    }
-
-    /// All runs of a job, which a what-if query places together.
-    #[must_use]
-    pub fn job(id: &str) -> Self {
-        Self(format!("job {id}"))
-    }
-
-    /// The app, or the job of the run.
-    #[must_use]
-    pub fn app_or_job(&self) -> Self {
-        self.as_run()
-            .map_or_else(|| self.clone(), |(_, job)| Self::job(job))
-    }
-
-    /// The owner that a claim or the record of a preemption names. A `starting_key` yields its app.
-    #[must_use]
-    pub fn from_text(text: &str) -> Self {
-        Self(
-            text.strip_suffix(STARTING_SUFFIX)
-                .unwrap_or(text)
-                .to_owned(),
-        )
-    }
-
-    /// The key of a second claim of an app. The first keeps room for its restarting instances, and this
-    /// one has the part of that room that is being offered. An ordinary offer would not do: the state
-    /// rescinds those that overlap a claim.
-    pub(crate) fn starting_key(&self) -> String {
-        format!("{self}{STARTING_SUFFIX}")
-    }
-
-    /// The id of the app, if it is one.
-    #[must_use]
-    pub fn as_app(&self) -> Option<&str> {
-        let id = self.0.strip_prefix(APP_PREFIX)?;
-        Some(id.strip_suffix(FALLBACK_SUFFIX).unwrap_or(id))
-    }
-
-    /// The ids of the run and of its job, if it is one.
-    #[must_use]
-    pub fn as_run(&self) -> Option<(&str, &str)> {
-        self.0.strip_prefix("run ")?.split_once(" of ")
-    }
-
-    /// Its text.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    pub(crate) fn framework(&self) -> BuiltinFramework {
-        self.as_app().map_or(JOBS, |_| SERVICES)
-    }
-}
-
-impl Borrow<str> for Owner {
-    fn borrow(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// A queue of demands with the same shape: one app, or runs that differ only in their time of
 /// submission. When the first demand has no room, the others are not tried.
@@ -132,7 +35,7 @@ pub struct Lane<'a> {
     pub sequence: u64,
     /// Builds its shape in one of its roles; `None` if it cannot run there.
     pub shape: Box<dyn Fn(&'a str) -> Option<Shape<'a>> + 'a>,
-    /// Its demands.
+    /// The demands, in the order in which they are served.
     pub demands: Box<dyn Iterator<Item = Demand<'a>> + 'a>,
 }
 
@@ -147,7 +50,7 @@ pub struct Demand<'a> {
     pub count: usize,
     /// The most tasks that one log entry launches for it.
     pub batch_max: usize,
-    /// Whether all of `count` start together or none does. One then needs a port for the others to connect to.
+    /// Whether all of `count` start together or none does. One task then needs a port for the others to connect to.
     pub is_gang: bool,
     /// Whether it is for an app on every agent, which launches before the queues are served.
     pub is_for_every_agent: bool,

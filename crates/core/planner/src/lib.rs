@@ -11,8 +11,6 @@
 //! | [`Demand`] | the tasks of one shape that an app or a run lacks; its [`Owner`] is that app or run |
 //! | [`Lane`] | demands that differ only in their time of submission |
 //! | room | the resources that no task uses. It is there *now*, *soon* (when offers have returned and kills have taken effect), or *after jobs* |
-//! | loan | the unused guarantee of a pool, which preemptible runs of other pools may use |
-//! | allowance | the part of the room that limits, guarantees and loans leave to one pool |
 //! | claim | room on named agents that the state keeps for one owner. An *assured* one is there soon, a *waiting* one after jobs |
 //! | kept room | the assured claim of an app whose instance restarts |
 //! | victim | a preemptible attempt whose end makes room |
@@ -26,9 +24,9 @@
 //! does the first of these that is possible:
 //!
 //! 1. **Launch**: one task has room now. Exactly that is offered to its engine.
-//! 2. **Claim** or **await**: it has room soon. It gets an assured claim, or waits for the offers of others to return.
+//! 2. **Claim** or **wait for offers**: it has room soon. It gets an assured claim, or waits for offers to return.
 //! 3. **Preempt**: it has room once victims have ended. Their kills and its assured claim are one transaction.
-//! 4. **Wait**: the first demand of a pool gets a waiting claim, so that later ones cannot starve it.
+//! 4. **Wait for jobs to end**: the first demand of a pool gets a waiting claim, so that later ones cannot starve it.
 //!
 //! # Example
 //!
@@ -46,27 +44,30 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `shape`, `demand` | the input |
+//! | `owner`, `shape`, `demand` | the input |
 //! | `cluster` | the model of agents, pools, attempts and claims |
-//! | `ranking`, `allowance`, `placement` | where tasks fit on the model |
+//! | `ranking`, `room_rules`, `remaining_quota`, `placement` | where tasks fit on the model |
 //! | `preemption`, `loans` | which attempts lose their room, and what may be lent |
 //! | `pass` | one pass, with the four steps above |
 //! | `planner`, `assignments` | the leader's memory between passes, and what the engines read of it |
-//! | `cause`, `trial` | the same model, for status, `plan` and the scaler |
+//! | `diagnosis`, `cause`, `trial` | the same model, for status, `plan` and the scaler |
 //!
 //! Claims and kills are in the replicated state. A new leader finds them there, and so preempts nobody twice.
 
-mod allowance;
 mod assignments;
 mod cause;
 mod cluster;
 mod demand;
+mod diagnosis;
 mod loans;
+mod owner;
 mod pass;
 mod placement;
 mod planner;
 mod preemption;
 mod ranking;
+mod remaining_quota;
+mod room_rules;
 mod shape;
 mod trial;
 
@@ -74,10 +75,11 @@ pub use assignments::{Assignments, OwnedOffers, Stop};
 pub use cause::{Cause, Diagnosis, Rival, WaitingApp};
 pub use cluster::{ActiveRun, Cluster, Conditions, Node, NodeKind, PoolName};
 pub use demand::{
-    AppDemands, Bidder, Demand, Lane, NewAgentDemand, Owner, Restart, RunDemands, Tender, Terms,
+    AppDemands, Bidder, Demand, Lane, NewAgentDemand, Restart, RunDemands, Tender, Terms,
     VolumeDemand,
 };
 pub use loans::{Loans, PREEMPTIBLE_LABEL, reclaimable, wanted_pools};
+pub use owner::Owner;
 pub use pass::{Award, Plan};
 pub use planner::{Inputs, Planner};
 pub use preemption::Preemption;

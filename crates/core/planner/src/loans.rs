@@ -108,7 +108,8 @@ impl Loans {
             .filter_map(|it| Some(&it.after.or(it.before)?.key))
             .collect();
         for change in state.agents_since(&before) {
-            if let Some((old, new)) = change.before.zip(change.after)
+            if let Some(old) = change.before
+                && let Some(new) = change.after
                 && takes_work(old) != takes_work(new)
             {
                 changed.extend(&new.tasks);

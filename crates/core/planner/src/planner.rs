@@ -1,12 +1,10 @@
-//! The planner at the leader: its memory between passes, and when a round of the allocator needs a pass at all.
+//! The planner at the leader: its memory, and whether a round of offers needs a pass of the planner.
 //!
-//! A *round* is one cycle of offers. It needs a *pass* of the planner if an app or run waits, a
-//! claim exists, or attempts may have to be *shed*: preempted for a limit or a guarantee. Any other
-//! round is left to the allocator alone.
+//! A round needs a pass if an app or run waits, a claim exists, or tasks may have to be preempted for
+//! a quota. Any other round is left to the allocator alone.
 //!
 //! The *engines* are the built-in frameworks of apps and jobs; all others are *outside* frameworks.
-//! An engine reports the tasks that it lacks as *demands*, queued in *lanes*. A *claim* keeps
-//! resources for one app or run, and an *attempt* is one task of a run.
+//! An engine reports its waiting work in queues, called *lanes*.
 
 use std::collections::BTreeSet;
 
@@ -19,9 +17,9 @@ use crate::assignments::{Assignment, Assignments};
 use crate::cluster::{Cluster, Conditions};
 use crate::demand::{AppDemands, RunDemands};
 use crate::loans::Loans;
-use crate::pass::{self, Memory, Plan, Setup};
+use crate::pass::{self, PassInput, PassMemory, Plan};
 
-/// The time between two passes while nothing waits. Such passes only look for attempts to shed.
+/// The time between two passes while nothing waits. Such passes only look for tasks to preempt for a quota.
 const IDLE_INTERVAL: DurationMs = DurationMs(500);
 
 /// The input of one round.
@@ -52,12 +50,12 @@ pub struct Planner {
     state: Option<State>,
     /// Which pools lend their unused guarantees, and how much preemption could take back.
     loans: Loans,
-    memory: Memory,
+    memory: PassMemory,
     /// The app or run that each offer is for, and the instances that may be stopped.
     assignments: Assignments,
     /// The offers of the last plan that were not found in the state yet.
-    planned: Vec<(OfferPlan, Assignment)>,
-    awaited: BTreeSet<AgentId>,
+    planned_offers: Vec<(OfferPlan, Assignment)>,
+    awaited_agents: BTreeSet<AgentId>,
     last_pass: Option<ClusterTime>,
 }
 
@@ -74,46 +72,36 @@ impl Planner {
     ) -> Plan {
         let state = inputs.state;
         self.assign(state);
-        self.planned.clear();
+        self.planned_offers.clear();
         self.assignments.stops.clear();
-        self.awaited.clear();
+        self.awaited_agents.clear();
         self.loans.follow(state, cycle.now);
         self.loans.reduce_guarantees(&mut view);
-        // The demands of an engine that cannot launch now are treated as unknown: it is offered nothing, and its claims
-        // stay.
-        let can_launch = |engine: BuiltinFramework| {
-            let mut clients = view.frameworks.iter();
-            clients.any(|it| it.active && engine.has_id(it.id.as_str()))
-        };
+        // The demands of an engine that cannot launch now are treated as unknown: it is offered
+        // nothing, and its claims stay.
         let apps = inputs
             .apps
-            .filter(|it| it.lanes.is_empty() || can_launch(SERVICES));
+            .filter(|apps| apps.lanes.is_empty() || can_launch(&view, SERVICES));
         let runs = inputs
             .runs
-            .filter(|it| it.lanes.is_empty() || can_launch(JOBS));
-        // Only the engines have reserved ids. They are inactive for the allocator, unless a pass activates them.
-        for client in &mut view.frameworks {
-            client.is_planned = framework::is_reserved(client.id.as_str());
-            client.active &= !client.is_planned;
-        }
+            .filter(|runs| runs.lanes.is_empty() || can_launch(&view, JOBS));
+        deactivate_engines(&mut view);
 
-        let do_jobs_use_pools = runs.as_ref().is_some_and(|runs| runs.uses_pools);
-        let has_configured_pool = || state.role_configs().any(|config| config.pool.is_some());
-        let uses_pools = state.feature_level() >= FEATURE_LEVEL_POOLS
-            && (do_jobs_use_pools || has_configured_pool());
+        let uses_pools = are_pools_in_use(state, runs.as_ref());
         let do_apps_wait = || apps.as_ref().is_some_and(|apps| apps.needs_pass(state));
         let do_runs_wait = runs.as_ref().is_some_and(|runs| !runs.lanes.is_empty());
         let has_demands = state.claims().len() > 0 || do_apps_wait() || do_runs_wait;
-        let may_shed = uses_pools && JOBS.current(state).is_some_and(|it| !it.tasks.is_empty());
-        let is_shedding_due = self
+        let may_preempt_for_quotas =
+            uses_pools && JOBS.current(state).is_some_and(|it| !it.tasks.is_empty());
+        let is_quota_check_due = self
             .last_pass
             .is_none_or(|it| cycle.now.since(it) >= IDLE_INTERVAL);
         // Hosts are the properties of agents that constraints test. A pass needs them, and either engine has them all.
         let hosts = apps.as_ref().and_then(|it| it.hosts);
         let hosts = hosts.or_else(|| runs.as_ref()?.hosts);
-        let needs_pass = has_demands || (may_shed && is_shedding_due);
+        let needs_pass = has_demands || (may_preempt_for_quotas && is_quota_check_due);
         let Some(hosts) = hosts.filter(|_| needs_pass) else {
-            return self.plan_without_pass(&view, options, &cycle, may_shed);
+            return self.plan_without_pass(&view, options, &cycle, may_preempt_for_quotas);
         };
 
         self.record_changed_agents(state);
@@ -122,7 +110,7 @@ impl Planner {
             is_attached: inputs.is_attached,
             is_idle: &|pool| !self.loans.paused().contains(pool),
         };
-        let result = pass::run(Setup {
+        let result = pass::run(PassInput {
             cluster: Cluster::new(state, hosts, conditions),
             apps,
             runs,
@@ -133,28 +121,29 @@ impl Planner {
             options,
             cycle,
         });
-        self.planned = result.planned;
+        self.planned_offers = result.planned_offers;
         self.assignments.stops = result.stops;
-        self.awaited = result.awaited;
+        self.awaited_agents = result.awaited_agents;
         result.plan
     }
 
-    /// Leaves a round to the allocator. If attempts may have to be shed, asks for a later round.
+    /// Leaves a round to the allocator. If tasks may have to be preempted, asks for a later round.
     fn plan_without_pass(
         &mut self,
         view: &ClusterView,
         options: &Options,
         cycle: &Cycle,
-        may_shed: bool,
+        may_preempt_for_quotas: bool,
     ) -> Plan {
         self.memory.forget_demands();
         self.state = None;
         Plan {
-            offers: match view.frameworks.iter().any(|it| it.active) {
-                true => allocate(view, options, cycle),
-                false => Vec::new(),
+            offers: if view.frameworks.iter().any(|it| it.active) {
+                allocate(view, options, cycle)
+            } else {
+                Vec::new()
             },
-            pause: may_shed.then_some(IDLE_INTERVAL),
+            pause: may_preempt_for_quotas.then_some(IDLE_INTERVAL),
             ..Plan::default()
         }
     }
@@ -172,7 +161,7 @@ impl Planner {
     /// Matches the offers of the last plan with their apps and runs. `state` must include all of that plan
     /// that was committed.
     pub fn assign(&mut self, state: &State) {
-        self.assignments.follow(state, &mut self.planned);
+        self.assignments.follow(state, &mut self.planned_offers);
     }
 
     /// What the engines need to carry out the plans so far.
@@ -184,7 +173,7 @@ impl Planner {
     /// The agents on which demands wait for the offers of outside frameworks to return.
     #[must_use]
     pub fn awaited_agents(&self) -> &BTreeSet<AgentId> {
-        &self.awaited
+        &self.awaited_agents
     }
 
     /// The pools that are configured to lend their guarantees, but do not now because an outside framework has wanted
@@ -193,4 +182,28 @@ impl Planner {
     pub fn paused_lenders(&self) -> &BTreeSet<String> {
         self.loans.paused()
     }
+}
+
+fn can_launch(view: &ClusterView, engine: BuiltinFramework) -> bool {
+    let mut clients = view.frameworks.iter();
+    clients.any(|client| client.active && engine.has_id(client.id.as_str()))
+}
+
+/// Keeps the allocator from serving the engines, unless a pass activates them again.
+fn deactivate_engines(view: &mut ClusterView) {
+    for client in &mut view.frameworks {
+        let is_engine = framework::is_reserved(client.id.as_str());
+        client.is_planned = is_engine;
+        if is_engine {
+            client.active = false;
+        }
+    }
+}
+
+fn are_pools_in_use(state: &State, runs: Option<&RunDemands<'_>>) -> bool {
+    if state.feature_level() < FEATURE_LEVEL_POOLS {
+        return false;
+    }
+    runs.is_some_and(|runs| runs.uses_pools)
+        || state.role_configs().any(|config| config.pool.is_some())
 }

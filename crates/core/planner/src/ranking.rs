@@ -1,16 +1,14 @@
-//! The ranking of agents for a task. Real launches and all planning ahead use the same one.
+//! The ranking of nodes (agents) for a task, which goes to the best-ranked node on which it fits.
 //!
-//! A *node* is an agent in the planner's model, and a *shape* is what one task needs of it. A task
-//! goes to the best-ranked node on which it fits. `GROUP_BY` is the constraint that spreads an app's
-//! instances evenly over the values of a field. An *agent group* is a set of machines that the
-//! scaler adds and removes; the agents outside such groups are *permanent*.
+//! A *shape* is what one task needs of a node. An *agent group* is a set of machines that the scaler
+//! adds and removes; the agents outside such groups are *permanent*.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use regency_workload::fit::Mismatch;
 
-use crate::cluster::Node;
+use crate::cluster::{Node, NodeIndex};
 use crate::shape::Shape;
 
 /// The rank of a node for one task. The fields are compared in order, and the lowest rank is best.
@@ -19,16 +17,16 @@ pub(crate) struct NodeRank {
     /// With `hostname:GROUP_BY`, the number of the app's instances on the node. With GROUP_BY on
     /// another field, such as the rack, 1 if the node's rack has an instance and otherwise 0: the
     /// constraint only balances racks that have one, so the ranking must prefer empty racks.
-    n_in_group: usize,
+    group_by_crowding: usize,
     /// The node has GPUs that the task does not need.
     wastes_gpus: bool,
     /// The task replaces an instance on an agent that is being emptied, and the node is an empty one
     /// of an agent group. Moving there would undo the scale-in.
-    moves_to_spare: bool,
+    undoes_scale_in: bool,
     /// The instances of the same app on the node.
-    pub(crate) n_siblings: usize,
+    pub(crate) n_app_instances: usize,
     /// The same app or run has just failed on the node.
-    has_failed: bool,
+    has_just_failed_here: bool,
     /// Puts permanent agents first, from the emptiest. The nodes of agent groups follow, from the
     /// fullest, so that the rest of a group becomes empty and can be removed.
     crowding: usize,
@@ -36,31 +34,32 @@ pub(crate) struct NodeRank {
 
 impl NodeRank {
     /// Ranks a node. `failed_on` is the id of the agent on which the app or run has just failed.
-    /// `n_uncounted` is the number of tasks placed on the node that the model does not have yet.
-    pub(crate) fn new(
+    pub(crate) fn new(node: &Node<'_>, shape: &Shape<'_>, failed_on: Option<&str>) -> Self {
+        Self::with_unbooked_tasks(node, shape, failed_on, 0)
+    }
+
+    /// Ranks a node that has `n_unbooked` more tasks than the model counts.
+    pub(crate) fn with_unbooked_tasks(
         node: &Node<'_>,
         shape: &Shape<'_>,
         failed_on: Option<&str>,
-        n_uncounted: usize,
+        n_unbooked: usize,
     ) -> Self {
-        let n_tasks = node.n_tasks() + n_uncounted;
-        let siblings = shape.instances.as_ref();
-        let n_siblings = siblings
-            .and_then(|it| it.get(&node.agent.id).copied())
-            .unwrap_or(0);
+        let n_tasks = node.n_tasks() + n_unbooked;
+        let n_app_instances = shape.n_instances_on(&node.agent.id);
         Self {
-            n_in_group: if shape.is_spread_over_hosts() {
-                n_siblings
+            group_by_crowding: if shape.is_spread_over_hosts() {
+                n_app_instances
             } else {
                 shape.needs.crowding(node.host).min(1)
             },
             wastes_gpus: node.has_gpus && !shape.needs_gpus(),
-            moves_to_spare: shape.is_moving
+            undoes_scale_in: shape.is_moving
                 && node.group.is_some()
-                && n_uncounted == 0
+                && n_unbooked == 0
                 && node.is_empty(),
-            n_siblings,
-            has_failed: failed_on == Some(node.agent.id.as_str()),
+            n_app_instances,
+            has_just_failed_here: failed_on == Some(node.agent.id.as_str()),
             crowding: match node.group {
                 None => n_tasks,
                 // After all permanent agents, and the fullest first.
@@ -70,18 +69,35 @@ impl NodeRank {
     }
 }
 
+/// Why a node does not get a task.
+pub(crate) enum NodeRejection {
+    Mismatch(Mismatch),
+    Quota,
+    NoGangPort,
+    WorkBudgetSpent,
+}
+
+impl From<Mismatch> for NodeRejection {
+    fn from(mismatch: Mismatch) -> Self {
+        Self::Mismatch(mismatch)
+    }
+}
+
 /// The nodes that a shape may still fit, the best first. A node that fails is dropped for good, so
 /// the queue is valid only while no room is freed.
 #[derive(Debug)]
 pub(crate) struct NodeQueue<R> {
     /// The rank and the index of each node.
-    heap: BinaryHeap<Reverse<(R, usize)>>,
+    heap: BinaryHeap<Reverse<(R, NodeIndex)>>,
     /// The nodes that failed only for now: GROUP_BY may admit them once a task is placed elsewhere.
-    deferred: Vec<Reverse<(R, usize)>>,
+    deferred: Vec<Reverse<(R, NodeIndex)>>,
 }
 
 impl<R: Ord + Copy> NodeQueue<R> {
-    pub(crate) fn new(nodes: impl Iterator<Item = usize>, rank: impl Fn(usize) -> R) -> Self {
+    pub(crate) fn new(
+        nodes: impl Iterator<Item = NodeIndex>,
+        rank: impl Fn(NodeIndex) -> R,
+    ) -> Self {
         Self {
             heap: nodes
                 .map(|node_index| Reverse((rank(node_index), node_index)))
@@ -91,14 +107,13 @@ impl<R: Ord + Copy> NodeQueue<R> {
     }
 
     /// The best node that `try_node` accepts, with its result. Better nodes that it rejects are
-    /// dropped. `try_node` fails with the agent's mismatch, or with `None` for another reason such
-    /// as a quota.
-    pub(crate) fn best<T>(
+    /// dropped.
+    pub(crate) fn find_best<T>(
         &mut self,
         shape: &Shape<'_>,
-        rank: impl Fn(usize) -> R,
-        mut try_node: impl FnMut(usize) -> Result<T, Option<Mismatch>>,
-    ) -> Option<(usize, T)> {
+        rank: impl Fn(NodeIndex) -> R,
+        mut try_node: impl FnMut(NodeIndex) -> Result<T, NodeRejection>,
+    ) -> Option<(NodeIndex, T)> {
         while let Some(entry @ Reverse((queued_rank, node_index))) = self.heap.pop() {
             // A task that was placed since the node was queued may have changed its rank.
             let current_rank = rank(node_index);
@@ -113,7 +128,7 @@ impl<R: Ord + Copy> NodeQueue<R> {
                     self.heap.extend(self.deferred.drain(..));
                     return Some((node_index, result));
                 }
-                Err(Some(mismatch)) if shape.may_admit_later(&mismatch) => {
+                Err(NodeRejection::Mismatch(mismatch)) if shape.may_admit_later(&mismatch) => {
                     self.deferred.push(entry)
                 }
                 // The node is not queued again.

@@ -135,6 +135,14 @@ impl<'a> Shape<'a> {
             .is_none_or(|slots| slots.get(agent) == Some(&AgentSlot::Free))
     }
 
+    /// The instances of the task's app on an agent; zero for a run.
+    pub(crate) fn n_instances_on(&self, agent: &AgentId) -> usize {
+        let Some(instances) = &self.instances else {
+            return 0;
+        };
+        instances.get(agent).copied().unwrap_or(0)
+    }
+
     pub(crate) fn needs_gpus(&self) -> bool {
         self.needs.demand.amounts[GPUS] > 0.0
     }
@@ -174,11 +182,11 @@ impl<'a> Shape<'a> {
             (None, Some(needs)) => VolumeChoice::New(disk_for(needs.size, free, &resources)?),
             (None, None) => VolumeChoice::None,
         };
-        let host_ports = match self.ports.is_empty() {
-            true => Vec::new(),
-            false => self
-                .needs
-                .take_ports(&self.ports, free, seed, &mut resources)?,
+        let host_ports = if self.ports.is_empty() {
+            Vec::new()
+        } else {
+            self.needs
+                .take_ports(&self.ports, free, seed, &mut resources)?
         };
         Ok(Fit {
             resources,
@@ -246,8 +254,9 @@ fn disk_for(
             .filter(|it| it.key == unreserved_disk)
             .scalar("disk")
     };
-    match amount(free) >= amount(task_resources) + size {
-        true => Ok(Resources::from_scalar("disk", size)),
-        false => Err(Mismatch::Scalar(DISK, amount(free))),
+    if amount(free) >= amount(task_resources) + size {
+        Ok(Resources::from_scalar("disk", size))
+    } else {
+        Err(Mismatch::Scalar(DISK, amount(free)))
     }
 }

@@ -1,11 +1,7 @@
-//! The attempts of runs in the planner's model: the room that they give back, and which of them may be preempted.
+//! The tasks of jobs (*attempts*) in the planner's model, and which of them may be preempted.
 //!
-//! An *attempt* is one task of a job's run. Unlike an instance of an app it ends by itself, so
-//! waiting work can count on its *room*, the resources that it frees. A *gang* is a run whose tasks
-//! start and are preempted together. A *victim* is what one preemption would kill.
-//!
-//! A *node* is an agent that takes tasks. It is *in use*, or *usable*, if the planner may count on its
-//! room. A *pool* is a top-level role.
+//! Unlike an instance of an app, an attempt is expected to end, so waiting work can count on its
+//! resources. A *gang* is a run whose tasks start and are preempted together.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +10,8 @@ use regency_state::charged;
 use regency_state::model::Task;
 use regency_types::{ClusterTime, DurationMs};
 
-use super::{Cluster, PoolName, change_amounts, opposite};
+use super::bookings::change_amounts;
+use super::{Cluster, NodeIndex, PoolName};
 
 /// A run that has tasks.
 #[derive(Debug, Default)]
@@ -39,6 +36,9 @@ pub struct ActiveRun<'a> {
     pub record_bytes: usize,
 }
 
+/// An index into [`Attempts::victims`].
+pub(crate) type VictimIndex = usize;
+
 /// An attempt that may be preempted now, or all members of such a gang.
 #[derive(Debug)]
 pub(crate) struct Victim<'a> {
@@ -51,8 +51,7 @@ pub(crate) struct Victim<'a> {
     pub(crate) tasks: Vec<&'a Task>,
     /// The sum of its tasks, as far as it counts against quotas.
     pub(crate) amounts: Quantities,
-    /// Whether the model counts it as killed.
-    pub(crate) is_chosen: bool,
+    pub(crate) counts_as_killed: bool,
 }
 
 /// The summary of all attempts in the model.
@@ -60,9 +59,9 @@ pub(crate) struct Victim<'a> {
 pub(crate) struct Attempts<'a> {
     pub(crate) victims: Vec<Victim<'a>>,
     /// The least amounts that the end of an attempt frees; `None` without attempts.
-    pub(crate) smallest: Option<Quantities>,
+    pub(crate) least_freed_by_one: Option<Quantities>,
     /// For each node, the attempts that have a timeout, with the time at which it ends them.
-    pub(crate) timeouts: BTreeMap<usize, Vec<(ClusterTime, &'a Resources)>>,
+    pub(crate) timeouts: BTreeMap<NodeIndex, Vec<(ClusterTime, &'a Resources)>>,
     /// The sum of what runs have on nodes in use, as far as it counts against quotas.
     pub(super) on_nodes: Quantities,
 }
@@ -73,12 +72,12 @@ impl<'a> Cluster<'a> {
         for (index, run) in runs.iter().enumerate() {
             let mut killable = Vec::new();
             for task in &run.tasks {
-                let keeps_its_room = self.add_attempt(run, task);
+                self.add_attempt(run, task);
                 let min_run_time = self
                     .account(PoolName::from_role(&task.role))
                     .policy
                     .min_run_time;
-                if keeps_its_room
+                if !is_ending_soon(run, task)
                     && now.since(task.launched) >= min_run_time
                     && self.can_be_killed_now(task)
                 {
@@ -115,13 +114,13 @@ impl<'a> Cluster<'a> {
             pool: PoolName::from_role(&first_task.role),
             tasks,
             amounts,
-            is_chosen: false,
+            counts_as_killed: false,
         });
     }
 
     /// Whether a kill would reach a task now, because its agent is in contact.
     fn can_be_killed_now(&self, task: &Task) -> bool {
-        match self.node_of(&task.agent) {
+        match self.node_index_of(&task.agent) {
             Some(node_index) => {
                 self.nodes[node_index].is_in_use && self.nodes[node_index].is_attached
             }
@@ -134,61 +133,72 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Adds one attempt. Returns false if it is being killed and its room counts as free soon.
-    fn add_attempt(&mut self, run: &ActiveRun<'a>, task: &'a Task) -> bool {
+    fn add_attempt(&mut self, run: &ActiveRun<'a>, task: &'a Task) {
         let pool = PoolName::from_role(&task.role);
-        let node_index = self.usable_node_of(&task.agent);
-        self.count_run(Sign::Plus, pool, node_index, &task.resources);
+        let node_index = self.usable_node_index_of(&task.agent);
+        self.change_use_by_runs(Sign::Plus, pool, node_index, &task.resources);
         let amounts = Quantities::from(&task.resources);
         if node_index.is_some() {
-            let smallest = self.attempts.smallest.take();
-            self.attempts.smallest =
+            let smallest = self.attempts.least_freed_by_one.take();
+            self.attempts.least_freed_by_one =
                 Some(smallest.map_or(amounts.clone(), |it| it.least(&amounts)));
         }
-        if task.kill.is_some() && run.ends_soon_when_killed {
-            self.vacate(Sign::Plus, task);
-            return false;
+        if is_ending_soon(run, task) {
+            self.count_as_ending(task);
+            return;
         }
         if run.is_preemptible && node_index.is_some() {
             let account = self.account_mut(pool);
             account.preemptible.add_all(&charged(&task.resources));
         }
-        if let Some((node_index, timeout)) = node_index.zip(run.timeout) {
+        if let Some(node_index) = node_index
+            && let Some(timeout) = run.timeout
+        {
             let timeouts = self.attempts.timeouts.entry(node_index).or_default();
             timeouts.push((task.launched + timeout, &task.resources));
         }
-        true
     }
 
-    /// Counts victims as killed. They are given as indexes into `attempts.victims`.
-    pub(crate) fn count_as_killed(&mut self, victims: &[usize]) {
-        self.set_chosen(victims, true);
-    }
-
-    /// Counts victims as running again.
-    pub(crate) fn spare(&mut self, victims: &[usize]) {
-        self.set_chosen(victims, false);
-    }
-
-    fn set_chosen(&mut self, victims: &[usize], is_chosen: bool) {
-        // With `Plus`, `vacate` counts a task's room as free soon, and the task is no longer
-        // preemptible. `Minus` undoes both.
-        let sign = if is_chosen { Sign::Plus } else { Sign::Minus };
+    /// Frees the room of victims in the model. Repeating it is harmless.
+    pub(crate) fn count_as_killed(&mut self, victims: &[VictimIndex]) {
         for index in victims {
             let victim = &mut self.attempts.victims[*index];
-            let was_chosen = std::mem::replace(&mut victim.is_chosen, is_chosen);
-            if was_chosen == is_chosen {
+            if victim.counts_as_killed {
                 continue;
             }
+            victim.counts_as_killed = true;
             let pool = victim.pool;
-
             for task in victim.tasks.clone() {
-                self.vacate(sign, task);
-                if self.usable_node_of(&task.agent).is_some() {
-                    let preemptible = &mut self.account_mut(pool).preemptible;
-                    change_amounts(preemptible, opposite(sign), &charged(&task.resources));
-                }
+                self.count_as_ending(task);
+                self.change_preemptible_use(Sign::Minus, pool, task);
             }
         }
     }
+
+    /// Undoes [`Self::count_as_killed`]. Repeating it is harmless.
+    pub(crate) fn undo_kills(&mut self, victims: &[VictimIndex]) {
+        for index in victims {
+            let victim = &mut self.attempts.victims[*index];
+            if !victim.counts_as_killed {
+                continue;
+            }
+            victim.counts_as_killed = false;
+            let pool = victim.pool;
+            for task in victim.tasks.clone() {
+                self.count_as_running(task);
+                self.change_preemptible_use(Sign::Plus, pool, task);
+            }
+        }
+    }
+
+    fn change_preemptible_use(&mut self, sign: Sign, pool: PoolName<'a>, task: &Task) {
+        if self.usable_node_index_of(&task.agent).is_some() {
+            let preemptible = &mut self.account_mut(pool).preemptible;
+            change_amounts(preemptible, sign, &charged(&task.resources));
+        }
+    }
+}
+
+fn is_ending_soon(run: &ActiveRun<'_>, task: &Task) -> bool {
+    task.kill.is_some() && run.ends_soon_when_killed
 }

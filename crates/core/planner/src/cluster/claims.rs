@@ -1,11 +1,10 @@
 //! The claims of the replicated state, booked in the planner's model of the cluster.
 //!
-//! A *claim* keeps resources on named agents for its *owner*, an app or a run of a job. Its *parts*
-//! are the resources on each agent, which the model calls a *node*. There are two kinds:
+//! A claim keeps resources on named agents (its *parts*) for one app or run. There are two kinds:
 //!
-//! - An *assured* claim has its resources *soon*: when pending kills and offers have ended. The
-//!   model *holds* its parts, so they count as used on their nodes and in the quota of its pool.
-//! - A *waiting* claim needs running tasks of jobs to end first. It is not booked as used, and
+//! - An *assured* claim has its resources when pending kills and offers have ended. They are set
+//!   aside, and so count as used on their nodes and in the quota of the pool.
+//! - A *waiting* claim needs running tasks of jobs to end first. It does not count as used, and
 //!   only keeps later work out of its parts.
 //!
 //! For example, a run needs all 4 cpus of an agent, and a task of another run uses one. The run can
@@ -14,21 +13,24 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_resources::{Quantities, Resources, Sign};
+use regency_resources::{Quantities, Resources};
 use regency_state::charged;
 use regency_state::model::{Claim, Task};
 use regency_types::AgentId;
-use regency_workload::framework::{JOBS, SERVICES};
+use regency_workload::framework::SERVICES;
 
-use super::{Class, Cluster, Horizon, PoolName, Tenant};
-use crate::demand::Owner;
+use super::pool::PoolPrecedence;
+use super::{Cluster, Horizon, NodeIndex, PoolName, QuotaConsumer};
+use crate::owner::Owner;
 
 /// Resources by the index of their node.
-pub(crate) type Parts = BTreeMap<usize, Resources>;
+pub(crate) type RoomByNode = BTreeMap<NodeIndex, Resources>;
 
 /// Adds up the resources of tasks for each node. A task is given with the index of its node.
-pub(crate) fn sum_by_node<'r>(tasks: impl IntoIterator<Item = &'r (usize, Resources)>) -> Parts {
-    let mut parts = Parts::new();
+pub(crate) fn sum_by_node<'r>(
+    tasks: impl IntoIterator<Item = &'r (NodeIndex, Resources)>,
+) -> RoomByNode {
+    let mut parts = RoomByNode::new();
     for (node_index, resources) in tasks {
         *parts.entry(*node_index).or_default() += resources;
     }
@@ -39,17 +41,17 @@ pub(crate) fn sum_by_node<'r>(tasks: impl IntoIterator<Item = &'r (usize, Resour
 #[derive(Debug, Clone)]
 pub(crate) struct WaitingClaim {
     pub(crate) owner: Owner,
-    pub(crate) parts: Parts,
+    pub(crate) parts: RoomByNode,
     /// The sum of the parts, as far as it counts against quotas.
     pub(crate) amounts: Quantities,
     /// Whether its owner is known to go before the other work of its pool, which must then respect the claim.
-    pub(crate) is_confirmed: bool,
+    pub(crate) is_first_in_pool: bool,
     /// Whether the replicated state already has a claim of this owner, even if with other parts.
     pub(crate) is_stored: bool,
 }
 
 impl WaitingClaim {
-    pub(crate) fn new(owner: Owner, parts: Parts) -> Self {
+    pub(crate) fn new(owner: Owner, parts: RoomByNode) -> Self {
         let mut amounts = Quantities::new();
         for part in parts.values() {
             amounts.add_all(&charged(part));
@@ -58,7 +60,7 @@ impl WaitingClaim {
             owner,
             parts,
             amounts,
-            is_confirmed: false,
+            is_first_in_pool: false,
             is_stored: false,
         }
     }
@@ -72,7 +74,7 @@ impl<'a> Cluster<'a> {
         let assured = claims.iter().filter(|it| it.is_assured);
         let claimed_agents = assured.flat_map(|claim| claim.parts.keys());
         // An assured claim may count on the resources of any instance that is being killed.
-        self.vacate_ending_instances(claimed_agents, |_| true);
+        self.count_killed_instances_as_ending(claimed_agents, |_| true);
         for claim in claims {
             self.add_claim(claim);
         }
@@ -80,7 +82,7 @@ impl<'a> Cluster<'a> {
 
     /// Counts the resources of app instances that are being killed on these agents as free soon, if
     /// `is_selected` accepts them. A second call on the same model would count them twice.
-    pub(crate) fn vacate_ending_instances<'i>(
+    pub(crate) fn count_killed_instances_as_ending<'i>(
         &mut self,
         agents: impl Iterator<Item = &'i AgentId>,
         is_selected: impl Fn(&Task) -> bool,
@@ -94,18 +96,18 @@ impl<'a> Cluster<'a> {
                     // A task is charged to its quota until it has ended or become unreachable.
                     let is_ending = task.kill.is_some() && task.is_charged();
                     if is_ending && is_selected(task) {
-                        self.vacate(Sign::Plus, task);
+                        self.count_as_ending(task);
                     }
                 }
             }
         }
     }
 
-    /// The parts of a claim; `None` if one of its agents is *out of use*: no task may be placed on it.
-    pub(crate) fn parts_of(&self, claim: &Claim) -> Option<Parts> {
-        let mut parts = Parts::new();
+    /// The parts of a claim; `None` if one of its agents is out of use.
+    pub(crate) fn parts_of(&self, claim: &Claim) -> Option<RoomByNode> {
+        let mut parts = RoomByNode::new();
         for (agent, part) in &claim.parts {
-            let node_index = self.usable_node_of(agent)?;
+            let node_index = self.usable_node_index_of(agent)?;
             parts.insert(node_index, part.resources.clone());
         }
         Some(parts)
@@ -114,20 +116,20 @@ impl<'a> Cluster<'a> {
     /// Adds a stored claim if it is still valid, and returns whether it was added. No claim is valid
     /// if one of its agents is out of use.
     pub(crate) fn add_claim(&mut self, claim: &'a Claim) -> bool {
-        let tenant = Tenant::from_claim(claim);
+        let consumer = QuotaConsumer::from_claim(claim);
         let Some(parts) = self.parts_of(claim) else {
             return false;
         };
         if claim.is_assured {
-            self.add_assured_claim(claim, tenant, parts)
+            self.add_assured_claim(claim, consumer, parts)
         } else {
-            self.add_waiting_claim(claim, tenant.pool, parts)
+            self.add_waiting_claim(claim, consumer.pool, parts)
         }
     }
 
     /// Adds a waiting claim. Returns false if its pool has one already.
-    fn add_waiting_claim(&mut self, claim: &Claim, pool: PoolName<'a>, parts: Parts) -> bool {
-        let Entry::Vacant(entry) = self.waiting.entry(pool) else {
+    fn add_waiting_claim(&mut self, claim: &Claim, pool: PoolName<'a>, parts: RoomByNode) -> bool {
+        let Entry::Vacant(entry) = self.waiting_claims.entry(pool) else {
             return false;
         };
         entry.insert(WaitingClaim {
@@ -138,39 +140,48 @@ impl<'a> Cluster<'a> {
     }
 
     /// Adds an assured claim. Returns false if it no longer fits its agents or its pool's limits.
-    fn add_assured_claim(&mut self, claim: &'a Claim, tenant: Tenant<'a>, parts: Parts) -> bool {
+    fn add_assured_claim(
+        &mut self,
+        claim: &'a Claim,
+        consumer: QuotaConsumer<'a>,
+        parts: RoomByNode,
+    ) -> bool {
         // Limits are checked only for runs: an app's claim may rely on the quota of the instance
         // that it replaces, which still runs.
-        let is_allowed = !tenant.is_run || self.account_mut(tenant.pool).allows(&claim.charged());
+        let mut is_allowed = true;
+        if consumer.is_run {
+            self.load_account(consumer.pool);
+            is_allowed = self.account(consumer.pool).limits_allow(&claim.charged());
+        }
         let fits_agents = parts.iter().all(|(node_index, part)| {
-            let free_soon = self.nodes[*node_index].room_at(Horizon::Soon);
+            let free_soon = self.nodes[*node_index].unclaimed_room(Horizon::Soon);
             free_soon.contains(part)
         });
         let is_valid = is_allowed && fits_agents;
         if is_valid {
-            self.hold_parts(Sign::Plus, tenant, &parts);
-            self.assured.insert(&claim.owner, (tenant, parts));
+            self.set_aside_all(consumer, &parts);
+            self.assured_claims.insert(&claim.owner, (consumer, parts));
         }
         is_valid
     }
 
     /// Takes the stored assured claim of an owner out of the model, and returns its parts.
-    pub(crate) fn remove_claim(&mut self, owner: &Owner) -> Parts {
-        let Some((tenant, parts)) = self.assured.remove(owner.as_str()) else {
-            return Parts::new();
+    pub(crate) fn remove_assured_claim(&mut self, owner: &Owner) -> RoomByNode {
+        let Some((consumer, parts)) = self.assured_claims.remove(owner.as_str()) else {
+            return RoomByNode::new();
         };
-        self.hold_parts(Sign::Minus, tenant, &parts);
+        self.undo_set_aside_all(consumer, &parts);
         parts
     }
 
     /// Records what a waiting claim gives up when its parts are replaced by `retained`. Work that had
     /// an earlier turn in this pass of the planner could not use those resources. The record keeps
     /// work with a later turn from taking them before the next pass.
-    pub(crate) fn abandon(
+    pub(crate) fn release_waiting_claim(
         &mut self,
         pool: PoolName<'a>,
         mut claim: WaitingClaim,
-        retained: &Parts,
+        retained: &RoomByNode,
     ) {
         claim.parts.retain(|node_index, part| {
             if let Some(retained) = retained.get(node_index) {
@@ -179,42 +190,39 @@ impl<'a> Cluster<'a> {
             !part.is_empty()
         });
         if !claim.parts.is_empty() {
-            self.abandoned.push((pool, claim));
+            self.released_claims.push((pool, claim));
         }
     }
 
-    /// Books all parts as claimed by a *tenant*: the apps or the runs of one pool. [`Sign::Minus`] undoes it.
-    pub(crate) fn hold_parts(&mut self, sign: Sign, tenant: Tenant<'a>, parts: &Parts) {
-        for (node_index, resources) in parts {
-            self.hold(sign, tenant, *node_index, resources);
+    /// Ends the waiting claim of `owner`, if there is one, in favour of an assured claim of `retained`.
+    pub(crate) fn release_waiting_claim_of(&mut self, owner: &Owner, retained: &RoomByNode) {
+        let removed = self
+            .waiting_claims
+            .extract_if(.., |_, claim| claim.owner == *owner)
+            .next();
+        if let Some((pool, claim)) = removed {
+            self.release_waiting_claim(pool, claim, retained);
         }
     }
 
-    /// The *class*, or precedence, of a waiting claim. Pools below their guarantee go first, and then
-    /// priority decides. A claim has the class of its pool, but counts as below the guarantee only if
-    /// the pool would stay within its guarantee with the whole claim.
-    pub(crate) fn class_of_claim(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> Class {
+    /// A waiting claim has the precedence of its pool, but counts as below the guarantee only if the
+    /// pool would stay within its guarantee with the whole claim.
+    pub(crate) fn precedence_of_claim(
+        &self,
+        pool: PoolName<'_>,
+        claim: &WaitingClaim,
+    ) -> PoolPrecedence {
         let account = self.account(pool);
-        let class = account.class();
+        let precedence = account.precedence();
         let fits_guarantee = || {
             let mut guarantees = account.quota.guarantees.iter();
             guarantees.all(|(name, guarantee)| {
-                account.used.get(name) + claim.amounts.get(name) <= guarantee
+                account.used_soon.get(name) + claim.amounts.get(name) <= guarantee
             })
         };
-        Class {
-            is_below_guarantee: class.is_below_guarantee && fits_guarantee(),
-            ..class
-        }
-    }
-}
-
-impl<'a> Tenant<'a> {
-    /// The pool and the kind of work that a claim is booked to.
-    pub(crate) fn from_claim(claim: &'a Claim) -> Self {
-        Self {
-            pool: PoolName::from_role(&claim.role),
-            is_run: JOBS.has_id(claim.framework.as_str()),
+        PoolPrecedence {
+            is_below_guarantee: precedence.is_below_guarantee && fits_guarantee(),
+            ..precedence
         }
     }
 }

@@ -1,8 +1,6 @@
-//! One agent in the model, with its room.
+//! One agent in the model, with its *room*: the resources that no task uses at a given [`Horizon`].
 //!
-//! *Room* is resources that no task uses. It depends on the *horizon*: now, soon (after pending
-//! kills and offers), or after all *attempts*, the tasks of jobs, have ended. An *assured claim*
-//! keeps a part of it for one app or run. The exact room is computed only when it is first needed.
+//! The exact room is computed only when it is first needed.
 
 use std::cell::OnceCell;
 
@@ -31,14 +29,14 @@ pub enum NodeKind {
 
 /// The resources of a node that tasks could get.
 #[derive(Debug)]
-pub(crate) struct Availability {
+pub(crate) struct NodeAvailability {
     /// Neither used nor offered.
     pub(crate) idle: Resources,
     /// Idle, in offers that no built-in framework will launch on, or used by tasks that are being killed.
     pub(crate) free_soon: Resources,
-    /// Used by attempts that are not being killed, or assured to runs.
+    /// Used by tasks of jobs that are not being killed, or set aside for runs.
     pub(crate) used_by_runs: Resources,
-    /// In assured claims, or held for a waiting app or run until the end of the pass.
+    /// In assured claims, or set aside for a waiting app or run until the end of the pass.
     pub(crate) claimed: Resources,
     /// Offered in this pass of the planner to frameworks that are not built in.
     pub(crate) newly_offered: Resources,
@@ -64,10 +62,10 @@ pub struct Node<'a> {
     pub(crate) has_gpus: bool,
     /// Upper bounds on the [`SCALARS`] (cpus, mem, disk, gpus) that are free soon. Comparing with them is cheap, and
     /// excludes most nodes before their exact room is computed.
-    pub(super) bounds: [Milli; 4],
+    pub(super) free_soon_max: [Milli; 4],
     /// Upper bounds on the further [`SCALARS`] that are free when all runs have ended.
-    pub(super) run_bounds: [Milli; 4],
-    room: OnceCell<Availability>,
+    pub(super) used_by_runs_max: [Milli; 4],
+    availability: OnceCell<NodeAvailability>,
 }
 
 impl<'a> Node<'a> {
@@ -90,9 +88,9 @@ impl<'a> Node<'a> {
             is_in_use: matches!(kind, NodeKind::Active | NodeKind::Booting),
             is_attached: true,
             has_gpus: !agent.total.scalar("gpus").is_zero(),
-            bounds: SCALARS.map(unused),
-            run_bounds: [Milli::ZERO; 4],
-            room: OnceCell::new(),
+            free_soon_max: SCALARS.map(unused),
+            used_by_runs_max: [Milli::ZERO; 4],
+            availability: OnceCell::new(),
         }
     }
 
@@ -111,22 +109,23 @@ impl<'a> Node<'a> {
     /// # Errors
     /// The first requirement that is not met.
     pub fn check(&self, shape: &Shape<'_>) -> Result<(), Mismatch> {
-        let room = self.room_at(Horizon::Soon);
+        let room = self.unclaimed_room(Horizon::Soon);
         let port_seed = 0;
         shape.fit(self.agent, self.host, &room, port_seed).map(drop)
     }
 
     /// False if a task of these [`SCALARS`] certainly has no room.
-    pub(crate) fn may_hold(&self, amounts: &[Milli; 4], horizon: Horizon) -> bool {
+    pub(crate) fn may_have_room(&self, amounts: &[Milli; 4], horizon: Horizon) -> bool {
         (0..SCALARS.len()).all(|index| match horizon {
-            Horizon::Now | Horizon::Soon => amounts[index] <= self.bounds[index],
-            Horizon::AfterJobs => amounts[index] <= self.bounds[index] + self.run_bounds[index],
+            Horizon::Now | Horizon::Soon => amounts[index] <= self.free_soon_max[index],
+            Horizon::AfterJobs => {
+                amounts[index] <= self.free_soon_max[index] + self.used_by_runs_max[index]
+            }
         })
     }
 
-    /// Its room, including what is claimed.
     pub(crate) fn room_with_claims(&self, horizon: Horizon) -> Resources {
-        let room = self.room();
+        let room = self.availability();
         match horizon {
             Horizon::Now => room.idle.clone(),
             Horizon::Soon => room.free_soon.clone(),
@@ -134,15 +133,15 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Its room outside assured claims.
-    pub(crate) fn room_at(&self, horizon: Horizon) -> Resources {
-        self.room_with_claims(horizon).less(&self.room().claimed)
+    pub(crate) fn unclaimed_room(&self, horizon: Horizon) -> Resources {
+        self.room_with_claims(horizon)
+            .less(&self.availability().claimed)
     }
 
-    pub(crate) fn room(&self) -> &Availability {
-        self.room.get_or_init(|| {
+    pub(crate) fn availability(&self) -> &NodeAvailability {
+        self.availability.get_or_init(|| {
             let free_soon = self.agent.total.less(&self.agent.allocated).non_shared();
-            Availability {
+            NodeAvailability {
                 idle: free_soon.less(&self.agent.offered),
                 free_soon,
                 used_by_runs: Resources::new(),
@@ -152,27 +151,13 @@ impl<'a> Node<'a> {
         })
     }
 
-    pub(super) fn room_mut(&mut self) -> &mut Availability {
-        self.room();
-        self.room.get_mut().expect("it was just computed")
+    pub(super) fn availability_mut(&mut self) -> &mut NodeAvailability {
+        self.availability();
+        self.availability.get_mut().expect("it was just computed")
     }
 
     pub(crate) fn has_reservations(&self) -> bool {
         let mut keys = self.agent.total.iter();
         keys.any(|(key, _)| !key.reservations.is_empty())
-    }
-}
-
-/// Adds the [`SCALARS`] of resources to bounds.
-pub(super) fn raise(bounds: &mut [Milli; 4], resources: &Resources) {
-    for (bound, name) in bounds.iter_mut().zip(SCALARS) {
-        *bound += resources.scalar(name);
-    }
-}
-
-/// Undoes [`raise`].
-pub(super) fn lower(bounds: &mut [Milli; 4], resources: &Resources) {
-    for (bound, name) in bounds.iter_mut().zip(SCALARS) {
-        *bound = *bound - resources.scalar(name);
     }
 }

@@ -40,59 +40,60 @@ impl fmt::Display for PoolName<'_> {
     }
 }
 
-/// The precedence of a pool. The greater class is served first; within a class, fair shares decide.
+/// The precedence of a pool. The greater is served first; among equals, fair shares decide.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Class {
+pub(crate) struct PoolPrecedence {
     pub(crate) is_below_guarantee: bool,
     pub(crate) priority: u32,
 }
 
 /// The configuration and use of one pool. Amounts are those that count against quotas.
 #[derive(Debug, Default)]
-pub(crate) struct Account {
+pub(crate) struct PoolAccount {
     pub(crate) policy: PoolPolicy,
     pub(crate) quota: Quota,
     pub(crate) weight: Milli,
-    /// What it will use soon. That includes resources that are firmly claimed for its apps and runs or
+    /// The use once pending kills have ended. It includes resources that are set aside for its apps and runs or
     /// offered to them, and excludes tasks that are being killed.
-    pub(crate) used: Quantities,
-    /// The offers that are not included in `used`.
+    pub(crate) used_soon: Quantities,
+    /// The offers that are not included in `used_soon`.
     pub(crate) offered: Quantities,
     /// Its tasks that are being killed.
     pub(crate) ending: Quantities,
-    /// The part of `used` that returns when all runs have ended.
+    /// The part of `used_soon` that returns when all runs have ended.
     pub(crate) used_by_runs: Quantities,
-    /// The part of `used` that preemptible runs have on agents where other tasks could take their
+    /// The part of `used_soon` that preemptible runs have on agents where other tasks could take their
     /// place.
     pub(crate) preemptible: Quantities,
     /// Whether others may borrow its unused guarantee now.
     pub(crate) lends: bool,
 }
 
-impl Account {
+impl PoolAccount {
     pub(super) fn new(state: &State, pool: PoolName<'_>) -> Self {
         let consumed = state.consumed_quota(pool.as_str());
         Self {
             policy: state.policy_of(pool.as_str()),
             quota: state.quota_of(pool.as_str()),
             weight: state.weight_of(pool.as_str()),
-            used: consumed.without_offers(),
+            used_soon: consumed.without_offers(),
             offered: consumed.offered,
             ..Self::default()
         }
     }
 
-    /// The unused part of its guarantee.
     pub(crate) fn unused_guarantee(&self) -> Quantities {
-        self.quota.guarantees.less(&self.used)
+        self.quota.guarantees.less(&self.used_soon)
     }
 
-    /// Its precedence. It is below its guarantee only if that holds for each guaranteed resource.
-    pub(crate) fn class(&self) -> Class {
+    /// A pool is below its guarantee only if that holds for each guaranteed resource.
+    pub(crate) fn precedence(&self) -> PoolPrecedence {
         let guarantees = &self.quota.guarantees;
-        Class {
+        PoolPrecedence {
             is_below_guarantee: !guarantees.is_empty()
-                && guarantees.iter().all(|(name, it)| self.used.get(name) < it),
+                && guarantees
+                    .iter()
+                    .all(|(name, it)| self.used_soon.get(name) < it),
             priority: self.policy.priority,
         }
     }
@@ -102,15 +103,15 @@ impl Account {
     pub(crate) fn excess_over_limits(&self) -> Quantities {
         let limits = self.quota.limits.iter();
         limits
-            .map(|(name, limit)| (name.clone(), self.used.get(name) - *limit))
+            .map(|(name, limit)| (name.clone(), self.used_soon.get(name) - *limit))
             .collect()
     }
 
     /// Whether its limits allow these further amounts.
-    pub(crate) fn allows(&self, amounts: &Quantities) -> bool {
+    pub(crate) fn limits_allow(&self, amounts: &Quantities) -> bool {
         amounts.iter().all(|(name, amount)| {
             let limit = self.quota.limits.get(name);
-            limit.is_none_or(|it| self.used.get(name) + amount <= *it)
+            limit.is_none_or(|it| self.used_soon.get(name) + amount <= *it)
         })
     }
 }

@@ -1,33 +1,25 @@
-//! The first step of a turn: the launch of one task in room that is there now.
+//! The first step of a turn: the launch of one task on the best node that has room now. The plan
+//! offers exactly the task's resources to the built-in framework of apps or of jobs.
 //!
-//! A turn serves the *head* of a lane, which is its first demand. The best node with room is booked
-//! in the model, and the plan offers exactly those resources to the demand's engine. *Siblings* are
-//! instances of the same app, which are spread over the agents.
-//!
-//! A *demand* is the tasks that one app or run lacks, a *lane* is a queue of similar demands, and
-//! its *engine* is the built-in framework that launches them. A *node* is an agent, and its *room*
-//! is its unused resources. The *allowance* is what quotas let a pool take beyond its current use.
-//!
-//! `lane` is an index into `queue.contenders`. A contender has one *choice* for each role that it may run in, with the
-//! *shape* of its tasks (what each needs of an agent), and a `misfit` if they are known to fit no agent.
+//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
 
 use regency_resources::Resources;
 use regency_state::charged;
 
-use super::queue::RoleChoice;
-use super::{OFFER_PATIENCE, Pass, continue_timer};
-use crate::allowance::Allowance;
-use crate::cluster::{Cluster, PoolName};
-use crate::demand::VolumeDemand;
-use crate::placement::{Access, PORT_STRIDE};
-use crate::ranking::{NodeQueue, NodeRank};
+use super::lane::OpenRole;
+use super::memory::continue_timer;
+use super::queue::LaneIndex;
+use super::{OFFER_WAIT_MAX, Pass};
+use crate::cluster::{Cluster, NodeIndex, PoolName};
+use crate::placement::PORT_STRIDE;
+use crate::ranking::{NodeQueue, NodeRank, NodeRejection};
+use crate::remaining_quota::RemainingQuota;
+use crate::room_rules::RoomRules;
 use crate::shape::{Shape, quantities};
 
-/// A seed decides which free ports a task takes. This prime moves the seeds of different passes apart, as `PORT_STRIDE`
-/// does for the launches of one pass.
+/// A seed decides which free ports a task takes. This prime moves the seeds of different passes apart, as
+/// `PORT_STRIDE` does for the launches of one pass.
 const SEED_MULTIPLIER: u64 = 7919;
-/// For ranking a node: each launch is booked immediately, so the model counts all placed tasks.
-const NO_UNCOUNTED_TASKS: usize = 0;
 
 pub(super) enum LaunchResult {
     Launched,
@@ -37,129 +29,118 @@ pub(super) enum LaunchResult {
 }
 
 impl<'a> Pass<'_, 'a> {
-    /// Launches one task of the head of a lane on the best node that has room now.
-    pub(super) fn launch(&mut self, lane: usize, role: &'a str) -> LaunchResult {
-        let access = self.access(lane).now();
-        let contender = &mut self.queue.contenders[lane];
-        let may_fit = contender
-            .choice(role)
-            .is_some_and(|choice| choice.misfit.is_none());
-        // Some demands, such as gangs, must first have their room kept by a claim, in the next step of the turn.
-        if contender.needs_claim() || !may_fit {
-            return LaunchResult::NoRoom;
-        }
-        let allowance = Allowance::new(&self.cluster, PoolName::from_role(role), access);
-        let is_allowed = allowance.check(&quantities(contender.amounts)).is_ok();
-        // A pool without allowance can still use reserved resources.
-        if !is_allowed && self.cluster.reserved_nodes().is_empty() {
-            return LaunchResult::NoRoom;
-        }
-        contender.prepare(&self.cluster);
-        // A lane with several roles needs a claim, so here the only choice is that of `role`.
-        let (Some(head), Some(choice)) = (&contender.head, contender.choices.first_mut()) else {
+    /// Launches one task of a lane's current demand.
+    pub(super) fn launch(&mut self, lane_index: LaneIndex, role: &'a str) -> LaunchResult {
+        let best = self.search_node_for_launch(lane_index, role);
+        let Some((node_index, resources)) = best else {
             return LaunchResult::NoRoom;
         };
-        let search = NodeSearch {
-            cluster: &self.cluster,
-            access,
-            allowance: &allowance,
-            is_reserved_only: !is_allowed,
-            failed_on: head.failed_on,
-            seed: self
-                .seed
-                .wrapping_mul(SEED_MULTIPLIER)
-                .wrapping_add(self.decisions.n_launches as u64 * PORT_STRIDE),
-        };
-        let Some((node, resources)) = search.best(choice) else {
+        let lane = &self.queue.lanes[lane_index];
+        let (Some(demand), Some(open_role)) = (&lane.current_demand, lane.open_roles.first())
+        else {
             return LaunchResult::NoRoom;
         };
-        // A node with fewer siblings is worth a short wait for its offers to return.
-        if let Some(shape) = &choice.shape
-            && let Some(fewest) = choice.fewest_offered_siblings
-            && fewest
-                < NodeRank::new(&self.cluster.nodes[node], shape, None, NO_UNCOUNTED_TASKS)
-                    .n_siblings
+        // A node with fewer instances of the app is worth a short wait for its offers to return.
+        let node = &self.cluster.nodes[node_index];
+        if let Some(shape) = &open_role.shape
+            && let Some(fewest_instances) = open_role.fewest_instances_on_offered_node
+            && fewest_instances < shape.n_instances_on(&node.agent.id)
         {
-            let timers = &mut self.memory.timers.spreading;
             let wait_time = continue_timer(
-                &self.previous_timers.spreading,
-                timers,
-                &head.owner,
+                &self.previous_timers.waits_for_better_agent,
+                &mut self.memory.timers.waits_for_better_agent,
+                &demand.owner,
                 self.now,
             );
-            // `hostname:GROUP_BY` keeps the counts even among the hosts that have an instance. If the better host is
-            // one of them, the wait has no time limit.
-            let must_keep_hosts_even = || shape.is_spread_over_hosts() && fewest > 0;
-            if wait_time < OFFER_PATIENCE || must_keep_hosts_even() {
+            // `hostname:GROUP_BY` keeps the counts even among the hosts that have an instance. If the
+            // better host is one of them, the wait has no time limit.
+            let must_keep_hosts_even = shape.is_spread_over_hosts() && fewest_instances > 0;
+            if wait_time < OFFER_WAIT_MAX || must_keep_hosts_even {
                 return LaunchResult::BetterAgentOffered;
             }
         }
         let n_tasks = 1;
         self.decisions
-            .launch(&head.owner, role, node, &resources, n_tasks);
-        self.count_launch(lane, role, node, &resources);
-        let head = self.queue.contenders[lane].head.as_ref();
-        if head.is_some_and(|it| it.count == 0) {
-            self.queue.advance(lane);
+            .add_offer(&demand.owner, role, node_index, &resources, n_tasks);
+        self.count_launch(lane_index, role, node_index, &resources);
+        let remaining = self.queue.lanes[lane_index].current_demand.as_ref();
+        if remaining.is_some_and(|demand| demand.count == 0) {
+            self.queue.advance_to_next_demand(lane_index);
         }
         LaunchResult::Launched
     }
 
-    /// Counts one task of the head of a lane as launched.
+    /// The best node on which one task can launch now, and the resources that the task takes there.
+    fn search_node_for_launch(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+    ) -> Option<(NodeIndex, Resources)> {
+        let rules = self.room_rules(lane_index).for_launch();
+        let lane = &mut self.queue.lanes[lane_index];
+        let fits_nowhere = lane.open_role(role)?.fits_nowhere_at.is_some();
+        if fits_nowhere || lane.must_claim_before_launch() {
+            return None;
+        }
+        let remaining_quota = RemainingQuota::new(&self.cluster, PoolName::from_role(role), rules);
+        // A pool without quota can still use reserved resources.
+        let is_reserved_only = remaining_quota.check(&quantities(lane.amounts)).is_err();
+        if is_reserved_only && self.cluster.nodes_with_reservations().is_empty() {
+            return None;
+        }
+        lane.build_shapes(&self.cluster);
+        let search = NodeSearch {
+            cluster: &self.cluster,
+            rules,
+            remaining_quota: &remaining_quota,
+            is_reserved_only,
+            failed_on: lane.current_demand.as_ref()?.failed_on,
+            seed: self
+                .seed
+                .wrapping_mul(SEED_MULTIPLIER)
+                .wrapping_add(self.decisions.n_launches as u64 * PORT_STRIDE),
+        };
+        // A lane with several roles must claim before it launches, so `role` is the only one.
+        search.find_best(lane.open_roles.first_mut()?)
+    }
+
+    /// Counts one task of a lane's current demand as launched.
     pub(super) fn count_launch(
         &mut self,
-        lane: usize,
+        lane_index: LaneIndex,
         role: &'a str,
-        node: usize,
+        node_index: NodeIndex,
         resources: &Resources,
     ) {
-        let contender = &mut self.queue.contenders[lane];
-        self.cluster.launch(contender.tenant(role), node, resources);
-        contender.count_task(&self.cluster, node, resources);
-        if let Some(head) = &mut contender.head {
-            head.count -= 1;
+        let lane = &mut self.queue.lanes[lane_index];
+        self.cluster
+            .count_launched_task(lane.consumer(role), node_index, resources);
+        lane.add_task_to_shapes(&self.cluster, node_index, resources);
+        if let Some(demand) = &mut lane.current_demand {
+            demand.count -= 1;
         }
-        self.charge(lane, role, node, resources);
+        self.add_to_fair_shares(lane_index, role, node_index, resources);
     }
 
     /// Counts one task of a lane towards the shares of its role and its submitter.
-    pub(super) fn charge(&mut self, lane: usize, role: &str, node: usize, resources: &Resources) {
-        let contender = &self.queue.contenders[lane];
-        if contender.is_run() {
-            *self.queue.n_running.entry(contender.submitter).or_default() += 1;
+    pub(super) fn add_to_fair_shares(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &str,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        let lane = &self.queue.lanes[lane_index];
+        if lane.is_run() {
+            *self.queue.n_running.entry(lane.submitter).or_default() += 1;
         }
-        let engine = contender.head.as_ref().map(|it| it.owner.framework());
-        if let Some(framework) = engine.and_then(|it| it.current(self.cluster.state)) {
-            let agent = &self.cluster.nodes[node].agent.id;
-            self.turns.charge(&framework.id, role, agent, resources);
-        }
-    }
-
-    /// Offers volumes to the service engine so that it can destroy them. If an outside framework
-    /// holds an offer of them, awaits that offer.
-    pub(super) fn offer_volumes(&mut self, volumes: &VolumeDemand<'a>) {
-        let cluster = &mut self.cluster;
-        let Some(node_index) = cluster.usable_node_of(volumes.agent) else {
-            return;
-        };
-        let node = &cluster.nodes[node_index];
-        if node.is_attached && node.room().idle.contains(volumes.resources) {
-            cluster.take_idle(node_index, volumes.resources);
-            self.turns
-                .withhold(volumes.role, volumes.agent, volumes.resources);
-            let n_tasks = 0;
-            self.decisions.launch(
-                &volumes.owner,
-                volumes.role,
-                node_index,
-                volumes.resources,
-                n_tasks,
-            );
-        } else if cluster
-            .outside_offers(node_index)
-            .any(|it| it.resources.contains(volumes.resources))
-        {
-            self.await_node(node_index);
+        let engine = lane
+            .current_demand
+            .as_ref()
+            .map(|demand| demand.owner.framework());
+        if let Some(framework) = engine.and_then(|engine| engine.current(self.cluster.state)) {
+            let agent = &self.cluster.nodes[node_index].agent.id;
+            self.allocator.charge(&framework.id, role, agent, resources);
         }
     }
 }
@@ -167,9 +148,9 @@ impl<'a> Pass<'_, 'a> {
 /// The search for the best node on which one task has room now.
 struct NodeSearch<'s, 'a> {
     cluster: &'s Cluster<'a>,
-    access: Access<'s>,
-    allowance: &'s Allowance,
-    /// Whether the pool's allowance is exhausted, so that only reserved resources can be used.
+    rules: RoomRules<'s>,
+    remaining_quota: &'s RemainingQuota,
+    /// Whether the pool's remaining quota is exhausted, so that only reserved resources can be used.
     is_reserved_only: bool,
     /// The agent on which the same work has just failed, and which therefore ranks lower.
     failed_on: Option<&'s str>,
@@ -177,60 +158,58 @@ struct NodeSearch<'s, 'a> {
 }
 
 impl<'a> NodeSearch<'_, 'a> {
-    /// The best node, and the resources that the task takes there. Also notes in `choice` the fewest siblings on a node
-    /// that fails only because its room is offered to outside frameworks (those that are not built in).
-    fn best(&self, choice: &mut RoleChoice<'a>) -> Option<(usize, Resources)> {
+    /// The best node, and the resources that the task takes there. On the way, it updates
+    /// `open_role.fewest_instances_on_offered_node`.
+    fn find_best(&self, open_role: &mut OpenRole<'a>) -> Option<(NodeIndex, Resources)> {
         let cluster = self.cluster;
-        let shape = choice.shape.as_ref()?;
-        let pool = PoolName::from_role(choice.role);
-        let rank = |node_index: usize| {
-            NodeRank::new(
-                &cluster.nodes[node_index],
-                shape,
-                self.failed_on,
-                NO_UNCOUNTED_TASKS,
-            )
+        let shape = open_role.shape.as_ref()?;
+        let pool = PoolName::from_role(open_role.role);
+        let rank = |node_index: NodeIndex| {
+            NodeRank::new(&cluster.nodes[node_index], shape, self.failed_on)
         };
-        let queue = choice.nodes.get_or_insert_with(|| {
+        let queue = open_role.ranked_nodes.get_or_insert_with(|| {
             if self.is_reserved_only {
-                let nodes = cluster.reserved_nodes().iter().copied();
-                NodeQueue::new(cluster.candidates(nodes, shape, self.access), rank)
+                let nodes = cluster.nodes_with_reservations().iter().copied();
+                NodeQueue::new(cluster.candidate_nodes(nodes, shape, self.rules), rank)
             } else {
                 let nodes = 0..cluster.nodes.len();
-                NodeQueue::new(cluster.candidates(nodes, shape, self.access), rank)
+                NodeQueue::new(cluster.candidate_nodes(nodes, shape, self.rules), rank)
             }
         });
-        queue.best(shape, rank, |node_index| {
-            let room = cluster.room(node_index, pool, self.access);
+        queue.find_best(shape, rank, |node_index| {
+            let room = cluster.usable_room(node_index, pool, self.rules);
             let fit = cluster.fit(node_index, shape, &room, self.seed);
             let is_app = shape.instances.is_some();
-            if fit.is_err() && is_app && self.has_offered_room(node_index, choice.role, shape) {
-                let n_siblings = rank(node_index).n_siblings;
-                let fewest = choice.fewest_offered_siblings.get_or_insert(n_siblings);
-                *fewest = n_siblings.min(*fewest);
+            if fit.is_err() && is_app && self.has_offered_room(node_index, open_role.role, shape) {
+                let n_app_instances = rank(node_index).n_app_instances;
+                let fewest = open_role
+                    .fewest_instances_on_offered_node
+                    .get_or_insert(n_app_instances);
+                *fewest = n_app_instances.min(*fewest);
             }
             let resources = fit?;
-            // The error `None` rejects the node for lack of quota, not for a mismatch of its agent.
-            self.allowance
+            self.remaining_quota
                 .check(&charged(&resources))
-                .map_err(|_| None)?;
+                .map_err(|_| NodeRejection::Quota)?;
             Ok(resources)
         })
     }
 
     /// Whether a task would have room on a node if the offers to outside frameworks returned.
-    fn has_offered_room(&self, node_index: usize, role: &str, shape: &Shape<'_>) -> bool {
+    fn has_offered_room(&self, node_index: NodeIndex, role: &str, shape: &Shape<'_>) -> bool {
         let cluster = self.cluster;
-        let mut offered = cluster.nodes[node_index].room().newly_offered.clone();
+        let mut offered = cluster.nodes[node_index]
+            .availability()
+            .newly_offered
+            .clone();
         for offer in cluster.outside_offers(node_index) {
             offered += &offer.resources;
         }
         if offered.is_empty() {
             return false;
         }
-        let room = cluster.room(node_index, PoolName::from_role(role), self.access) + offered;
-        let port_seed = 0;
-        cluster.fit(node_index, shape, &room, port_seed).is_ok()
+        let room = cluster.usable_room(node_index, PoolName::from_role(role), self.rules) + offered;
+        cluster.task_fits(node_index, shape, &room)
     }
 }
 

@@ -1,15 +1,13 @@
-//! The candidates for preemption: which victims may be killed, and in which order.
-//!
-//! A *victim* is a preemptible task of a job, or a whole gang, named by its index in
-//! `attempts.victims`. A *demand* is the tasks that an app or run lacks, and the *scarce* resources
-//! are those that it is short of. A *pool* is a top-level role, which may have a *guarantee*.
+//! The candidates for preemption: which *victims* (tasks of jobs, or whole gangs) may be killed for a
+//! *demand* (the tasks that an app or run lacks). The *scarce* resources are those that the demand lacks.
 //!
 //! A victim is a candidate if the demand outranks it and no guarantee protects it. First go those
 //! whose pool keeps its guarantee without them, then the lowest priority, then the youngest.
 
 use std::cmp::Reverse;
 
-use crate::cluster::{Cluster, PoolName};
+use super::Justification;
+use crate::cluster::{Cluster, PoolName, VictimIndex};
 
 /// The place of a victim in the order of preemption. The fields are compared in order, and the
 /// lowest rank is killed first.
@@ -24,35 +22,38 @@ struct VictimRank {
 }
 
 impl Cluster<'_> {
-    /// False if a demand can certainly preempt nobody. `priority` is that of a run, or `None` for an app.
-    pub(crate) fn has_victims_for(&self, pool: PoolName<'_>, priority: Option<u8>) -> bool {
+    /// False if a demand can certainly preempt nobody. `run_priority` is `None` for an app.
+    pub(crate) fn has_victims_for(&self, pool: PoolName<'_>, run_priority: Option<u8>) -> bool {
         // The best case is assumed: the demand stays within the guarantee, if its pool has one.
-        let has_guarantee = !self.account(pool).quota.guarantees.is_empty();
+        let justification = if self.account(pool).quota.guarantees.is_empty() {
+            Justification::Priority
+        } else {
+            Justification::Guarantee
+        };
         (0..self.attempts.victims.len()).any(|victim| {
-            !self.attempts.victims[victim].is_chosen
-                && self.is_outranked_by(victim, pool, priority, has_guarantee)
+            !self.attempts.victims[victim].counts_as_killed
+                && self.is_outranked_by(victim, pool, run_priority, justification)
         })
     }
 
-    /// Whether priorities and prices let a demand of `pool` preempt a victim. With
-    /// `is_for_guarantee` the demand stays within its pool's guarantee, and so outranks all other
-    /// pools.
+    /// Whether priorities and prices let a demand of `pool` preempt a victim.
     pub(super) fn is_outranked_by(
         &self,
-        victim: usize,
+        victim: VictimIndex,
         pool: PoolName<'_>,
-        priority: Option<u8>,
-        is_for_guarantee: bool,
+        run_priority: Option<u8>,
+        justification: Justification,
     ) -> bool {
         let victim = &self.attempts.victims[victim];
         let policy = || self.account(pool).policy;
         if victim.pool == pool {
             // An app has no priority, and goes before all runs.
-            let goes_first = priority.is_none_or(|priority| priority > victim.priority);
+            let goes_first = run_priority.is_none_or(|run_priority| run_priority > victim.priority);
             // In a pool with a price, work never preempts other work of that pool.
             goes_first && policy().pricing.is_none()
         } else {
-            is_for_guarantee || self.account(victim.pool).policy.priority < policy().priority
+            justification == Justification::Guarantee
+                || self.account(victim.pool).policy.priority < policy().priority
         }
     }
 
@@ -60,7 +61,7 @@ impl Cluster<'_> {
     /// guarantee.
     pub(super) fn is_unprotected(
         &self,
-        victim: usize,
+        victim: VictimIndex,
         own_pool: PoolName<'_>,
         scarce: &[String],
     ) -> bool {
@@ -70,8 +71,9 @@ impl Cluster<'_> {
         if victim.pool == own_pool || guarantee.is_empty() {
             return true;
         }
-        self.contested_resources(victim.pool, scarce)
-            .any(|name| victim.amounts.has(name) && account.used.get(name) > guarantee.get(name))
+        self.contested_resources(victim.pool, scarce).any(|name| {
+            victim.amounts.has(name) && account.used_soon.get(name) > guarantee.get(name)
+        })
     }
 
     /// The resources in which the use of `pool` is compared with its guarantee: the scarce ones that some pool is
@@ -99,11 +101,11 @@ impl Cluster<'_> {
         &self,
         for_pool: PoolName<'_>,
         scarce: &[String],
-        is_eligible: impl Fn(usize) -> bool,
-    ) -> Vec<usize> {
+        is_eligible: impl Fn(VictimIndex) -> bool,
+    ) -> Vec<VictimIndex> {
         let victims = &self.attempts.victims;
-        let mut candidates: Vec<usize> = (0..victims.len())
-            .filter(|index| !victims[*index].is_chosen && is_eligible(*index))
+        let mut candidates: Vec<VictimIndex> = (0..victims.len())
+            .filter(|index| !victims[*index].counts_as_killed && is_eligible(*index))
             .collect();
         candidates.sort_by_cached_key(|index| {
             let victim = &victims[*index];
@@ -111,7 +113,7 @@ impl Cluster<'_> {
             let breaks_guarantee = victim.pool != for_pool
                 && !account.quota.guarantees.is_empty()
                 && self.contested_resources(victim.pool, scarce).any(|name| {
-                    let rest = account.used.get(name) - victim.amounts.get(name);
+                    let rest = account.used_soon.get(name) - victim.amounts.get(name);
                     victim.amounts.has(name) && rest < account.quota.guarantees.get(name)
                 });
             let rank = VictimRank {
@@ -131,17 +133,21 @@ impl Cluster<'_> {
     /// for which it is killed.
     pub(super) fn describe_rule(
         &self,
-        victim: usize,
+        victim: VictimIndex,
         pool: PoolName<'_>,
-        priority: Option<u8>,
-        is_for_guarantee: bool,
+        run_priority: Option<u8>,
+        justification: Justification,
     ) -> String {
         let victim = &self.attempts.victims[victim];
-        match (victim.pool == pool, priority) {
-            (true, Some(it)) => format!("whose priority {it} is above {}", victim.priority),
-            (true, None) => "which comes before the jobs of its pool".to_owned(),
-            _ if is_for_guarantee => format!("which is within the guarantee of pool '{pool}'"),
-            _ => format!(
+        if victim.pool == pool {
+            return match run_priority {
+                Some(priority) => format!("whose priority {priority} is above {}", victim.priority),
+                None => "which comes before the jobs of its pool".to_owned(),
+            };
+        }
+        match justification {
+            Justification::Guarantee => format!("which is within the guarantee of pool '{pool}'"),
+            Justification::Priority => format!(
                 "whose pool '{pool}' has a higher priority than '{}'",
                 victim.pool
             ),

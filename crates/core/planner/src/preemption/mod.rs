@@ -1,36 +1,29 @@
-//! The choice of the attempts to preempt: for a demand, for a lowered limit, or for a guarantee
-//! that an outside framework wants back.
+//! The choice of the tasks of jobs to preempt for a waiting app or run.
 //!
-//! An *attempt* is one task of a job's run, and a *victim* is an attempt or a whole gang that may be
-//! killed. A *demand* is the tasks that an app or run lacks. A *pool* is a top-level role.
+//! A *victim* is one task, or a whole gang, that may be killed. Guarantees are compared only in the
+//! *scarce* resources: those that the waiting work lacks.
 //!
-//! Guarantees are compared only in the *scarce* resources: those that the demand lacks. Victims are
-//! named by their index in `attempts.victims`. `count_as_killed` frees their resources in the planner's
-//! model, and `spare` takes that back. *Room* is unused resources, and an *outside* framework is one
-//! that is not built in.
-//!
-//! | file | job |
+//! | module | job |
 //! |---|---|
-//! | this one | preemption for a demand, whose tasks are given as a *request* |
+//! | `scarcity` | which resources are scarce |
 //! | `candidates` | which victims may be killed, and in which order |
 //! | `search` | which of those candidates a request needs |
-//! | `shedding` | preemption without a demand, for a limit or an outside framework |
+//! | `for_quotas` | preemption for a lowered limit, or for the guarantee of a framework |
 
 mod candidates;
+mod for_quotas;
+mod scarcity;
 mod search;
-mod shedding;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use regency_resources::Milli;
 use regency_types::TaskId;
-use regency_workload::fit::SCALARS;
 
-use crate::allowance::Allowance;
-use crate::cluster::Cluster;
-use crate::demand::Owner;
-use crate::placement::{Access, Placement, QuotaRules, Request};
+use crate::cluster::{Cluster, VictimIndex};
+use crate::owner::Owner;
+use crate::placement::{Placement, PlacementRequest};
+use crate::room_rules::RoomRules;
 
 /// The maximum number of tasks that are killed for one request. One log entry must hold all the kills.
 const TASKS_MAX: usize = 2_000;
@@ -49,67 +42,56 @@ pub struct Preemption {
 }
 
 /// Victims by their index in the model, each with the rule that allows its kill.
-pub(crate) type Kills = Vec<(usize, String)>;
+pub(crate) type Kills = Vec<(VictimIndex, String)>;
+
+/// What entitles work to preempt.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Justification {
+    /// The work stays within its pool's guarantee, and so may preempt in pools of any priority.
+    Guarantee,
+    Priority,
+}
 
 /// One way to make room for a request.
-struct PreemptionOption {
-    /// Whether the guarantee of the request's pool justifies the kills, rather than priority alone.
-    is_for_guarantee: bool,
-    victims: Vec<usize>,
+struct VictimSet {
+    justification: Justification,
+    victims: Vec<VictimIndex>,
     /// Where the tasks fit once the victims have ended.
     placement: Placement,
 }
 
 impl<'a> Cluster<'a> {
     /// Chooses the victims that make room for a request, and counts them as killed. Returns `None` if
-    /// preemption cannot make room. `priority` is that of a run in its pool, and `None` for an app.
+    /// preemption cannot make room. `run_priority` is `None` for an app.
     pub(crate) fn preempt_for(
         &mut self,
-        request: Request<'_, 'a>,
-        priority: Option<u8>,
-        access: Access<'_>,
+        request: PlacementRequest<'_, 'a>,
+        run_priority: Option<u8>,
+        rules: RoomRules<'_>,
     ) -> Option<(Kills, Placement)> {
         let pool = request.pool();
-        if !self.has_victims_for(pool, priority) {
+        if !self.has_victims_for(pool, run_priority) {
             return None;
         }
-        let scarce = self.scarce_resources(request, access);
+        let scarce = self.scarce_resources(request, rules);
         let has_guarantee = !self.account(pool).quota.guarantees.is_empty();
         let mut options = Vec::new();
-        // A demand that stays within its pool's guarantee may preempt in pools of any priority.
-        // That is tried first, and then preemption by priority alone.
-        for is_for_guarantee in [true, false] {
-            if is_for_guarantee && !has_guarantee {
+        for justification in [Justification::Guarantee, Justification::Priority] {
+            if justification == Justification::Guarantee && !has_guarantee {
                 continue;
             }
-            let candidates = self.victims_in_order(pool, &scarce, |victim| {
-                self.is_outranked_by(victim, pool, priority, is_for_guarantee)
-                    && self.is_unprotected(victim, pool, &scarce)
-            });
-            let access = Access {
-                bound_by_guarantee: is_for_guarantee.then_some(&scarce[..]),
-                ..access
-            };
-            let Some((victims, placement)) =
-                self.choose_sparing_guarantees(&candidates, &scarce, request, access)
+            let Some(option) =
+                self.find_victim_set(request, run_priority, rules, &scarce, justification)
             else {
                 continue;
             };
-            // Choosing has counted the victims as killed. That is taken back until the best option is known.
-            self.spare(&victims);
-            if !self.fits_one_entry(&victims) {
-                continue;
-            }
-            // Victims in the demand's own pool may serve only to get back within the guarantee.
+            // Victims in the request's own pool may serve only to get back within the guarantee.
             // Preemption by priority may then need fewer, so it is tried too.
-            let has_own_victims = victims
+            let has_own_victims = option
+                .victims
                 .iter()
-                .any(|it| self.attempts.victims[*it].pool == pool);
-            options.push(PreemptionOption {
-                is_for_guarantee,
-                victims,
-                placement,
-            });
+                .any(|victim| self.attempts.victims[*victim].pool == pool);
+            options.push(option);
             if !has_own_victims {
                 break;
             }
@@ -121,63 +103,54 @@ impl<'a> Cluster<'a> {
         self.count_as_killed(&best.victims);
         let mut kills = Kills::with_capacity(best.victims.len());
         for victim in best.victims {
-            let rule = self.describe_rule(victim, pool, priority, best.is_for_guarantee);
+            let rule = self.describe_rule(victim, pool, run_priority, best.justification);
             kills.push((victim, rule));
         }
         Some((kills, best.placement))
     }
 
-    /// The names of the scalar resources that a request lacks: those that quotas deny to its pool
-    /// and, if it fits on no agents, those that run out first on the agents that have victims.
-    fn scarce_resources(&self, request: Request<'_, 'a>, access: Access<'_>) -> Vec<String> {
-        let amounts = request.shape.amounts_with_new_volumes();
-        let allowance = Allowance::new(self, request.pool(), access);
-        let needed = || {
-            SCALARS
-                .into_iter()
-                .zip(amounts)
-                .filter(|(_, it)| !it.is_zero())
+    /// The victims that make room under one justification. The model is the same afterwards.
+    fn find_victim_set(
+        &mut self,
+        request: PlacementRequest<'_, 'a>,
+        run_priority: Option<u8>,
+        rules: RoomRules<'_>,
+        scarce: &[String],
+        justification: Justification,
+    ) -> Option<VictimSet> {
+        let pool = request.pool();
+        let candidates = self.victims_in_order(pool, scarce, |victim| {
+            self.is_outranked_by(victim, pool, run_priority, justification)
+                && self.is_unprotected(victim, pool, scarce)
+        });
+        let justified_rules = RoomRules {
+            within_own_guarantee_of: match justification {
+                Justification::Guarantee => Some(scarce),
+                Justification::Priority => None,
+            },
+            ..rules
         };
-        let total = |per_task: Milli| Milli(per_task.0.saturating_mul(request.required as i64));
-        let mut scarce: BTreeSet<&str> = needed()
-            .filter(|(name, per_task)| allowance.is_short_of(name, total(*per_task)))
-            .map(|(name, _)| name)
-            .collect();
-        let ignoring_quotas = Access {
-            quota: QuotaRules::None,
-            ..access
-        };
-        if self.place(request.smallest(), ignoring_quotas).is_err() {
-            let tasks = self.attempts.victims.iter().flat_map(|it| &it.tasks);
-            let nodes: BTreeSet<usize> = tasks.filter_map(|it| self.node_of(&it.agent)).collect();
-            for node_index in nodes {
-                let room_after_jobs = self.room(node_index, request.pool(), access.after_jobs());
-                let port_seed = 0;
-                let could_ever_fit = self
-                    .fit(node_index, request.shape, &room_after_jobs, port_seed)
-                    .is_ok();
-                if !could_ever_fit {
-                    continue;
-                }
-                // On this node, the scarce scalars are those that suffice for the fewest tasks.
-                let room = self.room(node_index, request.pool(), access);
-                let n_fitting = |(name, per_task): (&str, Milli)| room.scalar(name).0 / per_task.0;
-                let fewest = needed().map(n_fitting).min();
-                let scarcest = needed().filter(|it| Some(n_fitting(*it)) == fewest);
-                scarce.extend(scarcest.map(|(name, _)| name));
-            }
+        let (victims, placement) =
+            self.choose_sparing_guarantees(&candidates, scarce, request, justified_rules)?;
+        self.undo_kills(&victims);
+        if !self.kills_fit_one_log_entry(&victims) {
+            return None;
         }
-        scarce.into_iter().map(str::to_owned).collect()
+        Some(VictimSet {
+            justification,
+            victims,
+            placement,
+        })
     }
 
     /// Whether the kills of these victims and the records of their runs fit into one log entry.
-    fn fits_one_entry(&self, victims: &[usize]) -> bool {
-        let victims = victims.iter().map(|it| &self.attempts.victims[*it]);
+    fn kills_fit_one_log_entry(&self, victims: &[VictimIndex]) -> bool {
+        let victims = victims.iter().map(|index| &self.attempts.victims[*index]);
         let records: BTreeMap<_, _> = victims
             .clone()
-            .map(|it| (it.run, it.record_bytes))
+            .map(|victim| (victim.run, victim.record_bytes))
             .collect();
-        victims.map(|it| it.tasks.len()).sum::<usize>() <= TASKS_MAX
+        victims.map(|victim| victim.tasks.len()).sum::<usize>() <= TASKS_MAX
             && records.values().sum::<usize>() <= RECORD_BYTES_MAX
     }
 }

@@ -1,9 +1,5 @@
-//! The search for the victims that a request needs, among candidates in the order of preemption.
-//!
-//! A *request* is tasks that need room, and its *placement* is where they fit. A *victim* is a
-//! preemptible task or gang, named by its index in `attempts.victims`. The search tries kills on
-//! the model: `count_as_killed` frees a victim's resources there, and `spare` takes that back.
-//! Both set its `is_chosen`, and are harmless to repeat. An `Access` says which room the request may use.
+//! The search for the *victims* (tasks of jobs, or whole gangs) whose end makes room for a request.
+//! It tries kills on the model, and takes them back.
 //!
 //! The shortest prefix of the candidates that makes room is chosen, and then every victim that is
 //! not needed is spared. For example, a task needs two cpus, and the candidates A, B and C have one
@@ -11,41 +7,44 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::{Cluster, PoolName};
-use crate::placement::{Access, Placement, Request};
+use crate::cluster::{Cluster, NodeIndex, PoolName, VictimIndex};
+use crate::placement::{Placement, PlacementRequest};
+use crate::room_rules::RoomRules;
 
 impl<'a> Cluster<'a> {
-    /// Like `choose`, but another pool loses a victim only while that pool is above its guarantee of the `scarce`
-    /// resources, those that the request lacks. The first try ignores guarantees: cutting the candidates down to what
-    /// each pool can lose might leave only victims on agents where the request does not fit.
+    /// Like `choose_victims`, but another pool loses a victim only while that pool is above its guarantee of
+    /// the `scarce` resources, those that the request lacks. The first try ignores guarantees: cutting the
+    /// candidates down to what each pool can lose might leave only victims on agents where the request does not
+    /// fit.
     pub(super) fn choose_sparing_guarantees(
         &mut self,
-        candidates: &[usize],
+        candidates: &[VictimIndex],
         scarce: &[String],
-        request: Request<'_, 'a>,
-        access: Access<'_>,
-    ) -> Option<(Vec<usize>, Placement)> {
-        let (victims, placement) = self.choose(candidates, request, access)?;
-        self.spare(&victims);
-        if self.above_guarantees(&victims, request.pool(), scarce) == victims {
+        request: PlacementRequest<'_, 'a>,
+        rules: RoomRules<'_>,
+    ) -> Option<(Vec<VictimIndex>, Placement)> {
+        let (victims, placement) = self.choose_victims(candidates, request, rules)?;
+        self.undo_kills(&victims);
+        let dispensable = self.victims_that_pools_can_lose(&victims, request.pool(), scarce);
+        if dispensable == victims {
             self.count_as_killed(&victims);
             return Some((victims, placement));
         }
         // That choice takes too much from a pool. Choose again among the victims that the pools
         // can lose, preferring those of the first choice.
         let others = candidates.iter().filter(|it| !victims.contains(it));
-        let order: Vec<usize> = victims.iter().chain(others).copied().collect();
-        let eligible = self.above_guarantees(&order, request.pool(), scarce);
-        self.choose(&eligible, request, access)
+        let order: Vec<VictimIndex> = victims.iter().chain(others).copied().collect();
+        let eligible = self.victims_that_pools_can_lose(&order, request.pool(), scarce);
+        self.choose_victims(&eligible, request, rules)
     }
 
     /// Those victims whose pool is `own_pool`, or still above its guarantee when the earlier ones are gone.
-    fn above_guarantees(
+    fn victims_that_pools_can_lose(
         &mut self,
-        victims: &[usize],
+        victims: &[VictimIndex],
         own_pool: PoolName<'_>,
         scarce: &[String],
-    ) -> Vec<usize> {
+    ) -> Vec<VictimIndex> {
         let mut eligible = Vec::new();
         for victim in victims {
             if self.is_unprotected(*victim, own_pool, scarce) {
@@ -53,31 +52,31 @@ impl<'a> Cluster<'a> {
                 eligible.push(*victim);
             }
         }
-        self.spare(&eligible);
+        self.undo_kills(&eligible);
         eligible
     }
 
     /// Chooses the victims that let the most tasks fit, and counts them as killed. `None`, with all spared, if there
     /// are no candidates or killing all of them is not enough.
-    fn choose(
+    fn choose_victims(
         &mut self,
-        candidates: &[usize],
-        request: Request<'_, 'a>,
-        access: Access<'_>,
-    ) -> Option<(Vec<usize>, Placement)> {
+        candidates: &[VictimIndex],
+        request: PlacementRequest<'_, 'a>,
+        rules: RoomRules<'_>,
+    ) -> Option<(Vec<VictimIndex>, Placement)> {
         if candidates.is_empty() {
             return None;
         }
-        let mut place_after_killing = |n: usize, request: Request<'_, 'a>| {
+        let mut place_after_killing = |n: usize, request: PlacementRequest<'_, 'a>| {
             self.count_as_killed(&candidates[..n]);
-            self.spare(&candidates[n..]);
-            self.place(request, access).ok()
+            self.undo_kills(&candidates[n..]);
+            self.place(request, rules).ok()
         };
         let Some(mut placement) = place_after_killing(candidates.len(), request) else {
-            self.spare(candidates);
+            self.undo_kills(candidates);
             return None;
         };
-        let request = Request {
+        let request = PlacementRequest {
             required: placement.len(),
             wanted: placement.len(),
             ..request
@@ -95,32 +94,32 @@ impl<'a> Cluster<'a> {
             }
         }
         self.count_as_killed(&candidates[..enough]);
-        self.spare(&candidates[enough..]);
-        Some(self.spare_unneeded(&candidates[..enough], placement, request, access))
+        self.undo_kills(&candidates[enough..]);
+        Some(self.spare_unneeded(&candidates[..enough], placement, request, rules))
     }
 
     /// Spares each `chosen` victim without which the tasks still fit on the nodes of `placement`,
     /// from the last in the order of preemption to the first. Returns the remaining victims and the final placement.
     fn spare_unneeded(
         &mut self,
-        chosen: &[usize],
+        chosen: &[VictimIndex],
         mut placement: Placement,
-        request: Request<'_, 'a>,
-        access: Access<'_>,
-    ) -> (Vec<usize>, Placement) {
-        let nodes: BTreeSet<usize> = placement
+        request: PlacementRequest<'_, 'a>,
+        rules: RoomRules<'_>,
+    ) -> (Vec<VictimIndex>, Placement) {
+        let nodes: BTreeSet<NodeIndex> = placement
             .iter()
             .map(|(node_index, _)| *node_index)
             .collect();
         let mut victims = chosen.to_vec();
         for victim in chosen.iter().rev() {
-            self.spare(&[*victim]);
-            match self.place_on(nodes.iter().copied(), request, access) {
+            self.undo_kills(&[*victim]);
+            match self.place_on(nodes.iter().copied(), request, rules) {
                 Ok(new_placement) => placement = new_placement,
                 Err(_) => self.count_as_killed(&[*victim]),
             }
         }
-        victims.retain(|it| self.attempts.victims[*it].is_chosen);
+        victims.retain(|it| self.attempts.victims[*it].counts_as_killed);
         (victims, placement)
     }
 }

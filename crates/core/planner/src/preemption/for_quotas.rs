@@ -1,36 +1,33 @@
-//! Shedding: preemption that serves no particular app or run.
+//! Preemption that enforces a quota, and serves no particular app or run.
 //!
-//! Tasks are shed if their *pool* (a top-level role) is above its limit, or if an *outside*
-//! framework, one that is not built in, wants offers in a pool whose guarantee is not free.
-//!
-//! A *victim* is a preemptible task or gang, named by its index in `attempts.victims`.
-//! `count_as_killed` frees its resources in the planner's model, and `spare` takes that back.
+//! *Victims* (tasks of jobs, or whole gangs) are killed if their pool is above its limit, or if an
+//! *outside* framework, one that is not built in, wants offers in a pool whose guarantee is not free.
 
 use std::collections::BTreeSet;
 
 use regency_resources::Quantities;
 
 use super::Kills;
-use crate::cluster::{Cluster, Horizon, PoolName};
+use crate::cluster::{Cluster, Horizon, PoolName, VictimIndex};
 use crate::loans::wanted_pools;
 
 impl Cluster<'_> {
     /// Chooses the victims that bring each pool below its limits, as far as they can.
     pub(crate) fn preempt_above_limits(&mut self) -> Kills {
         let accounts = self.accounts.iter();
-        let above = accounts.filter(|(_, it)| !it.excess_over_limits().is_empty());
+        let above = accounts.filter(|(_, account)| !account.excess_over_limits().is_empty());
         let pools: Vec<_> = above.map(|(pool, _)| *pool).collect();
         let mut kills = Kills::new();
         for pool in pools {
-            let is_own = |victim: usize| self.attempts.victims[victim].pool == pool;
+            let is_own = |victim: VictimIndex| self.attempts.victims[victim].pool == pool;
             // No scarce resources are given: those only protect the guarantees of other pools.
             let candidates = self.victims_in_order(pool, &[], is_own);
             let limits = self.account(pool).quota.limits_text();
             let rule = format!("because pool '{pool}' is above its limit {limits}");
             let excess_over_limits = |cluster: &Self| cluster.account(pool).excess_over_limits();
-            let any_victim = |_: &Self, _: usize| true;
-            let victims = self.shed(&candidates, any_victim, excess_over_limits);
-            kills.extend(victims.into_iter().map(|it| (it, rule.clone())));
+            let any_victim = |_: &Self, _: VictimIndex| true;
+            let victims = self.preempt_until_freed(&candidates, any_victim, excess_over_limits);
+            kills.extend(victims.into_iter().map(|victim| (victim, rule.clone())));
         }
         kills
     }
@@ -40,11 +37,14 @@ impl Cluster<'_> {
     pub(crate) fn preempt_for_frameworks(&mut self) -> Kills {
         let wanted = wanted_pools(self.state);
         let missing = |cluster: &Self| cluster.missing_for_guarantees(&wanted);
-        let scarce: Vec<String> = missing(self).iter().map(|(it, _)| it.to_owned()).collect();
+        let scarce: Vec<String> = missing(self)
+            .iter()
+            .map(|(name, _)| name.to_owned())
+            .collect();
         let is_owed_scarce_resource = |pool: &PoolName<'_>| {
             scarce
                 .iter()
-                .any(|it| self.account(*pool).unused_guarantee().has(it))
+                .any(|name| self.account(*pool).unused_guarantee().has(name))
         };
         // The kills serve all wanted pools. They are made in the name of the first that lacks something.
         let Some(pool) = wanted
@@ -56,12 +56,15 @@ impl Cluster<'_> {
             return Kills::new();
         };
         let rule = format!("for the guarantee of pool '{pool}', in which a framework wants offers");
-        let is_other = |victim: usize| self.attempts.victims[victim].pool != pool;
+        let is_other = |victim: VictimIndex| self.attempts.victims[victim].pool != pool;
         let candidates = self.victims_in_order(pool, &scarce, is_other);
         // A pool with a guarantee loses victims only while it is above that guarantee.
         let may_kill = |cluster: &Self, victim| cluster.is_unprotected(victim, pool, &scarce);
-        let victims = self.shed(&candidates, may_kill, missing);
-        victims.into_iter().map(|it| (it, rule.clone())).collect()
+        let victims = self.preempt_until_freed(&candidates, may_kill, missing);
+        victims
+            .into_iter()
+            .map(|victim| (victim, rule.clone()))
+            .collect()
     }
 
     /// The part of the unused guarantees of the `wanted` pools that will not be free even when pending
@@ -84,12 +87,12 @@ impl Cluster<'_> {
 
     /// Counts the candidates that `may_kill` allows as killed, in order, until `excess`, the amount
     /// still to be freed, is empty. Returns the victims that were needed.
-    fn shed(
+    fn preempt_until_freed(
         &mut self,
-        candidates: &[usize],
-        may_kill: impl Fn(&Self, usize) -> bool,
+        candidates: &[VictimIndex],
+        may_kill: impl Fn(&Self, VictimIndex) -> bool,
         excess: impl Fn(&Self) -> Quantities,
-    ) -> Vec<usize> {
+    ) -> Vec<VictimIndex> {
         let mut victims = Vec::new();
         let mut remaining_excess = excess(self);
         for victim in candidates {
@@ -104,14 +107,13 @@ impl Cluster<'_> {
         }
         // Take back each kill in turn, and make it again only if the excess has grown as a result.
         for victim in victims.iter().rev() {
-            self.spare(&[*victim]);
+            self.undo_kills(&[*victim]);
             let is_needed = !remaining_excess.contains(&excess(self));
             if is_needed {
                 self.count_as_killed(&[*victim]);
             }
         }
-        // `is_chosen` is set for those that still count as killed.
-        victims.retain(|it| self.attempts.victims[*it].is_chosen);
+        victims.retain(|victim| self.attempts.victims[*victim].counts_as_killed);
         victims
     }
 }

@@ -1,22 +1,18 @@
-//! The allowance of a pool: how much more it may take without exceeding its limits or using up the
-//! unused guarantees of other pools. The rules are those for offers to frameworks, plus lending.
+//! The remaining quota of a pool: how much more it may take without exceeding its limits or using up
+//! the unused guarantees of other pools. The rules are those for offers to frameworks, plus lending:
+//! a pool may lend its unused guarantee to *borrowers*, the preemptible runs of other pools.
 //!
-//! A *pool* is a top-level role. Its *limit* is the most that it may use, and its *guarantee* is
-//! kept free for it. A pool may *lend* its unused guarantee to *borrowers*: preemptible runs of
-//! other pools. The *headroom* is what is free in the whole cluster. All amounts are computed for a
-//! *horizon*: now, soon (after pending kills and offers), or after all jobs have ended.
-//!
-//! For example, 10 cpus are free, and another pool has 6 unused cpus of a guarantee that it does
-//! not lend. That leaves a *surplus* of 4. A pool may take those 4, or the unused part of its own
-//! guarantee if that is more, but never more than its limit leaves.
+//! For example, 10 cpus are free in the cluster (the *headroom*), and another pool has 6 unused cpus
+//! of a guarantee that it does not lend. That leaves a *surplus* of 4. A pool may take those 4, or
+//! the unused part of its own guarantee if that is more, but never more than its limit leaves.
 
 use std::collections::BTreeMap;
 
 use regency_resources::{Milli, Quantities};
 
-use crate::cluster::{Account, Cluster, Horizon, PoolName};
+use crate::cluster::{Cluster, Horizon, PoolAccount, PoolName};
 use crate::loans::reclaimable;
-use crate::placement::{Access, QuotaRules};
+use crate::room_rules::{EnforcedQuotas, RoomRules};
 
 /// The reason why tasks get no room.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +23,7 @@ pub(crate) enum Shortage {
     Limit(String),
     /// This resource is kept for the guarantees of other pools.
     Guarantees(String),
-    /// The pool would exceed its own guarantee, which [`Access::bound_by_guarantee`] forbids.
+    /// The pool would exceed its own guarantee, which [`RoomRules::within_own_guarantee_of`] forbids.
     OwnGuarantee,
 }
 
@@ -36,7 +32,7 @@ type Bounds = BTreeMap<String, Milli>;
 
 /// The bounds on what one pool may take in addition to its current use.
 #[derive(Debug, Default)]
-pub(crate) struct Allowance {
+pub(crate) struct RemainingQuota {
     /// For each limited resource, the limit minus the pool's use.
     below_limits: Bounds,
     /// For each resource of the pool's guarantee, the unused part.
@@ -44,24 +40,22 @@ pub(crate) struct Allowance {
     /// For each resource that is guaranteed to other pools, the free amount beyond their
     /// guarantees.
     surplus: Bounds,
-    /// If set, the pool must stay within its own guarantee, because it preempts on the strength of it.
-    /// The names are the `scarce` resources of `is_within_guarantee`.
-    bound_by_guarantee: Option<Vec<String>>,
+    /// Set if the pool preempts to get its guarantee back. It must then stay within its guarantee of
+    /// these resources, which the waiting work lacks.
+    within_own_guarantee_of: Option<Vec<String>>,
 }
 
-impl Allowance {
-    /// The allowance of `pool`, at the horizon and under the rules that `access` selects.
-    pub(crate) fn new(cluster: &Cluster<'_>, pool: PoolName<'_>, access: Access<'_>) -> Self {
-        if access.quota == QuotaRules::None {
+impl RemainingQuota {
+    pub(crate) fn new(cluster: &Cluster<'_>, pool: PoolName<'_>, rules: RoomRules<'_>) -> Self {
+        if rules.quota == EnforcedQuotas::None {
             return Self::default();
         }
         let account = cluster.account(pool);
-        let mut usage = usage_at(account, access.horizon);
-        // A waiting claim keeps resources for one app or run while tasks of jobs still use them. The
-        // pool's own counts as used, unless `access` may ignore it.
-        let claim_holder = pool;
-        if let Some(claim) = cluster.waiting.get(&pool)
-            && access.respects(cluster, pool, claim_holder, claim)
+        let mut usage = usage_at(account, rules.horizon);
+        // The resources that the pool has claimed for waiting work count as used, unless `rules` ignore that claim.
+        let claim_pool = pool;
+        if let Some(claim) = cluster.waiting_claims.get(&pool)
+            && rules.avoids_waiting_claim(cluster, pool, claim_pool, claim)
         {
             usage.add_all(&claim.amounts);
         }
@@ -75,11 +69,11 @@ impl Allowance {
             below_guarantee: guarantees
                 .map(|(name, guarantee)| remaining(name, guarantee))
                 .collect(),
-            surplus: match access.quota {
-                QuotaRules::All => surplus(cluster, pool, access),
-                QuotaRules::Limits | QuotaRules::None => Bounds::new(),
+            surplus: match rules.quota {
+                EnforcedQuotas::All => surplus(cluster, pool, rules),
+                EnforcedQuotas::Limits | EnforcedQuotas::None => Bounds::new(),
             },
-            bound_by_guarantee: access.bound_by_guarantee.map(<[String]>::to_vec),
+            within_own_guarantee_of: rules.within_own_guarantee_of.map(<[String]>::to_vec),
         }
     }
 
@@ -95,7 +89,7 @@ impl Allowance {
                 return Err(Shortage::Guarantees(name.to_owned()));
             }
         }
-        match &self.bound_by_guarantee {
+        match &self.within_own_guarantee_of {
             Some(scarce) if !self.is_within_guarantee(scarce, amounts) => {
                 Err(Shortage::OwnGuarantee)
             }
@@ -143,7 +137,7 @@ impl Allowance {
     }
 
     /// The cpus that the pool could take of `headroom`.
-    pub(crate) fn cpus(&self, headroom: &Quantities) -> Milli {
+    pub(crate) fn available_cpus(&self, headroom: &Quantities) -> Milli {
         let cpus_of = |bounds: &Bounds| bounds.get("cpus").copied();
         let mut cpus = headroom.get("cpus");
         if let Some(below_limit) = cpus_of(&self.below_limits) {
@@ -158,9 +152,8 @@ impl Allowance {
 }
 
 /// The amounts that count against a pool's quota at a horizon.
-fn usage_at(account: &Account, horizon: Horizon) -> Quantities {
-    // `account.used` is the use soon. It lacks `offered`, and the tasks being killed (`ending`).
-    let mut used = account.used.clone();
+fn usage_at(account: &PoolAccount, horizon: Horizon) -> Quantities {
+    let mut used = account.used_soon.clone();
     match horizon {
         Horizon::Now => {
             used.add_all(&account.offered);
@@ -180,7 +173,7 @@ fn usage_at(account: &Account, horizon: Horizon) -> Quantities {
 ///
 /// For example, 5 cpus are free, a lender has 6 unused cpus, and preempting its borrowers would
 /// recover 4. Only 6 - 4 = 2 are protected, so work that does not borrow has a surplus of 3.
-fn surplus(cluster: &Cluster<'_>, pool: PoolName<'_>, access: Access<'_>) -> Bounds {
+fn surplus(cluster: &Cluster<'_>, pool: PoolName<'_>, rules: RoomRules<'_>) -> Bounds {
     let mut protected = Quantities::new();
     let mut lent = Quantities::new();
     for (other_pool, account) in &cluster.accounts {
@@ -188,20 +181,20 @@ fn surplus(cluster: &Cluster<'_>, pool: PoolName<'_>, access: Access<'_>) -> Bou
         if *other_pool == pool || guarantee.is_empty() {
             continue;
         }
-        let unused = guarantee.less(&usage_at(account, access.horizon));
+        let unused = guarantee.less(&usage_at(account, rules.horizon));
         if account.lends {
             lent.add_all(&unused);
         } else {
             protected.add_all(&unused);
         }
     }
-    if !access.borrows && !lent.is_empty() {
-        protected.add_all(&unrecoverable_part(cluster, lent, access.horizon));
+    if !rules.borrows && !lent.is_empty() {
+        protected.add_all(&unrecoverable_part(cluster, lent, rules.horizon));
     }
     if protected.is_empty() {
         return Bounds::new();
     }
-    let headroom = cluster.headroom(access.horizon);
+    let headroom = cluster.headroom(rules.horizon);
     protected
         .iter()
         .map(|(name, amount)| (name.to_owned(), headroom.get(name) - amount))
@@ -217,7 +210,11 @@ fn unrecoverable_part(cluster: &Cluster<'_>, mut lent: Quantities, horizon: Hori
     for account in cluster.accounts.values() {
         let guarantee = &account.quota.guarantees;
         // Preemption recovers a pool's preemptible use, as far as that is above the pool's guarantee.
-        lent = lent.less(&reclaimable(guarantee, &account.used, &account.preemptible));
+        lent = lent.less(&reclaimable(
+            guarantee,
+            &account.used_soon,
+            &account.preemptible,
+        ));
     }
     lent
 }

@@ -1,0 +1,263 @@
+//! The bookings of planned launches, offers, claims and kills in the model.
+//!
+//! Each booking updates the node, the account of the pool, and the *headroom* (the unused resources
+//! of the whole cluster). Most have an inverse, so that a search can try a change and take it back.
+
+use regency_resources::{Milli, Quantities, Resources, Sign, role};
+use regency_state::charged;
+use regency_state::model::{Claim, Offer, Task};
+use regency_types::AgentId;
+use regency_workload::fit::SCALARS;
+use regency_workload::framework::JOBS;
+
+use super::headroom::count_charged;
+use super::{Cluster, NodeIndex, PoolName, RoomByNode};
+
+/// The pool and the kind of work that resources are booked to. The kind matters because runs give
+/// their resources back when they end, and apps need not end.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct QuotaConsumer<'a> {
+    pub(crate) pool: PoolName<'a>,
+    pub(crate) is_run: bool,
+}
+
+impl<'a> QuotaConsumer<'a> {
+    pub(crate) fn app(role: &'a str) -> Self {
+        Self {
+            pool: PoolName::from_role(role),
+            is_run: false,
+        }
+    }
+
+    pub(crate) fn from_claim(claim: &'a Claim) -> Self {
+        Self {
+            pool: PoolName::from_role(&claim.role),
+            is_run: JOBS.has_id(claim.framework.as_str()),
+        }
+    }
+}
+
+impl<'a> Cluster<'a> {
+    /// Counts the launch of one task in room that is there now.
+    pub(crate) fn count_launched_task(
+        &mut self,
+        consumer: QuotaConsumer<'a>,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        self.remove_from_idle(node_index, resources);
+        self.count_as_used(consumer, node_index, resources);
+        self.nodes[node_index].n_placed += 1;
+        self.pending_launches.insert((node_index, consumer.pool));
+    }
+
+    /// Counts an outstanding offer that a built-in framework will launch tasks on.
+    pub(crate) fn count_engine_offer(&mut self, offer: &'a Offer, n_tasks: usize) {
+        let consumer = QuotaConsumer {
+            pool: PoolName::from_role(&offer.role),
+            is_run: JOBS.has_id(offer.framework.as_str()),
+        };
+        if let Some(node_index) = self.usable_node_index_of(&offer.agent) {
+            self.count_as_used(consumer, node_index, &offer.resources);
+            self.nodes[node_index].n_placed += n_tasks;
+            self.pending_launches.insert((node_index, consumer.pool));
+            let account = self.account_mut(consumer.pool);
+            // The offer now counts as used, so it must not count as offered too.
+            account.offered = account.offered.less(&charged(&offer.resources));
+        }
+    }
+
+    /// Counts an offer that this pass makes to a framework that is not built in.
+    pub(crate) fn count_new_outside_offer(
+        &mut self,
+        role: &str,
+        agent: &AgentId,
+        offer: &Resources,
+    ) {
+        if let Some(account) = self.accounts.get_mut(role::top(role)) {
+            account.offered.add_all(&charged(offer));
+        }
+        if let Some(node_index) = self.usable_node_index_of(agent) {
+            self.remove_from_idle(node_index, offer);
+            self.nodes[node_index].availability_mut().newly_offered += offer;
+        }
+    }
+
+    /// Removes resources from what can be offered in this pass.
+    pub(crate) fn remove_from_idle(&mut self, node_index: NodeIndex, resources: &Resources) {
+        let room = self.nodes[node_index].availability_mut();
+        room.idle = room.idle.less(resources);
+        if let Some(headroom) = &mut self.headroom {
+            count_charged(&mut headroom.now, Sign::Minus, resources);
+        }
+    }
+
+    pub(crate) fn count_as_used(
+        &mut self,
+        consumer: QuotaConsumer<'a>,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        let availability = self.nodes[node_index].availability_mut();
+        availability.free_soon = availability.free_soon.less(resources);
+        self.change_use(Sign::Plus, consumer, Some(node_index), resources);
+    }
+
+    /// Undoes [`Self::count_as_used`].
+    pub(crate) fn count_as_unused(
+        &mut self,
+        consumer: QuotaConsumer<'a>,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        self.nodes[node_index].availability_mut().free_soon += resources;
+        self.change_use(Sign::Minus, consumer, Some(node_index), resources);
+    }
+
+    /// Keeps resources from other apps and runs, and charges them to the consumer's quota.
+    pub(crate) fn set_aside(
+        &mut self,
+        consumer: QuotaConsumer<'a>,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        self.change_set_aside(Sign::Plus, consumer, node_index, resources);
+    }
+
+    pub(crate) fn undo_set_aside(
+        &mut self,
+        consumer: QuotaConsumer<'a>,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        self.change_set_aside(Sign::Minus, consumer, node_index, resources);
+    }
+
+    pub(crate) fn set_aside_all(&mut self, consumer: QuotaConsumer<'a>, room: &RoomByNode) {
+        for (node_index, resources) in room {
+            self.set_aside(consumer, *node_index, resources);
+        }
+    }
+
+    pub(crate) fn undo_set_aside_all(&mut self, consumer: QuotaConsumer<'a>, room: &RoomByNode) {
+        for (node_index, resources) in room {
+            self.undo_set_aside(consumer, *node_index, resources);
+        }
+    }
+
+    /// Books a task as being killed, so that its room is free soon.
+    pub(crate) fn count_as_ending(&mut self, task: &'a Task) {
+        self.change_ending(Sign::Plus, task);
+    }
+
+    /// Undoes [`Self::count_as_ending`].
+    pub(crate) fn count_as_running(&mut self, task: &'a Task) {
+        self.change_ending(Sign::Minus, task);
+    }
+
+    fn change_set_aside(
+        &mut self,
+        sign: Sign,
+        consumer: QuotaConsumer<'a>,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        let node = &mut self.nodes[node_index];
+        change_resources(&mut node.availability_mut().claimed, sign, resources);
+        if node.is_attached
+            && let Some(headroom) = &mut self.headroom
+        {
+            count_charged(&mut headroom.now, opposite(sign), resources);
+        }
+        self.change_use(sign, consumer, Some(node_index), resources);
+    }
+
+    fn change_ending(&mut self, sign: Sign, task: &'a Task) {
+        let consumer = QuotaConsumer {
+            pool: PoolName::from_role(&task.role),
+            is_run: JOBS.has_id(task.key.framework.as_str()),
+        };
+        let node_index = self.usable_node_index_of(&task.agent);
+        if let Some(node_index) = node_index {
+            let node = &mut self.nodes[node_index];
+            change_resources(
+                &mut node.availability_mut().free_soon,
+                sign,
+                &task.resources,
+            );
+            change_scalars(&mut node.free_soon_max, sign, &task.resources);
+        }
+        self.change_use(opposite(sign), consumer, node_index, &task.resources);
+        let ending = &mut self.account_mut(consumer.pool).ending;
+        change_amounts(ending, sign, &charged(&task.resources));
+    }
+
+    /// Charges resources to a consumer's quota and, if they are on a node, deducts them from the
+    /// headroom.
+    fn change_use(
+        &mut self,
+        sign: Sign,
+        consumer: QuotaConsumer<'a>,
+        node_index: Option<NodeIndex>,
+        resources: &Resources,
+    ) {
+        let used = &mut self.account_mut(consumer.pool).used_soon;
+        change_amounts(used, sign, &charged(resources));
+        if consumer.is_run {
+            self.change_use_by_runs(sign, consumer.pool, node_index, resources);
+        }
+        let Some(node_index) = node_index else { return };
+        self.changed_nodes.insert(node_index);
+        if let Some(headroom) = &mut self.headroom {
+            count_charged(&mut headroom.soon, opposite(sign), resources);
+        }
+    }
+
+    /// Counts resources that return when all runs have ended.
+    pub(super) fn change_use_by_runs(
+        &mut self,
+        sign: Sign,
+        pool: PoolName<'a>,
+        node_index: Option<NodeIndex>,
+        resources: &Resources,
+    ) {
+        let amounts = charged(resources);
+        change_amounts(&mut self.account_mut(pool).used_by_runs, sign, &amounts);
+        let Some(node_index) = node_index else { return };
+        change_amounts(&mut self.attempts.on_nodes, sign, &amounts);
+        let node = &mut self.nodes[node_index];
+        change_resources(&mut node.availability_mut().used_by_runs, sign, resources);
+        change_scalars(&mut node.used_by_runs_max, sign, resources);
+    }
+}
+
+const fn opposite(sign: Sign) -> Sign {
+    match sign {
+        Sign::Plus => Sign::Minus,
+        Sign::Minus => Sign::Plus,
+    }
+}
+
+fn change_resources(sum: &mut Resources, sign: Sign, resources: &Resources) {
+    match sign {
+        Sign::Plus => *sum += resources,
+        Sign::Minus => *sum = sum.less(resources),
+    }
+}
+
+pub(super) fn change_amounts(sum: &mut Quantities, sign: Sign, amounts: &Quantities) {
+    match sign {
+        Sign::Plus => sum.add_all(amounts),
+        Sign::Minus => *sum = sum.less(amounts),
+    }
+}
+
+fn change_scalars(scalars: &mut [Milli; 4], sign: Sign, resources: &Resources) {
+    for (scalar, name) in scalars.iter_mut().zip(SCALARS) {
+        let amount = resources.scalar(name);
+        *scalar = match sign {
+            Sign::Plus => *scalar + amount,
+            Sign::Minus => *scalar - amount,
+        };
+    }
+}

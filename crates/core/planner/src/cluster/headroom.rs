@@ -1,0 +1,67 @@
+//! The *headroom*: the unused resources of the whole cluster, from which guarantees are met.
+//!
+//! It covers only the nodes that are in use, and the resources that are charged to quotas.
+
+use regency_resources::{Quantities, Resource, Resources, Sign, Tally};
+use regency_state::is_charged;
+use regency_state::model::Agent;
+
+use super::{Cluster, Horizon, NodeIndex};
+
+/// The headroom at [`Horizon::Now`] and at [`Horizon::Soon`].
+#[derive(Debug, Default)]
+pub(super) struct Headroom {
+    pub(super) now: Tally,
+    pub(super) soon: Tally,
+}
+
+impl Headroom {
+    pub(super) fn add_agent(&mut self, agent: &Agent, is_attached: bool) {
+        count_charged(&mut self.soon, Sign::Plus, &agent.total);
+        count_charged(&mut self.soon, Sign::Minus, &agent.allocated);
+        if is_attached {
+            count_charged(&mut self.now, Sign::Plus, &agent.total);
+            count_charged(&mut self.now, Sign::Minus, &agent.allocated);
+            count_charged(&mut self.now, Sign::Minus, &agent.offered);
+        }
+    }
+}
+
+impl Cluster<'_> {
+    /// The room of all nodes in use, as far as it counts against quotas. Empty if no pool is configured.
+    pub(crate) fn headroom(&self, horizon: Horizon) -> Quantities {
+        let Some(headroom) = &self.headroom else {
+            return Quantities::new();
+        };
+        if horizon == Horizon::Now {
+            return headroom.now.quantities();
+        }
+        let mut sum = headroom.soon.quantities();
+        if horizon == Horizon::AfterJobs {
+            sum.add_all(&self.attempts.on_nodes);
+        }
+        sum
+    }
+
+    /// Takes a node into use or out of it, for a trial. The headroom for `Horizon::Now` is not updated.
+    pub(crate) fn set_in_use(&mut self, node_index: NodeIndex, is_in_use: bool) {
+        let node = &mut self.nodes[node_index];
+        let was_in_use = std::mem::replace(&mut node.is_in_use, is_in_use);
+        if was_in_use != is_in_use
+            && let Some(headroom) = &mut self.headroom
+        {
+            let sign = if is_in_use { Sign::Plus } else { Sign::Minus };
+            count_charged(
+                &mut headroom.soon,
+                sign,
+                &node.unclaimed_room(Horizon::Soon),
+            );
+        }
+    }
+}
+
+/// Adds or subtracts the scalars of `resources` that count against quotas.
+pub(super) fn count_charged(tally: &mut Tally, sign: Sign, resources: &Resources) {
+    let entries = resources.entries().iter().filter(|it| is_charged(it));
+    tally.count(sign, entries.filter_map(Resource::scalar_sum));
+}

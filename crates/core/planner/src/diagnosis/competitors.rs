@@ -1,0 +1,125 @@
+//! The causes for tasks whose room exists, but may be offered to a framework that is not built in (an
+//! *outside* framework), or claimed by another app or run.
+
+use std::collections::BTreeSet;
+
+use regency_state::model::Offer;
+
+use crate::cause::Cause;
+use crate::cluster::{Cluster, Horizon, NodeIndex, PoolName, RoomByNode};
+use crate::owner::Owner;
+use crate::placement::{Placement, PlacementRequest};
+use crate::room_rules::{AvoidedOffers, EnforcedQuotas, RoomRules};
+
+impl<'a> Cluster<'a> {
+    /// The cause for a request that fits soon: `Offered` if it needs resources that are offered to
+    /// outside frameworks, and otherwise `Room`.
+    pub(super) fn room_or_offers_cause(
+        &self,
+        request: PlacementRequest<'_, 'a>,
+        placement: &Placement,
+        rules: RoomRules<'_>,
+    ) -> Cause {
+        let rules_now = RoomRules {
+            horizon: Horizon::Now,
+            ..rules
+        };
+        let fits_now = self.place(request, rules_now).is_ok();
+        let offers = if fits_now {
+            Vec::new()
+        } else {
+            self.blocking_offers(request, placement, rules)
+        };
+        let frameworks = offers
+            .iter()
+            .filter_map(|offer| self.state.framework(&offer.framework));
+        let names: BTreeSet<String> = frameworks
+            .map(|framework| framework.spec.name.clone())
+            .collect();
+        if !names.is_empty() {
+            return Cause::Offered(names.into_iter().collect());
+        }
+        let nodes = self.candidate_nodes(0..self.nodes.len(), request.shape, rules);
+        let has_room = |node_index: &NodeIndex| {
+            let room = self.usable_room(*node_index, request.pool(), rules);
+            self.task_fits(*node_index, request.shape, &room)
+        };
+        let has_pending_kills = self
+            .accounts
+            .values()
+            .any(|account| !account.ending.is_empty());
+        Cause::Room {
+            n_agents: nodes.filter(has_room).count(),
+            awaits_kills: !fits_now && has_pending_kills,
+        }
+    }
+
+    /// The outside offers in the way of a request that gets `placement` soon, but does not fit now.
+    fn blocking_offers(
+        &self,
+        request: PlacementRequest<'_, 'a>,
+        placement: &Placement,
+        rules: RoomRules<'_>,
+    ) -> Vec<&'a Offer> {
+        let beside_offers = RoomRules {
+            offers: AvoidedOffers::NotRescindable,
+            ..rules
+        };
+        let now_ignoring_quotas = RoomRules {
+            horizon: Horizon::Now,
+            quota: EnforcedQuotas::None,
+            ..rules
+        };
+        let mut offers = Vec::new();
+        if self.place(request, beside_offers).is_err() {
+            for (node_index, _) in placement {
+                offers.extend(self.outside_offers(*node_index));
+            }
+        } else if self.place(request, now_ignoring_quotas).is_ok() {
+            // Only quota is lacking, and an offer on any agent may be using that up.
+            for node_index in 0..self.nodes.len() {
+                offers.extend(self.outside_offers(node_index));
+            }
+        }
+        offers
+    }
+
+    /// The cause for a request that gets `placement` only if claims are ignored. It names the claims of
+    /// other owners on those agents or, if there are none, their claims in `pool`, which use up its quota.
+    pub(super) fn claims_cause(
+        &self,
+        placement: &Placement,
+        own: &Owner,
+        pool: PoolName<'_>,
+    ) -> Cause {
+        let assured = self
+            .assured_claims
+            .iter()
+            .map(|(owner, (consumer, parts))| (*owner, consumer.pool, parts));
+        let waiting = self
+            .waiting_claims
+            .iter()
+            .map(|(pool, claim)| (claim.owner.as_str(), *pool, &claim.parts));
+        let others = assured
+            .chain(waiting)
+            .filter(|(owner, ..)| *owner != own.as_str());
+        let is_on_agents = |parts: &RoomByNode| {
+            placement
+                .iter()
+                .any(|(node_index, _)| parts.contains_key(node_index))
+        };
+        let has_any_on_agents = others.clone().any(|(.., parts)| is_on_agents(parts));
+        let claims = others.filter(|(_, claim_pool, parts)| {
+            if has_any_on_agents {
+                is_on_agents(parts)
+            } else {
+                *claim_pool == pool
+            }
+        });
+        Cause::Claims(
+            claims
+                .map(|(owner, pool, _)| (Owner::from_text(owner), pool.to_string()))
+                .collect(),
+        )
+    }
+}

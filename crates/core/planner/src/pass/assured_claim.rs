@@ -1,0 +1,127 @@
+//! The step of a turn that makes an *assured claim*: a stored record that keeps room for one app or
+//! run, where only pending kills and offers are still in the way.
+//!
+//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+
+use std::cmp::Reverse;
+
+use regency_resources::Milli;
+
+use super::Pass;
+use super::decisions::RoomSource;
+use super::queue::LaneIndex;
+use crate::cluster::{Horizon, PoolName};
+use crate::demand::Terms;
+use crate::placement::Placement;
+use crate::remaining_quota::RemainingQuota;
+use crate::room_rules::{AvoidedOffers, RoomRules};
+
+impl<'a> Pass<'_, 'a> {
+    /// Finds room that a demand could claim without preemption. Of the roles where it fits, the
+    /// cheapest wins, then the role with most cpus left under its quotas, then the first.
+    pub(super) fn place_for_assured_claim(
+        &self,
+        lane_index: LaneIndex,
+        roles: &[&'a str],
+    ) -> Option<(&'a str, Placement)> {
+        let lane = &self.queue.lanes[lane_index];
+        // An instance that replaces a serving one may claim even in a cluster without pools.
+        if !self.may_claim && lane.predecessor().is_none() {
+            return None;
+        }
+        let rules = RoomRules {
+            offers: AvoidedOffers::NotRescindable,
+            ..self.room_rules(lane_index)
+        };
+        let options = roles.iter().filter_map(|role| {
+            let placement = lane.find_placement(&self.cluster, role, rules)?;
+            let pool = PoolName::from_role(role);
+            let price = self.current_price(pool);
+            let headroom = self.cluster.headroom(Horizon::Soon);
+            let free_cpus =
+                RemainingQuota::new(&self.cluster, pool, rules).available_cpus(&headroom);
+            let preference = (price, Reverse(free_cpus));
+            Some((preference, *role, placement))
+        });
+        let (_, role, placement) = options.min_by_key(|(preference, ..)| *preference)?;
+        Some((role, placement))
+    }
+
+    /// The highest bid among the runs that can use only this pool, but at least its minimum price.
+    /// Zero if it has no price.
+    fn current_price(&self, pool: PoolName<'a>) -> Milli {
+        let Some(pricing) = self.cluster.account(pool).policy.pricing else {
+            return Milli::ZERO;
+        };
+        let highest_bid = self.queue.highest_single_pool_bids.get(&pool).copied();
+        pricing.floor.max(highest_bid.unwrap_or_default())
+    }
+
+    /// Turns a placement into an assured claim, and charges it to the demand's budget and fair share.
+    pub(super) fn make_assured_claim(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        placement: &Placement,
+        source: RoomSource,
+    ) {
+        let lane = &self.queue.lanes[lane_index];
+        let Some(demand) = &lane.current_demand else {
+            return;
+        };
+        let consumer = lane.consumer(role);
+        let n_claimed = match source {
+            RoomSource::Preemption => placement.len(),
+            RoomSource::FreeSoon => self
+                .fair_task_count(consumer.pool, placement.len())
+                .max(demand.n_required()),
+        };
+        let (claimed_tasks, deferred_tasks) = placement.split_at(n_claimed);
+        let bid = match lane.bid_in(role) {
+            Terms::Priced(bid) => Some(bid),
+            Terms::Free | Terms::Unaffordable => None,
+        };
+        if let Some(bid) = bid
+            && let Some(bidder) = &demand.bidder
+        {
+            bidder.pay(role, bid.rate, n_claimed);
+        }
+
+        // The room of the deferred tasks is set aside too, so that lower pools cannot take it before
+        // the next pass decides on it.
+        let claimed_room = self.room_needed_beyond_predecessor(lane_index, claimed_tasks);
+        let whole_room = self.room_needed_beyond_predecessor(lane_index, placement);
+        self.cluster.set_aside_all(consumer, &whole_room);
+        self.cluster
+            .release_waiting_claim_of(&demand.owner, &whole_room);
+        self.decisions
+            .add_assured_claim(demand, role, claimed_room, bid, source);
+
+        // The bid for the tasks that got no claim counts towards the price that others pay.
+        if let Some(bid) = bid
+            && n_claimed < bid.n_tasks
+        {
+            self.decisions
+                .record_losing_bid(consumer.pool, &demand.owner, bid);
+        }
+        for (node_index, resources) in deferred_tasks {
+            let agent = &self.cluster.nodes[*node_index].agent.id;
+            self.allocator.withhold(role, agent, resources);
+        }
+        for (node_index, resources) in claimed_tasks {
+            self.add_to_fair_shares(lane_index, role, *node_index, resources);
+        }
+    }
+
+    /// How many of the fitting tasks to claim: half, while another pool of the same precedence waits. If
+    /// each claim took everything, the pools would alternate regardless of their weights.
+    fn fair_task_count(&self, pool: PoolName<'_>, n_fitting: usize) -> usize {
+        let precedence = self.cluster.account(pool).precedence();
+        let mut others = self.queue.pools_with_lanes().filter(|it| *it != pool);
+        if others.any(|it| self.cluster.account(it).precedence() == precedence) {
+            n_fitting.div_ceil(2)
+        } else {
+            n_fitting
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! The difference between the stored claims and the claims that a pass has decided on.
+//!
+//! An *assured* claim keeps room that is about to be free, and is offered once it is. A *waiting*
+//! claim keeps room that tasks of jobs still use. A claim's *parts* are its resources on each agent.
+
+use std::collections::BTreeSet;
+
+use regency_state::model::Claim;
+use regency_state::{ClaimChange, ClaimRequest, State, bounds};
+use regency_types::{AgentId, ClusterTime, DurationMs};
+
+use super::claim_offers::OfferedClaims;
+use super::{Decisions, NEW_CLAIMS_MAX};
+use crate::cluster::Cluster;
+
+/// Most waiting claims in the state.
+const WAITING_CLAIMS_MAX: usize = bounds::CLAIMS_MAX / 4;
+/// A claim is renewed when it has less than this left.
+const RENEWAL_MARGIN: DurationMs = DurationMs(bounds::CLAIM_LIFE.0 / 2);
+
+impl Decisions<'_> {
+    /// The changes that turn the stored claims into those that this pass has decided on.
+    pub(super) fn claim_changes(
+        &self,
+        cluster: &Cluster<'_>,
+        now: ClusterTime,
+    ) -> Vec<ClaimChange> {
+        let state = cluster.state;
+        let (unchanged_rooms, changed_rooms): (Vec<_>, Vec<_>) = self
+            .kept_rooms
+            .iter()
+            .map(|(owner, room)| room.assured_claim(cluster, owner))
+            .partition(|request| is_up_to_date(state, request, now));
+        let mut changes = self.releases(cluster, &unchanged_rooms);
+
+        let mut offered = OfferedClaims::default();
+        for claim in state
+            .claims()
+            .filter(|claim| self.untouched_claims.contains(claim.owner.as_str()))
+        {
+            if claim.offers().next().is_some() {
+                offered.add(&claim.role, &to_request(claim).resources);
+            }
+        }
+        // Each restart gets a second claim of its app, which is offered in the same transaction.
+        for (owner, room) in &self.restarts {
+            let request = ClaimRequest {
+                owner: owner.starting_key(),
+                ..room.assured_claim(cluster, owner)
+            };
+            offered.add(&request.role, &request.resources);
+            changes.push(ClaimChange::Put(request));
+            changes.push(ClaimChange::Offer(owner.starting_key()));
+        }
+        changes.extend(changed_rooms.into_iter().map(ClaimChange::Put));
+
+        let unoffered = self.put_run_claims(cluster, now, &mut changes, &mut offered);
+        changes.extend(self.waiting_claim_changes(cluster, now));
+        changes.extend(self.offers_of_run_claims(cluster, &unoffered, offered));
+        changes
+    }
+
+    /// Releases the stored claims that do not stay as they are.
+    fn releases(
+        &self,
+        cluster: &Cluster<'_>,
+        unchanged_rooms: &[ClaimRequest],
+    ) -> Vec<ClaimChange> {
+        let mut staying: BTreeSet<&str> = self.untouched_claims.clone();
+        // A stored waiting claim stays only if the model has kept it (`is_stored`). One that was
+        // dropped is released, even if its owner now gets a new one.
+        let continued = cluster
+            .waiting_claims
+            .values()
+            .filter(|claim| claim.is_stored);
+        staying.extend(continued.map(|claim| claim.owner.as_str()));
+        staying.extend(
+            self.retained_run_claims
+                .iter()
+                .map(|claim| claim.owner.as_str()),
+        );
+        staying.extend(unchanged_rooms.iter().map(|claim| claim.owner.as_str()));
+        cluster
+            .state
+            .claims()
+            .filter(|claim| !staying.contains(claim.owner.as_str()))
+            .map(|claim| ClaimChange::Release(claim.owner.clone()))
+            .collect()
+    }
+
+    /// Adds the new and the expiring assured claims of runs to `changes`, and the parts that have an
+    /// offer to `offered`. Returns the claims, reduced to the parts that still need an offer.
+    fn put_run_claims(
+        &self,
+        cluster: &Cluster<'_>,
+        now: ClusterTime,
+        changes: &mut Vec<ClaimChange>,
+        offered: &mut OfferedClaims,
+    ) -> Vec<ClaimRequest> {
+        let state = cluster.state;
+        let mut unoffered = Vec::new();
+        for claim in &self.retained_run_claims {
+            let mut request = to_request(claim);
+            if is_expiring(claim, now) {
+                // A renewed claim needs all its offers again, because renewal detaches them from it.
+                changes.push(ClaimChange::Put(request.clone()));
+            } else {
+                let needs_offer =
+                    |agent: &AgentId| state.unoffered_parts(claim).any(|(id, _)| id == agent);
+                let offered_parts = request
+                    .resources
+                    .extract_if(.., |agent, _| !needs_offer(agent));
+                offered.add(&claim.role, &offered_parts.collect());
+            }
+            if !request.resources.is_empty() {
+                unoffered.push(request);
+            }
+        }
+        for claim in &self.new_run_claims {
+            let request = claim.room.assured_claim(cluster, &claim.owner);
+            changes.push(ClaimChange::Put(request.clone()));
+            unoffered.push(request);
+        }
+        unoffered
+    }
+
+    /// Stores the waiting claims that are new, have moved or are about to expire.
+    fn waiting_claim_changes(&self, cluster: &Cluster<'_>, now: ClusterTime) -> Vec<ClaimChange> {
+        let state = cluster.state;
+        // A recorded claim is left out if the model has dropped it since.
+        let waiting_owners: BTreeSet<&str> = cluster
+            .waiting_claims
+            .values()
+            .map(|claim| claim.owner.as_str())
+            .collect();
+        let mut changes = Vec::new();
+        let mut additions = Vec::new();
+        for (owner, room) in &self.waiting_claims {
+            if !waiting_owners.contains(owner.as_str()) {
+                continue;
+            }
+            let request = room.waiting_claim(cluster, owner);
+            if is_up_to_date(state, &request, now) {
+                continue;
+            }
+            if state.claim(&request.owner).is_some() {
+                changes.push(ClaimChange::Put(request));
+            } else {
+                additions.push(ClaimChange::Put(request));
+            }
+        }
+        let n_stored = state.claims().filter(|claim| !claim.is_assured).count();
+        additions.truncate(WAITING_CLAIMS_MAX.saturating_sub(n_stored));
+        changes.extend(additions);
+        changes.truncate(NEW_CLAIMS_MAX);
+        changes
+    }
+}
+
+fn is_expiring(claim: &Claim, now: ClusterTime) -> bool {
+    claim.expires.since(now) < RENEWAL_MARGIN
+}
+
+/// Whether the state has exactly this claim, without offers and not about to expire.
+fn is_up_to_date(state: &State, request: &ClaimRequest, now: ClusterTime) -> bool {
+    state.claim(&request.owner).is_some_and(|claim| {
+        !is_expiring(claim, now) && claim.offers().next().is_none() && to_request(claim) == *request
+    })
+}
+
+/// The request that stores a claim again as it is.
+fn to_request(claim: &Claim) -> ClaimRequest {
+    let parts = claim.parts.iter();
+    ClaimRequest {
+        owner: claim.owner.clone(),
+        framework: claim.framework.clone(),
+        role: claim.role.clone(),
+        is_assured: claim.is_assured,
+        resources: parts
+            .map(|(agent, part)| (agent.clone(), part.resources.clone()))
+            .collect(),
+    }
+}

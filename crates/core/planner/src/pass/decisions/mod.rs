@@ -1,0 +1,276 @@
+//! The record of what a pass has decided for each app and run (each *owner*), within the limits of
+//! one log entry. A stored claim that no step records here is released.
+//!
+//! An *assured* claim keeps room that is about to be free; for an app that is its kept room. A
+//! *waiting* claim keeps room that tasks of jobs still use.
+
+mod claim_changes;
+mod claim_offers;
+mod owned_room;
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_resources::{Milli, Resources};
+use regency_state::bounds;
+use regency_state::model::Claim;
+use regency_types::AgentId;
+
+pub(super) use self::owned_room::OwnedRoom;
+pub(super) use self::plan::PassResult;
+pub use self::plan::{Award, Plan};
+use crate::assignments::Stop;
+use crate::cluster::{Cluster, NodeIndex, PoolName, RoomByNode};
+use crate::demand::{Demand, Tender};
+use crate::owner::Owner;
+use crate::preemption::{Kills, Preemption};
+
+/// Limits on the new claims, the kills and the claimed agents of one pass, so that they fit into
+/// one log entry.
+const NEW_CLAIMS_MAX: usize = 64;
+const KILLS_MAX: usize = 500;
+const NEW_PARTS_MAX: usize = 500;
+/// Most bytes of the records of prices and preemptions that a pass causes.
+const RECORD_BYTES_MAX: usize = 256 * 1024;
+/// Limits on the apps that have kept room, with up to two claims each, and on their instances.
+/// Further instances restart in their ordinary turn.
+const KEPT_ROOMS_MAX: usize = bounds::CLAIMS_MAX / 8;
+const KEPT_INSTANCES_MAX: usize = 1_000;
+/// Most assured claims of runs.
+const RUN_CLAIMS_MAX: usize = bounds::CLAIMS_MAX * 3 / 8;
+
+/// Everything that a pass has decided so far.
+#[derive(Default)]
+pub(super) struct Decisions<'a> {
+    pub(super) n_launches: usize,
+    /// The agents on which a demand waits for outside offers to return.
+    pub(super) awaited_agents: BTreeSet<AgentId>,
+    /// The quotas whose offers a demand already waits for.
+    pub(super) awaited_quotas: BTreeSet<ExhaustedQuota<'a>>,
+    /// The launches of each owner and role, in the order of their first turn.
+    launches: Vec<(Owner, OwnedRoom<'a>)>,
+    /// The index in `launches` for each owner and role.
+    launch_indexes: BTreeMap<(Owner, &'a str), usize>,
+    /// The launches in kept room.
+    restarts: BTreeMap<Owner, OwnedRoom<'a>>,
+    /// The room that stays claimed for each app.
+    kept_rooms: BTreeMap<Owner, OwnedRoom<'a>>,
+    /// How often room was kept for an app, counted against `KEPT_ROOMS_MAX`.
+    n_kept_rooms: usize,
+    /// The instances that this room is for, counted against `KEPT_INSTANCES_MAX`.
+    n_kept_instances: usize,
+    /// The instances that may stop, because their successors have room.
+    stops: BTreeMap<Owner, Stop>,
+    /// The stored assured claims of runs that stay.
+    retained_run_claims: Vec<&'a Claim>,
+    /// The owners of stored claims that are neither renewed nor released.
+    untouched_claims: BTreeSet<&'a str>,
+    /// Whether a claim of an app stays only until its offers are answered.
+    has_offered_claims: bool,
+    new_run_claims: Vec<NewRunClaim<'a>>,
+    /// The assured claims that `add_assured_claim` has added, for both runs and apps.
+    n_new_claims: usize,
+    /// The parts of those claims.
+    n_new_parts: usize,
+    /// The waiting claims that this pass has confirmed or made.
+    waiting_claims: Vec<(Owner, OwnedRoom<'a>)>,
+    /// The room that is withheld for instances whose end the service engine has not seen.
+    pub(super) unseen_ends: RoomByNode,
+    preemptions: Vec<Preemption>,
+    /// The size of the record of each preempted run, by its number among the active ones.
+    preempted_bytes: BTreeMap<usize, usize>,
+    /// The size of the records of the runs that have won a price.
+    awarded_bytes: usize,
+    /// The bids that are left waiting.
+    losing_bids: BTreeMap<Owner, BTreeMap<PoolName<'a>, Milli>>,
+}
+
+/// An assured claim of a run that this pass has decided.
+struct NewRunClaim<'a> {
+    owner: Owner,
+    room: OwnedRoom<'a>,
+    /// The run's bid, if the pool has a price.
+    bid: Option<Tender>,
+}
+
+/// Where the room of a new assured claim comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RoomSource {
+    /// It is free soon without further kills.
+    FreeSoon,
+    /// Attempts are killed for it.
+    Preemption,
+}
+
+/// A quota that outstanding offers use up.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ExhaustedQuota<'a> {
+    LimitOf(PoolName<'a>),
+    /// The room that is not offered is guaranteed to other pools.
+    Guarantees,
+}
+
+impl<'a> Decisions<'a> {
+    /// Records an offer of these resources to an owner, for `n_tasks` tasks.
+    pub(super) fn add_offer(
+        &mut self,
+        owner: &Owner,
+        role: &'a str,
+        node_index: NodeIndex,
+        resources: &Resources,
+        n_tasks: usize,
+    ) {
+        let index = *self
+            .launch_indexes
+            .entry((owner.clone(), role))
+            .or_insert_with(|| {
+                self.launches
+                    .push((owner.clone(), OwnedRoom::new(role, RoomByNode::new())));
+                self.launches.len() - 1
+            });
+        let (_, room) = &mut self.launches[index];
+        room.add(node_index, resources, n_tasks);
+        self.n_launches += 1;
+    }
+
+    /// Records the launch of one instance out of its app's kept room.
+    pub(super) fn add_restart(
+        &mut self,
+        owner: &Owner,
+        role: &'a str,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        let room = self.restarts.entry(owner.clone());
+        room.or_insert_with(|| OwnedRoom::new(role, RoomByNode::new()))
+            .add(node_index, resources, 1);
+    }
+
+    /// Adds parts to the kept room of an app, up to the number of agents that one claim may have.
+    pub(super) fn add_kept_room(&mut self, owner: &Owner, role: &'a str, parts: RoomByNode) {
+        for (node_index, resources) in parts {
+            let room = self.kept_rooms.entry(owner.clone());
+            let room = room.or_insert_with(|| OwnedRoom::new(role, RoomByNode::new()));
+            if room.parts.len() < bounds::CLAIM_AGENTS_MAX || room.parts.contains_key(&node_index) {
+                // Kept room is only claimed here, so it adds no tasks to launch.
+                room.add(node_index, &resources, 0);
+            }
+        }
+    }
+
+    /// Counts the kept room of one app towards the limits of `has_too_much_kept_room`.
+    pub(super) fn count_kept_room(&mut self, n_instances: usize) {
+        self.n_kept_rooms += usize::from(n_instances > 0);
+        self.n_kept_instances += n_instances;
+    }
+
+    pub(super) fn has_too_much_kept_room(&self) -> bool {
+        self.n_kept_rooms >= KEPT_ROOMS_MAX || self.n_kept_instances >= KEPT_INSTANCES_MAX
+    }
+
+    /// Whether an app has an assured claim. It then cannot have a waiting one, which has the same
+    /// key.
+    pub(super) fn has_kept_room(&self, owner: &Owner) -> bool {
+        self.kept_rooms.contains_key(owner)
+            || self.stops.contains_key(owner)
+            || self.untouched_claims.contains(owner.as_str())
+    }
+
+    pub(super) fn allow_instance_stop(&mut self, owner: &Owner, stop: Stop) {
+        self.stops.insert(owner.clone(), stop);
+    }
+
+    /// Keeps the stored assured claim of a run. It is renewed and offered as needed.
+    pub(super) fn retain_run_claim(&mut self, claim: &'a Claim) {
+        self.retained_run_claims.push(claim);
+    }
+
+    /// Keeps a stored claim without renewing it.
+    pub(super) fn leave_untouched(&mut self, claim: &'a Claim) {
+        self.untouched_claims.insert(&claim.owner);
+    }
+
+    /// Keeps the claim of an app until its offers are answered.
+    pub(super) fn leave_until_offers_answered(&mut self, claim: &'a Claim) {
+        self.leave_untouched(claim);
+        self.has_offered_claims = true;
+    }
+
+    /// Whether further claims and kills must wait for the next pass.
+    pub(super) fn is_log_entry_full(&self) -> bool {
+        let n_run_claims = self.retained_run_claims.len() + self.new_run_claims.len();
+        let n_kills: usize = self
+            .preemptions
+            .iter()
+            .map(|preemption| preemption.tasks.len())
+            .sum();
+        let record_bytes = self.awarded_bytes + self.preempted_bytes.values().sum::<usize>();
+        self.n_new_claims >= NEW_CLAIMS_MAX
+            || self.n_new_parts >= NEW_PARTS_MAX
+            || n_run_claims >= RUN_CLAIMS_MAX
+            || n_kills >= KILLS_MAX
+            || record_bytes >= RECORD_BYTES_MAX
+    }
+
+    /// Records preemptions. `claimant` gets their room; it is `None` if they enforce a limit or the
+    /// guarantee of an outside framework.
+    pub(super) fn add_preemptions(
+        &mut self,
+        cluster: &Cluster<'_>,
+        kills: Kills,
+        claimant: Option<&Owner>,
+    ) {
+        for (victim, rule) in kills {
+            let victim = &cluster.attempts.victims[victim];
+            self.preempted_bytes.insert(victim.run, victim.record_bytes);
+            self.preemptions.push(Preemption {
+                tasks: victim.tasks.iter().map(|it| it.key.task.clone()).collect(),
+                claimant: claimant.cloned(),
+                rule,
+            });
+        }
+    }
+
+    /// Adds an assured claim. Once the log entry is full, the claim is dropped unless tasks were killed
+    /// for it. The pass then continues only to find the losing bids, which set the price.
+    pub(super) fn add_assured_claim(
+        &mut self,
+        demand: &Demand<'_>,
+        role: &'a str,
+        parts: RoomByNode,
+        bid: Option<Tender>,
+        source: RoomSource,
+    ) {
+        self.losing_bids.remove(&demand.owner);
+        let is_app = demand.owner.as_app().is_some();
+        let is_over_budget =
+            || self.is_log_entry_full() || (is_app && self.has_too_much_kept_room());
+        if source == RoomSource::FreeSoon && is_over_budget() {
+            return;
+        }
+        self.n_new_claims += 1;
+        self.n_new_parts += parts.len();
+        if is_app {
+            self.count_kept_room(parts.len());
+            return self.add_kept_room(&demand.owner, role, parts);
+        }
+        if bid.is_some() {
+            self.awarded_bytes += demand.record_bytes;
+        }
+        self.new_run_claims.push(NewRunClaim {
+            owner: demand.owner.clone(),
+            room: OwnedRoom::new(role, parts),
+            bid,
+        });
+    }
+
+    pub(super) fn add_waiting_claim(&mut self, owner: &Owner, role: &'a str, parts: RoomByNode) {
+        self.waiting_claims
+            .push((owner.clone(), OwnedRoom::new(role, parts)));
+    }
+
+    pub(super) fn record_losing_bid(&mut self, pool: PoolName<'a>, owner: &Owner, bid: Tender) {
+        let bids = self.losing_bids.entry(owner.clone()).or_default();
+        bids.insert(pool, bid.rate);
+    }
+}

@@ -1,0 +1,252 @@
+//! The state of one lane during a pass.
+//!
+//! A *demand* is the tasks that one app or run lacks. A *lane* is a queue of demands whose tasks
+//! have the same *shape*: they need the same of an agent. A lane serves one demand at a time.
+
+use std::iter::Peekable;
+
+use regency_resources::{Milli, Resources};
+use regency_state::model::Task;
+
+use crate::cluster::{Cluster, Horizon, NodeIndex, PoolName, QuotaConsumer};
+use crate::demand::{Demand, Lane, Terms};
+use crate::placement::{Placement, PlacementRequest};
+use crate::ranking::{NodeQueue, NodeRank};
+use crate::room_rules::RoomRules;
+use crate::shape::Shape;
+
+/// A lane while it is being served.
+pub(super) struct LaneState<'a> {
+    /// A hash that changes whenever the shape does.
+    pub(super) digest: u128,
+    pub(super) roles: &'a [String],
+    /// The cpus, mem, disk and gpus that one task needs at least.
+    pub(super) amounts: [Milli; 4],
+    /// `None` for an app.
+    pub(super) run_priority: Option<u8>,
+    pub(super) submitter: Option<&'a str>,
+    /// The roles in which the lane still competes in this pass.
+    pub(super) open_roles: Vec<OpenRole<'a>>,
+    /// The demand being served, less the tasks that have got room. `None` before the first and after the last.
+    pub(super) current_demand: Option<Demand<'a>>,
+    /// The room that earlier passes have given the current demand.
+    pub(super) promised: PromisedRoom,
+    /// One entry for each restarting instance of an app.
+    pub(super) kept_room: Placement,
+    /// Whether the shapes count instances of an app that are planned or offered, but not launched yet.
+    pub(super) has_planned_tasks: bool,
+    /// Demands are read lazily, because many lanes never get a turn.
+    pub(super) has_read_first_demand: bool,
+    /// No demand of the lane has an earlier place in the order of submission.
+    pub(super) lowest_sequence: u64,
+    pub(super) further_demands: Peekable<Box<dyn Iterator<Item = Demand<'a>> + 'a>>,
+    build_shape: Box<dyn Fn(&'a str) -> Option<Shape<'a>> + 'a>,
+}
+
+/// A role in which a lane still competes, with the results that the pass has cached for that role.
+pub(super) struct OpenRole<'a> {
+    pub(super) role: &'a str,
+    /// How far ahead the lane is known to fit no agent: soon, or even after all jobs have ended. `None`
+    /// if it may fit.
+    pub(super) fits_nowhere_at: Option<Horizon>,
+    /// Built when it is first needed.
+    pub(super) shape: Option<Shape<'a>>,
+    /// The nodes that may have room for it now; `None` until they are ranked.
+    pub(super) ranked_nodes: Option<NodeQueue<NodeRank>>,
+    /// The fewest instances of the same app on a node that would have room if its offers returned.
+    pub(super) fewest_instances_on_offered_node: Option<usize>,
+}
+
+/// The room that an app or run has been given, and has not launched on yet.
+#[derive(Debug, Default)]
+pub(super) struct PromisedRoom {
+    /// The node and the resources of its outstanding offers, once for each task. The node is `None` if
+    /// the agent takes no tasks any more.
+    pub(super) offered: Vec<(Option<NodeIndex>, Resources)>,
+    /// The cpus of a run's assured claim.
+    pub(super) claimed_cpus: Milli,
+}
+
+impl<'a> LaneState<'a> {
+    /// A lane without the roles that `is_open` excludes.
+    pub(super) fn new(lane: Lane<'a>, is_open: impl Fn(&str) -> bool) -> Self {
+        let open_role = |role: &'a String| OpenRole {
+            role,
+            fits_nowhere_at: None,
+            shape: None,
+            ranked_nodes: None,
+            fewest_instances_on_offered_node: None,
+        };
+        Self {
+            digest: lane.digest,
+            roles: lane.roles,
+            amounts: lane.amounts,
+            run_priority: lane.priority,
+            submitter: lane.submitter,
+            open_roles: lane
+                .roles
+                .iter()
+                .filter(|it| is_open(it))
+                .map(open_role)
+                .collect(),
+            current_demand: None,
+            promised: PromisedRoom::default(),
+            kept_room: Placement::new(),
+            has_planned_tasks: false,
+            has_read_first_demand: false,
+            lowest_sequence: lane.sequence,
+            build_shape: lane.shape,
+            further_demands: lane.demands.peekable(),
+        }
+    }
+
+    pub(super) fn is_app(&self) -> bool {
+        self.run_priority.is_none()
+    }
+
+    pub(super) fn is_run(&self) -> bool {
+        self.run_priority.is_some()
+    }
+
+    /// The serving instance that the current demand is to replace.
+    pub(super) fn predecessor(&self) -> Option<&'a Task> {
+        self.current_demand.as_ref()?.restart.predecessor
+    }
+
+    pub(super) fn open_role_names(&self) -> Vec<&'a str> {
+        self.open_roles
+            .iter()
+            .map(|open_role| open_role.role)
+            .collect()
+    }
+
+    pub(super) fn open_role(&self, role: &str) -> Option<&OpenRole<'a>> {
+        self.open_roles.iter().find(|it| it.role == role)
+    }
+
+    /// Stops competing in these roles for the rest of the pass.
+    pub(super) fn close_roles(&mut self, roles: &[&'a str]) {
+        self.open_roles
+            .retain(|open_role| !roles.contains(&open_role.role));
+    }
+
+    /// How far ahead the tasks are known to fit no agent in a role; `None` if they may fit.
+    pub(super) fn no_fit_horizon(&self, role: &str) -> Option<Horizon> {
+        self.open_role(role)?.fits_nowhere_at
+    }
+
+    pub(super) fn consumer(&self, role: &'a str) -> QuotaConsumer<'a> {
+        QuotaConsumer {
+            pool: PoolName::from_role(role),
+            is_run: self.is_run(),
+        }
+    }
+
+    pub(super) fn shape_without_planned_tasks(&self, role: &'a str) -> Option<Shape<'a>> {
+        (self.build_shape)(role)
+    }
+
+    /// Builds the missing shapes, and closes the roles in which the lane cannot run.
+    pub(super) fn build_shapes(&mut self, cluster: &Cluster<'a>) {
+        for open_role in self.open_roles.iter_mut().filter(|it| it.shape.is_none()) {
+            open_role.shape = (self.build_shape)(open_role.role);
+            // The shape of an app also counts the instances that it has offers for.
+            let Some(shape) = open_role.shape.as_mut().filter(|it| it.instances.is_some()) else {
+                continue;
+            };
+            for (node_index, resources) in &self.promised.offered {
+                if let Some(node) = node_index.map(|node_index| &cluster.nodes[node_index]) {
+                    shape.placed(node.agent, node.host, resources);
+                    self.has_planned_tasks = true;
+                }
+            }
+        }
+        self.open_roles.retain(|it| it.shape.is_some());
+    }
+
+    /// Records a planned task, so that constraints and spreading take it into account.
+    pub(super) fn add_task_to_shapes(
+        &mut self,
+        cluster: &Cluster<'a>,
+        node_index: NodeIndex,
+        resources: &Resources,
+    ) {
+        let node = &cluster.nodes[node_index];
+        for shape in self
+            .open_roles
+            .iter_mut()
+            .filter_map(|it| it.shape.as_mut())
+        {
+            shape.placed(node.agent, node.host, resources);
+        }
+        self.has_planned_tasks |= self.is_app();
+    }
+
+    /// Whether the current demand runs for free in a role, bids, or cannot afford the role.
+    pub(super) fn bid_in(&self, role: &str) -> Terms {
+        if let Some(demand) = &self.current_demand
+            && let Some(bidder) = &demand.bidder
+        {
+            bidder.terms(role, demand.n_required(), n_claimable_tasks(demand))
+        } else {
+            Terms::Free
+        }
+    }
+
+    /// The tasks that the current demand could claim in a role. Call [`Self::build_shapes`] first. `None`
+    /// if there is no demand, the role is closed, or the demand cannot pay.
+    pub(super) fn placement_request(&self, role: &str) -> Option<PlacementRequest<'_, 'a>> {
+        let demand = self.current_demand.as_ref()?;
+        Some(PlacementRequest {
+            shape: self.open_role(role)?.shape.as_ref()?,
+            required: demand.n_required(),
+            wanted: match self.bid_in(role) {
+                Terms::Free => n_claimable_tasks(demand),
+                Terms::Priced(bid) => bid.n_tasks,
+                Terms::Unaffordable => return None,
+            },
+            is_gang: demand.is_gang,
+            failed_on: demand.failed_on,
+            // The seed chooses the ports. It is the same in each pass, so that claims keep theirs.
+            seed: self.digest as u64,
+        })
+    }
+
+    /// Where the current demand fits in a role. The cluster stays as it is.
+    pub(super) fn find_placement(
+        &self,
+        cluster: &Cluster<'a>,
+        role: &str,
+        rules: RoomRules<'_>,
+    ) -> Option<Placement> {
+        if self.no_fit_horizon(role).is_some() {
+            return None;
+        }
+        cluster.place(self.placement_request(role)?, rules).ok()
+    }
+
+    /// True if the demand can choose among pools, is a gang, bids, or replaces a serving instance.
+    pub(super) fn must_claim_before_launch(&self) -> bool {
+        let demand = self.current_demand.as_ref();
+        self.roles.len() > 1
+            || demand.is_some_and(|demand| {
+                demand.is_gang || demand.bidder.is_some() || demand.restart.predecessor.is_some()
+            })
+    }
+
+    pub(super) fn has_further_demands(&mut self) -> bool {
+        self.further_demands.peek().is_some()
+    }
+}
+
+/// The tasks of a demand that one claim can have.
+fn n_claimable_tasks(demand: &Demand<'_>) -> usize {
+    if demand.is_gang {
+        demand.count
+    } else {
+        demand
+            .count
+            .min(demand.batch_max.max(1))
+            .min(regency_state::bounds::CLAIM_AGENTS_MAX)
+    }
+}

@@ -1,0 +1,62 @@
+//! The step of a turn that kills tasks of jobs to make room for an app or run.
+//!
+//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+
+use super::Pass;
+use super::queue::LaneIndex;
+use crate::placement::Placement;
+
+impl<'a> Pass<'_, 'a> {
+    /// Plans kills in the first of `roles` where they make room. Returns that role, and where the
+    /// demand then fits. With `None`, nothing is killed.
+    pub(super) fn try_preempt(
+        &mut self,
+        lane_index: LaneIndex,
+        roles: &[&'a str],
+    ) -> Option<(&'a str, Placement)> {
+        let lane = &self.queue.lanes[lane_index];
+        let demand = lane.current_demand.as_ref()?;
+        if !demand.may_preempt
+            || !self.may_claim
+            || self.decisions.is_log_entry_full()
+            || self.fits_in_another_role(lane_index, roles)
+        {
+            return None;
+        }
+        let rules = self.room_rules(lane_index);
+        for role in roles {
+            let Some(request) = lane.placement_request(role) else {
+                continue;
+            };
+            let cluster = &mut self.cluster;
+            let mut preemption = cluster.preempt_for(request, lane.run_priority, rules);
+            let can_start_with_fewer = request.wanted > request.required;
+            if preemption.is_none() && can_start_with_fewer {
+                preemption = cluster.preempt_for(request.only_required(), lane.run_priority, rules);
+            }
+            let Some((kills, placement)) = preemption else {
+                continue;
+            };
+            if lane.is_app() {
+                self.memory
+                    .apps_that_preempted
+                    .insert(demand.owner.clone(), self.now);
+            }
+            self.decisions
+                .add_preemptions(&self.cluster, kills, Some(&demand.owner));
+            return Some((*role, placement));
+        }
+        None
+    }
+
+    /// Whether the demand would get room without kills in a role that is not among `roles`.
+    fn fits_in_another_role(&self, lane_index: LaneIndex, roles: &[&'a str]) -> bool {
+        let lane = &self.queue.lanes[lane_index];
+        let rules = self.room_rules(lane_index).for_waiting();
+        lane.open_roles
+            .iter()
+            .map(|open_role| open_role.role)
+            .filter(|role| !roles.contains(role))
+            .any(|role| lane.find_placement(&self.cluster, role, rules).is_some())
+    }
+}

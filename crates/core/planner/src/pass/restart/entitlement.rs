@@ -1,0 +1,85 @@
+//! The right of a restarting app to the nodes and the quota that it had before.
+
+use std::collections::BTreeSet;
+
+use regency_resources::{Quantities, Resources};
+use regency_state::charged;
+use regency_state::model::Task;
+
+use crate::cluster::{NodeIndex, PoolName, RoomByNode};
+use crate::pass::Pass;
+use crate::placement::{Placement, PlacementRequest};
+use crate::room_rules::{AvoidedClaims, EnforcedQuotas, RoomRules};
+
+/// The room that an app has a right to.
+#[derive(Default)]
+pub(super) struct Entitlement {
+    pub(super) nodes: BTreeSet<NodeIndex>,
+    /// The amounts that the app had already. It may take that much again even if other pools then lack their
+    /// guarantees.
+    pub(super) previous_amounts: Quantities,
+}
+
+impl Entitlement {
+    pub(super) fn add_room(&mut self, node_index: NodeIndex, resources: &Resources) {
+        self.nodes.insert(node_index);
+        self.previous_amounts.add_all(&charged(resources));
+    }
+
+    pub(super) fn add_claimed_room(&mut self, room: &RoomByNode) {
+        for (node_index, resources) in room {
+            self.add_room(*node_index, resources);
+        }
+    }
+
+    /// Adds the room of a replaced task. If the task ran outside `pool`, only its node counts: it may
+    /// have used its old pool's guarantee.
+    pub(super) fn add_task(&mut self, node_index: NodeIndex, task: &Task, pool: PoolName<'_>) {
+        self.nodes.insert(node_index);
+        if PoolName::from_role(&task.role) == pool {
+            self.previous_amounts.add_all(&charged(&task.resources));
+        }
+    }
+}
+
+impl<'a> Pass<'_, 'a> {
+    /// Places up to `wanted` tasks on the nodes of an entitlement, ignoring waiting claims.
+    pub(super) fn place_entitled(
+        &self,
+        entitlement: &Entitlement,
+        request: PlacementRequest<'_, 'a>,
+        wanted: usize,
+        rules: RoomRules<'_>,
+    ) -> Option<Placement> {
+        let place = |quota| {
+            let rules = RoomRules {
+                claims: AvoidedClaims::Assured,
+                quota,
+                ..rules
+            };
+            let nodes = entitlement.nodes.iter().copied();
+            self.cluster
+                .place_on(nodes, PlacementRequest { wanted, ..request }, rules)
+                .ok()
+        };
+        // The guarantees of other pools apply only if the tasks need more than the app had.
+        let ignoring_guarantees = place(EnforcedQuotas::Limits)?;
+        if entitlement
+            .previous_amounts
+            .contains(&charged_sum(&ignoring_guarantees))
+        {
+            Some(ignoring_guarantees)
+        } else {
+            place(EnforcedQuotas::All)
+        }
+    }
+}
+
+/// The sum of a placement, as far as it counts against quotas.
+pub(super) fn charged_sum(placement: &Placement) -> Quantities {
+    let mut sum = Quantities::new();
+    for (_, resources) in placement {
+        sum.add_all(&charged(resources));
+    }
+    sum
+}

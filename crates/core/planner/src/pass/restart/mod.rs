@@ -1,0 +1,259 @@
+//! Kept room: when an instance of an app restarts, its successor gets its resources before any
+//! other work has a turn. Each app has its own *lane*, an entry in the queue of the pass.
+//!
+//! For example, an instance of `web` crashes in a full cluster where jobs are queued. Its resources
+//! are kept from the jobs in three stages:
+//!
+//! 1. Until the service engine has seen the crash, each pass withholds them (an *unseen end*).
+//! 2. The engine then lists the task as *vacated*, and the pass sets its room aside for `web`.
+//! 3. If the successor cannot launch in that pass, as during a back-off, the room is stored as a
+//!    claim of `web`.
+
+mod ending_instances;
+mod entitlement;
+mod kept_room;
+mod predecessor;
+mod successors;
+
+use std::collections::BTreeSet;
+
+use regency_state::model::Claim;
+use regency_types::DurationMs;
+use regency_workload::framework::SERVICES;
+
+use super::Pass;
+use super::queue::LaneIndex;
+use crate::cluster::{PoolName, RoomByNode};
+use crate::demand::AppDemands;
+
+/// The longest time for which room is withheld before the service engine has seen the end of its instance.
+pub(super) const UNSEEN_END_MAX: DurationMs = DurationMs::from_secs(1);
+/// An app that has lacked no instance for this long is no longer known to have preempted.
+const PREEMPTOR_MEMORY: DurationMs = DurationMs::from_secs(3600);
+
+/// An app that has kept room, or a right to it.
+struct RestartingApp<'a> {
+    lane_index: LaneIndex,
+    role: &'a str,
+    /// The room of the app's stored claim.
+    stored_room: RoomByNode,
+}
+
+impl<'a> Pass<'_, 'a> {
+    /// Serves restarting instances, volumes to destroy, and apps that run on every agent. `apps` is `None`
+    /// while the service engine's demands are unknown.
+    pub(super) fn serve_apps_before_turns(&mut self, apps: Option<&AppDemands<'a>>) {
+        let mut lanes = self.add_app_claims(apps.is_some());
+        // Apps with a newly vacated task go first. An app whose older room is gone must not take
+        // what another app has just vacated.
+        lanes.sort_by_cached_key(|lane_index| !self.has_newly_vacated_task(*lane_index));
+        let Some(apps) = apps else { return };
+        for task in apps.unseen_ends(self.cluster.state) {
+            self.withhold_unseen_end(task);
+        }
+        for volumes in &apps.volumes {
+            self.offer_volumes(volumes);
+        }
+        let mut restarting_apps = Vec::new();
+        for lane_index in lanes {
+            restarting_apps.extend(self.prepare_restart(lane_index));
+        }
+        // Launches begin only after all room is set aside, so that no successor takes another app's
+        // room. Apps on every agent go first, because their instances can go nowhere else.
+        let (on_every_agent, movable): (Vec<_>, Vec<_>) = restarting_apps
+            .into_iter()
+            .partition(|app| self.is_for_every_agent(app.lane_index));
+        self.use_kept_rooms(on_every_agent);
+        for demand in &apps.new_agents {
+            self.withhold_on_new_agent(demand);
+        }
+        self.launch_on_every_agent();
+        self.use_kept_rooms(movable);
+        let now = self.now;
+        self.memory
+            .apps_that_preempted
+            .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
+    }
+
+    /// Adds the stored claims of apps to the model. Returns the lanes of the apps that have a
+    /// claim, or a right to one.
+    fn add_app_claims(&mut self, are_apps_known: bool) -> Vec<LaneIndex> {
+        let state = self.cluster.state;
+        let claims = state.claims().map(AsRef::as_ref);
+        let claims: Vec<&Claim> = claims
+            .filter(|it| SERVICES.has_id(it.framework.as_str()))
+            .collect();
+        let mut lanes = Vec::new();
+        let mut wanted_claims = BTreeSet::new();
+        for (lane_index, lane) in self.queue.lanes.iter().enumerate() {
+            let (Some(demand), Some(open_role)) = (&lane.current_demand, lane.open_roles.first())
+            else {
+                continue;
+            };
+            let restart = &demand.restart;
+            let claim = state.claim(demand.owner.as_str());
+            // An app that has changed its pool leaves its claim behind.
+            let pool = PoolName::from_role(open_role.role);
+            let in_pool = claim.filter(|it| PoolName::from_role(&it.role) == pool);
+            wanted_claims.extend(in_pool.map(|it| it.owner.as_str()));
+            if claim.is_some() || restart.predecessor.is_some() || !restart.vacated.is_empty() {
+                lanes.push(lane_index);
+            }
+            // The app still has a demand, so `PREEMPTOR_MEMORY` starts again.
+            if let Some(time) = self.memory.apps_that_preempted.get_mut(&demand.owner) {
+                *time = self.now;
+            }
+        }
+        for claim in claims {
+            let is_wanted = wanted_claims.contains(claim.owner.as_str());
+            self.add_app_claim(claim, are_apps_known, is_wanted);
+        }
+        lanes
+    }
+
+    /// Adds one stored claim of an app. The claim is released unless this pass keeps it, here or later.
+    fn add_app_claim(&mut self, claim: &'a Claim, are_apps_known: bool, is_wanted: bool) {
+        let is_offered = claim.offers().next().is_some();
+        if is_offered {
+            let is_wholly_offered = self.cluster.state.unoffered_parts(claim).next().is_none();
+            if is_wholly_offered {
+                self.decisions.leave_until_offers_answered(claim);
+            }
+        } else if !are_apps_known {
+            self.cluster.add_claim(claim);
+            self.decisions.leave_untouched(claim);
+        } else if is_wanted {
+            self.cluster.add_claim(claim);
+        }
+    }
+
+    /// Whether the app of a lane has a vacated task that the last pass did not count.
+    fn has_newly_vacated_task(&self, lane_index: LaneIndex) -> bool {
+        let Some(demand) = &self.queue.lanes[lane_index].current_demand else {
+            return false;
+        };
+        let mut vacated = demand.restart.vacated.iter();
+        vacated.any(|task| {
+            !self
+                .previous_timers
+                .counted_vacated_tasks
+                .contains(&task.key)
+        })
+    }
+
+    /// Sets aside the room that an app has a right to, in place of its stored claim. `None` if the app
+    /// lacks nothing or has no role to run in.
+    fn prepare_restart(&mut self, lane_index: LaneIndex) -> Option<RestartingApp<'a>> {
+        let lane = &mut self.queue.lanes[lane_index];
+        lane.build_shapes(&self.cluster);
+        let demand = lane.current_demand.as_ref()?;
+        let role = lane.open_roles.first()?.role;
+        let stored_room = self.cluster.remove_assured_claim(&demand.owner);
+        if self.supports_claims && !self.decisions.has_too_much_kept_room() {
+            self.set_aside_kept_room(lane_index, role, &stored_room);
+        }
+        self.decide_on_predecessor(lane_index, role, &stored_room);
+        Some(RestartingApp {
+            lane_index,
+            role,
+            stored_room,
+        })
+    }
+
+    fn use_kept_rooms(&mut self, apps: Vec<RestartingApp<'a>>) {
+        for app in apps {
+            self.launch_successors(app.lane_index, app.role);
+            self.record_kept_room(app.lane_index, app.role, &app.stored_room);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Pool, Site, Work};
+
+    /// An app fills the cluster, and a run of a higher pool waits.
+    fn contested() -> Site {
+        let mut site = Site::new(&["cpus:1"]);
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("high")
+        });
+        site.want(Work::app("web", 1, 1));
+        site.settle();
+        site.want(Work::run("batch", 1, 9).in_role("high"));
+        site
+    }
+
+    #[test]
+    fn a_crashed_instance_keeps_its_room_through_a_back_off_of_a_minute_and_a_failover() {
+        let mut site = contested();
+        site.crash("web", 60);
+        site.wait(30);
+        site.planner = Default::default();
+        site.wait(29);
+        assert_eq!(site.running(), json!({}));
+        site.wait(1);
+        assert_eq!(site.running(), json!({"web": 1}));
+        assert_eq!(site.state.claims().len(), 0);
+    }
+
+    #[test]
+    fn a_longer_back_off_gives_the_room_away() {
+        let mut site = contested();
+        site.crash("web", 61);
+        site.settle();
+        assert_eq!(site.running(), json!({"batch": 1}));
+    }
+
+    #[test]
+    fn an_app_that_has_preempted_keeps_its_room_through_every_back_off() {
+        let mut site = Site::new(&["cpus:1"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("batch", 1, 9).in_role("p").preemptible());
+        site.settle();
+        site.want(Work::app("broken", 1, 1).in_role("p"));
+        site.settle();
+        site.crash("broken", 300);
+        site.wait(300);
+        assert_eq!(site.running(), json!({"broken": 1}));
+        assert_eq!(site.n_killed, 1);
+    }
+
+    #[test]
+    fn room_is_withheld_for_a_second_while_the_engine_has_not_seen_the_end() {
+        let mut site = contested();
+        site.decided_on = Some(site.state.clone());
+        site.end("web");
+        site.settle();
+        assert_eq!(site.running(), json!({}));
+        site.wait(1);
+        assert_eq!(site.running(), json!({"batch": 1}));
+    }
+
+    #[test]
+    fn an_instance_is_stopped_only_if_its_successor_has_room() {
+        for (cpus, may_stop) in [(1, true), (2, false)] {
+            let mut site = contested();
+            site.replace("web", cpus);
+            site.settle();
+            assert_eq!(site.n_killed, usize::from(may_stop));
+            assert_eq!(site.running(), json!({"web": 1}));
+        }
+    }
+
+    #[test]
+    fn an_app_takes_no_guarantee_into_another_pool() {
+        let mut site = Site::new(&["cpus:1"]);
+        site.set_pool(Pool::new("ml").guarantee("cpus:1"));
+        site.want(Work::app("web", 1, 1).in_role("ml"));
+        site.settle();
+        site.replace("web", 1);
+        site.work_mut("web").roles = vec!["p".to_owned()];
+        site.settle();
+        assert_eq!(site.n_killed, 0);
+        assert!(site.cause("web").contains("guarantee of pool 'ml'"));
+    }
+}

@@ -1,0 +1,94 @@
+//! The use of the room that an app has kept for restarting instances: successors that are due
+//! launch, and the rest of the room is stored as a claim.
+//!
+//! The app's *lane* is its entry in the queue of the pass.
+
+use regency_resources::Resources;
+
+use super::entitlement::Entitlement;
+use crate::cluster::{NodeIndex, RoomByNode, sum_by_node};
+use crate::pass::Pass;
+use crate::pass::queue::LaneIndex;
+use crate::ranking::NodeRank;
+use crate::room_rules::RoomRules;
+
+impl<'a> Pass<'_, 'a> {
+    /// Launches each due instance in its kept room, or on a better agent. The room of the other instances
+    /// stays set aside, since the state would rescind an offer that cuts into it.
+    pub(super) fn launch_successors(&mut self, lane_index: LaneIndex, role: &'a str) {
+        let consumer = self.queue.lanes[lane_index].consumer(role);
+        for (node_index, room) in std::mem::take(&mut self.queue.lanes[lane_index].kept_room) {
+            self.cluster.undo_set_aside(consumer, node_index, &room);
+            let mut entitlement = Entitlement::default();
+            entitlement.add_room(node_index, &room);
+            if let Some(demand) = &self.queue.lanes[lane_index].current_demand
+                && demand.count > 0
+                && let Some((best_node, resources)) =
+                    self.best_node_for_successor(lane_index, role, &entitlement)
+            {
+                self.decisions
+                    .add_restart(&demand.owner, role, best_node, &resources);
+                self.count_launch(lane_index, role, best_node, &resources);
+            } else {
+                self.cluster.set_aside(consumer, node_index, &room);
+                self.queue.lanes[lane_index]
+                    .kept_room
+                    .push((node_index, room));
+            }
+        }
+    }
+
+    /// The best node on which one successor can launch now, and the resources that it takes there.
+    /// The successor of an app on every agent stays on the node of its room.
+    fn best_node_for_successor(
+        &self,
+        lane_index: LaneIndex,
+        role: &str,
+        entitlement: &Entitlement,
+    ) -> Option<(NodeIndex, Resources)> {
+        let request = self.queue.lanes[lane_index]
+            .placement_request(role)?
+            .only_required();
+        let free_now = RoomRules::default().for_launch();
+        let in_place = self.place_entitled(entitlement, request, 1, free_now);
+        let is_for_every_agent = request.shape.slots.is_some();
+        let anywhere = if is_for_every_agent {
+            None
+        } else {
+            self.cluster.place(request, free_now).ok()
+        };
+        let options = in_place.into_iter().chain(anywhere).flatten();
+        options.min_by_key(|(node_index, _)| {
+            NodeRank::new(
+                &self.cluster.nodes[*node_index],
+                request.shape,
+                request.failed_on,
+            )
+        })
+    }
+
+    /// Makes the rest of an app's kept room its claim, and leaves its other instances to their turn.
+    pub(super) fn record_kept_room(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        stored_room: &RoomByNode,
+    ) {
+        let lane = &mut self.queue.lanes[lane_index];
+        let kept = std::mem::take(&mut lane.kept_room);
+        for (node_index, resources) in &kept {
+            lane.add_task_to_shapes(&self.cluster, *node_index, resources);
+        }
+        if kept.is_empty() {
+            return;
+        }
+        let Some(demand) = &mut lane.current_demand else {
+            return;
+        };
+        demand.count = demand.count.saturating_sub(kept.len());
+        let parts = sum_by_node(&kept);
+        self.decisions
+            .add_kept_room(&demand.owner, role, parts.clone());
+        self.withhold_unstored_room(role, &parts, stored_room);
+    }
+}

@@ -1,0 +1,280 @@
+//! The last step of a turn: an app or run that has found no room waits for tasks of jobs to end. The
+//! first to wait in each pool gets a *waiting claim*, which keeps resources as they become free.
+//!
+//! A waiting claim keeps small tasks from starving a large one. Suppose a run needs 4 cpus, and all
+//! agents are full of tasks of 1 cpu, with more queued. Without a claim, each cpu that becomes free
+//! goes to the next small task. With a claim on one agent, its cpus stay idle until four are free.
+//! Idle room is costly, so a pool has one such claim at most.
+//!
+//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+
+mod other_pools;
+mod readiness;
+mod selection;
+
+use regency_resources::Quantities;
+use regency_types::DurationMs;
+
+use super::memory::continue_timer;
+use super::queue::LaneIndex;
+use super::{Pass, UnservedDemand};
+use crate::cluster::{Horizon, PoolName, RoomByNode, WaitingClaim};
+use crate::demand::Terms;
+use crate::owner::Owner;
+use crate::remaining_quota::{RemainingQuota, Shortage};
+use crate::room_rules::{AvoidedClaims, RoomRules};
+
+/// After this time a new claim is stored although launches keep coming in its way.
+const POSTPONEMENT_MAX: DurationMs = DurationMs::from_secs(1);
+
+#[derive(PartialEq, Eq)]
+enum ClaimOutcome {
+    Claimed,
+    NoClaim,
+}
+
+impl<'a> Pass<'_, 'a> {
+    /// Records that a lane's current demand waits in a role, if possible with the pool's waiting claim.
+    pub(super) fn wait_for_jobs_to_end(&mut self, lane_index: LaneIndex, role: &'a str) {
+        let pool = PoolName::from_role(role);
+        let rules = self.room_rules(lane_index);
+        let lane = &mut self.queue.lanes[lane_index];
+        let Some(request) = lane.placement_request(role) else {
+            return;
+        };
+        if !self.may_claim {
+            return;
+        }
+        // A demand that would not fit even if all jobs ended claims nothing, and raises no price.
+        let Ok(required_tasks) = self
+            .cluster
+            .place(request.only_required(), rules.after_jobs())
+        else {
+            let cache = &mut self.memory.no_fit_cache;
+            cache.insert_if_fits_nowhere(lane, role, &self.cluster, Horizon::AfterJobs);
+            return;
+        };
+        // A waiting claim covers only the fewest tasks with which the demand can start.
+        let wants_more = request.wanted > request.required || lane.has_further_demands();
+        if let Terms::Priced(bid) = lane.bid_in(role)
+            && let Some(demand) = &lane.current_demand
+        {
+            self.decisions.record_losing_bid(pool, &demand.owner, bid);
+        }
+        let mut required_amounts = Quantities::new();
+        for (_, resources) in &required_tasks {
+            required_amounts.add_resources(resources);
+        }
+        let ignoring_waiting_claims = RoomRules {
+            claims: AvoidedClaims::Assured,
+            ..rules
+        };
+        let quota = RemainingQuota::new(&self.cluster, pool, ignoring_waiting_claims);
+        let is_at_limit = matches!(quota.check(&required_amounts), Err(Shortage::Limit(_)));
+
+        let outcome = self.take_waiting_claim(lane_index, role, &required_amounts);
+        let has_unclaimed_work = wants_more || outcome == ClaimOutcome::NoClaim;
+        // Work that its own pool's limit holds back could not use nodes that are left to it.
+        if has_unclaimed_work && !is_at_limit {
+            self.record_unserved(lane_index, role, required_amounts);
+        }
+    }
+
+    /// If the demand is the first of its pool to wait, keeps, moves or makes its waiting claim.
+    fn take_waiting_claim(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        required_amounts: &Quantities,
+    ) -> ClaimOutcome {
+        let pool = PoolName::from_role(role);
+        let Some(demand) = &self.queue.lanes[lane_index].current_demand else {
+            return ClaimOutcome::NoClaim;
+        };
+        if !self.may_take_waiting_claim(pool, &demand.owner) {
+            return ClaimOutcome::NoClaim;
+        }
+        let owner = demand.owner.clone();
+        self.pools.entry(pool).or_default().is_waiting_claim_decided = true;
+
+        // The pool's claim so far may be that of another owner, which then loses it.
+        let pool_claim = self.cluster.waiting_claims.remove(&pool);
+        let own_claim = pool_claim.clone().filter(|claim| claim.owner == owner);
+        let stored_room = room_or_empty(own_claim.as_ref());
+        let selected =
+            self.select_waiting_claim(lane_index, role, &owner, required_amounts, own_claim);
+        if let Some(replaced) = pool_claim {
+            let retained_room = room_or_empty(selected.as_ref());
+            self.cluster
+                .release_waiting_claim(pool, replaced, &retained_room);
+        }
+        let Some(mut claim) = selected else {
+            return ClaimOutcome::NoClaim;
+        };
+        claim.is_first_in_pool = true;
+        claim.is_stored = !stored_room.is_empty();
+        self.withhold_unstored_room(role, &claim.parts, &stored_room);
+        self.store_or_postpone(role, &claim, &stored_room);
+        self.cluster.waiting_claims.insert(pool, claim);
+        ClaimOutcome::Claimed
+    }
+
+    /// False if an earlier turn has decided the pool's claim, or `owner` has the claim of another pool.
+    fn may_take_waiting_claim(&self, pool: PoolName<'a>, owner: &Owner) -> bool {
+        if let Some(progress) = self.pools.get(&pool)
+            && progress.is_waiting_claim_decided
+        {
+            return false;
+        }
+        let mut claims = self.cluster.waiting_claims.iter();
+        !claims.any(|(claim_pool, claim)| *claim_pool != pool && claim.owner == *owner)
+    }
+
+    /// Adds a claim to the plan. A changed claim that would disturb launches is left to a later pass.
+    fn store_or_postpone(&mut self, role: &'a str, claim: &WaitingClaim, stored_room: &RoomByNode) {
+        let has_changed = claim.parts != *stored_room;
+        if has_changed && self.would_rescind_launches(PoolName::from_role(role), claim) {
+            let postponed_for = continue_timer(
+                &self.previous_timers.postponed_claims,
+                &mut self.memory.timers.postponed_claims,
+                &claim.owner,
+                self.now,
+            );
+            if postponed_for < POSTPONEMENT_MAX {
+                return;
+            }
+        }
+        self.decisions
+            .add_waiting_claim(&claim.owner, role, claim.parts.clone());
+    }
+
+    /// Storing a claim rescinds the offers on its agents, and those that count against its pool's limit.
+    fn would_rescind_launches(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
+        let has_limits = !self.cluster.account(pool).quota.limits.is_empty();
+        let mut launches = self.cluster.pending_launches.iter();
+        launches.any(|(node_index, launch_pool)| {
+            claim.parts.contains_key(node_index) || (has_limits && *launch_pool == pool)
+        })
+    }
+
+    /// Notes that a lane has work that waits without a claim, so that the new claims of lower pools
+    /// avoid the nodes that it could use.
+    fn record_unserved(&mut self, lane_index: LaneIndex, role: &'a str, amounts: Quantities) {
+        let progress = self.pools.entry(PoolName::from_role(role)).or_default();
+        // Only the first lane sets `amounts`. If an outside framework waits in the pool, nothing is
+        // added, since it counts as able to use every node.
+        let first = UnservedDemand::Tasks {
+            shapes: Vec::new(),
+            amounts,
+        };
+        if let UnservedDemand::Tasks { shapes, .. } = progress.unserved.get_or_insert(first) {
+            let request = self.queue.lanes[lane_index].placement_request(role);
+            shapes.extend(request.map(|it| it.shape.clone()));
+        }
+    }
+}
+
+fn room_or_empty(claim: Option<&WaitingClaim>) -> RoomByNode {
+    claim.map(|claim| claim.parts.clone()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_types::DurationMs;
+    use serde_json::json;
+
+    use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn the_first_of_a_pool_claims_the_agent_on_which_timeouts_make_room_first() {
+        let mut site = Site::new(&["cpus:3"]);
+        site.set_pool(Pool::new("p"));
+        let with_timeout = |seconds, work: Work| Work {
+            timeout: Some(DurationMs::from_secs(seconds)),
+            ..work.in_role("p")
+        };
+        site.want(with_timeout(500_000, Work::run("long", 1, 1)));
+        site.settle();
+        site.add_agent("cpus:3");
+        site.want(with_timeout(30, Work::run("short", 1, 1)));
+        site.settle();
+        site.want(with_timeout(30, Work::run("other", 2, 1)));
+        site.settle();
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.settle();
+        let claim = site.state.claims().next().unwrap();
+        assert!(!claim.is_assured && claim.parts.keys().eq([&site.agent(1)]));
+    }
+
+    #[test]
+    fn a_new_claim_does_not_take_the_offer_of_an_earlier_turn() {
+        let mut site = Site::new(&["cpus:3"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("first", 2, 1).in_role("p"));
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.settle();
+        assert_eq!(site.running(), json!({"first": 1}));
+        let claims: Vec<_> = site.state.claims().map(|it| it.is_assured).collect();
+        assert_eq!(claims, [false]);
+    }
+
+    #[test]
+    fn later_runs_pass_the_first_but_not_into_its_claim() {
+        let mut site = Site::new(&["cpus:3"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("blocker", 1, 1).in_role("p"));
+        site.settle();
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.want(Work::run("small", 1, 1).in_role("p"));
+        site.settle();
+        assert_eq!(site.running(), json!({"blocker": 1}));
+        site.end("blocker");
+        site.settle();
+        assert_eq!(site.running(), json!({"large": 1}));
+    }
+
+    #[test]
+    fn a_waiting_claim_follows_a_change_of_its_app() {
+        let mut site = Site::new(&["cpus:4"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("blocker", 2, 1).in_role("p"));
+        site.settle();
+        site.want(Work::app("web", 3, 1).in_role("p"));
+        for cpus in [3, 4, 3] {
+            site.work_mut("web").cpus = cpus;
+            site.settle();
+            let claim = site.state.claim("app web").unwrap();
+            assert_eq!(claim.charged().get("cpus").to_string(), cpus.to_string());
+        }
+    }
+
+    #[test]
+    fn a_higher_pool_prevents_a_claim_only_on_agents_that_it_could_use() {
+        let mut site = Site::new(&["cpus:3", "cpus:1;gpus:1"]);
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("ml")
+        });
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("train", 1, 5).with_gpus(1).in_role("ml"));
+        site.want(Work::run("blocker", 1, 1).in_role("p"));
+        site.settle();
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.want(Work::run("small", 1, 1).in_role("p"));
+        site.settle();
+        assert_eq!(site.running(), json!({"blocker": 1, "train": 1}));
+    }
+
+    #[test]
+    fn a_run_that_waits_for_its_limit_leaves_the_empty_agent_to_other_pools() {
+        let mut site = Site::new(&["cpus:4", "cpus:4"]);
+        site.set_pool(Pool::new("a").limit("cpus:4"));
+        site.want(Work::run("first", 3, 1).in_role("a"));
+        site.settle();
+        site.want(Work::run("large", 4, 1).in_role("a"));
+        site.settle();
+        site.want(Work::app("web", 2, 1).in_role("b"));
+        site.settle();
+        assert_eq!(site.running(), json!({"first": 1, "web": 1}));
+    }
+}

@@ -1,0 +1,143 @@
+//! The placement of a waiting claim by how soon nodes will have room.
+//!
+//! A *waiting claim* keeps resources as tasks of jobs (*attempts*) free them. Only the timeouts of
+//! those attempts say when that will be.
+
+use std::cmp::Reverse;
+
+use regency_resources::{Quantities, Resources};
+use regency_types::ClusterTime;
+
+use crate::cluster::{NodeIndex, PoolName, RoomByNode, WaitingClaim};
+use crate::pass::Pass;
+use crate::pass::queue::LaneIndex;
+use crate::placement::PlacementRequest;
+use crate::room_rules::RoomRules;
+
+/// The ready time of room that no timeout will free.
+const NEVER: ClusterTime = ClusterTime(u64::MAX);
+/// The ready time of room that needs no timeout to become free.
+const ALREADY: ClusterTime = ClusterTime(0);
+
+/// The order in which a new claim tries the nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NodeOrder {
+    ReadiestFirst,
+    ReadiestLast,
+}
+
+/// How soon a node has room for a task. The fields are compared in order; the lowest is readiest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Readiness {
+    /// The time by which timeouts have made room.
+    ready_time: ClusterTime,
+    /// The thousandths of the task that are free already, in the resource that it lacks most.
+    free_thousandths: Reverse<Option<i64>>,
+    node_index: NodeIndex,
+}
+
+impl<'a> Pass<'_, 'a> {
+    /// Places the required tasks of a waiting app or run as if all attempts had ended.
+    pub(super) fn place_after_jobs(
+        &self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        node_order: NodeOrder,
+        may_claim_node: &dyn Fn(NodeIndex) -> bool,
+    ) -> Option<RoomByNode> {
+        let cluster = &self.cluster;
+        let request = self.queue.lanes[lane_index]
+            .placement_request(role)?
+            .only_required();
+        let rules = self.room_rules(lane_index);
+        let nodes = cluster.candidate_nodes(
+            0..cluster.nodes.len(),
+            request.shape,
+            rules.for_waiting_claim(),
+        );
+        let mut order: Vec<_> = nodes
+            .filter(|node_index| may_claim_node(*node_index))
+            .filter_map(|node_index| self.readiness(node_index, request, rules))
+            .collect();
+        order.sort_unstable();
+        if node_order == NodeOrder::ReadiestLast {
+            order.reverse();
+        }
+        let mut positions = vec![0; cluster.nodes.len()];
+        for (position, entry) in order.iter().enumerate() {
+            positions[entry.node_index] = position;
+        }
+        let nodes = order.iter().map(|entry| entry.node_index);
+        let placement = cluster.place_ranked(
+            nodes,
+            request,
+            rules.for_waiting_claim(),
+            |node_index, _| positions[node_index],
+        );
+        let parts = self.room_needed_beyond_predecessor(lane_index, &placement.ok()?);
+        if parts.is_empty() { None } else { Some(parts) }
+    }
+
+    /// How soon a node has room for one task; `None` if not even after all attempts have ended.
+    fn readiness(
+        &self,
+        node_index: NodeIndex,
+        request: PlacementRequest<'_, 'a>,
+        rules: RoomRules<'_>,
+    ) -> Option<Readiness> {
+        let cluster = &self.cluster;
+        let pool = request.pool();
+        let room = cluster.usable_room(node_index, pool, rules.for_waiting_claim());
+        let task_resources = cluster
+            .fit(node_index, request.shape, &room, request.seed)
+            .ok()?;
+        let free = Quantities::from(&cluster.usable_room(node_index, pool, rules));
+        let wanted = Quantities::from(&task_resources);
+        let free_thousandths = wanted
+            .iter()
+            .map(|(name, amount)| free.get(name).0.saturating_mul(1000) / amount.0);
+        Some(Readiness {
+            ready_time: self.ready_time(node_index, &task_resources, pool, rules),
+            free_thousandths: Reverse(free_thousandths.min()),
+            node_index,
+        })
+    }
+
+    /// The time by which timeouts have made room on all nodes of a claim; `None` if it has no nodes.
+    pub(super) fn claim_ready_time(
+        &self,
+        claim: &WaitingClaim,
+        pool: PoolName<'_>,
+        rules: RoomRules<'_>,
+    ) -> Option<ClusterTime> {
+        claim
+            .parts
+            .iter()
+            .map(|(node_index, part)| self.ready_time(*node_index, part, pool, rules))
+            .max()
+    }
+
+    /// The time by which the timeouts of the attempts on a node have made room for `part`.
+    fn ready_time(
+        &self,
+        node_index: NodeIndex,
+        part: &Resources,
+        pool: PoolName<'_>,
+        rules: RoomRules<'_>,
+    ) -> ClusterTime {
+        let mut room = self.cluster.usable_room(node_index, pool, rules);
+        if room.contains(part) {
+            return ALREADY;
+        }
+        let timeouts = self.cluster.attempts.timeouts.get(&node_index);
+        let mut timeouts = timeouts.cloned().unwrap_or_default();
+        timeouts.sort_by_key(|(time, _)| *time);
+        for (time, resources) in timeouts {
+            room += resources;
+            if room.contains(part) {
+                return time;
+            }
+        }
+        NEVER
+    }
+}

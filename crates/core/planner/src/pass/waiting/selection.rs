@@ -1,0 +1,156 @@
+//! The choice between the old waiting claim of an app or run, a new one, and none.
+//!
+//! A *waiting claim* keeps resources as tasks of jobs free them; its *parts* are the resources on
+//! each node. The app or run is the current demand of a *lane*, an entry in the queue of the pass.
+
+use regency_resources::{Quantities, Resources};
+use regency_state::charged;
+use regency_types::DurationMs;
+
+use super::readiness::NodeOrder;
+use crate::cluster::{NodeIndex, PoolName, WaitingClaim};
+use crate::owner::Owner;
+use crate::pass::Pass;
+use crate::pass::memory::continue_timer;
+use crate::pass::queue::LaneIndex;
+use crate::room_rules::RoomRules;
+
+/// After this time as the first of its pool, a demand is starving. It may then claim room that
+/// smaller runs could use, even if their pools have lower shares.
+const STARVATION: DurationMs = DurationMs::from_secs(300);
+
+impl<'a> Pass<'_, 'a> {
+    /// The old claim, or a new claim that is ready sooner. Also runs the owner's starvation timer.
+    pub(super) fn select_waiting_claim(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        owner: &Owner,
+        required_amounts: &Quantities,
+        old_claim: Option<WaitingClaim>,
+    ) -> Option<WaitingClaim> {
+        // If the end of any one task makes room, nothing can starve the demand.
+        if let Some(freed) = &self.cluster.attempts.least_freed_by_one
+            && freed.contains(required_amounts)
+        {
+            return None;
+        }
+        // An app whose claim keeps room for a restart cannot have a waiting claim too.
+        if self.decisions.has_kept_room(owner) {
+            return None;
+        }
+        let wait_time = continue_timer(
+            &self.previous_timers.first_in_pool,
+            &mut self.memory.timers.first_in_pool,
+            owner,
+            self.now,
+        );
+        let is_starving = wait_time >= STARVATION;
+        let pool = PoolName::from_role(role);
+        let work_ahead = self.unserved_work_ahead_of(pool, required_amounts, is_starving);
+        let may_claim_node = |node_index: NodeIndex| {
+            let is_claimed_already = old_claim
+                .as_ref()
+                .is_some_and(|claim| claim.parts.contains_key(&node_index));
+            is_claimed_already
+                || !work_ahead
+                    .iter()
+                    .any(|work| self.could_use(work, node_index))
+        };
+        let new_claims = self.propose_claims(lane_index, role, owner, &may_claim_node);
+
+        let rules = self.room_rules(lane_index);
+        let valid_old_claim = old_claim.filter(|claim| {
+            self.may_claim_stay(pool, claim, rules) && self.matches_shape(lane_index, role, claim)
+        });
+        // On a tie the old claim wins, because it comes first.
+        let candidates = valid_old_claim.into_iter().chain(new_claims);
+        candidates.min_by_key(|claim| {
+            let ready_time = self.claim_ready_time(claim, pool, rules);
+            (self.idles_above_limit(pool, claim), ready_time)
+        })
+    }
+
+    /// A claim on the nodes that are ready soonest. The opposite order is the fallback: it keeps the
+    /// least room idle, which spares guarantees and limits.
+    fn propose_claims(
+        &self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        owner: &Owner,
+        may_claim_node: &dyn Fn(NodeIndex) -> bool,
+    ) -> Vec<WaitingClaim> {
+        let pool = PoolName::from_role(role);
+        let mut claims = Vec::new();
+        for order in [NodeOrder::ReadiestFirst, NodeOrder::ReadiestLast] {
+            let Some(room) = self.place_after_jobs(lane_index, role, order, may_claim_node) else {
+                continue;
+            };
+            let claim = WaitingClaim::new(owner.clone(), room);
+            if !self.spares_guarantees(pool, &claim) {
+                continue;
+            }
+            let needs_fallback = self.idles_above_limit(pool, &claim);
+            claims.push(claim);
+            if !needs_fallback {
+                break;
+            }
+        }
+        claims
+    }
+
+    /// Whether a claim keeps more room idle than its pool may use yet. Such a claim is the last resort.
+    fn idles_above_limit(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
+        !self
+            .cluster
+            .account(pool)
+            .limits_allow(&self.idle_amounts(claim))
+    }
+
+    /// Whether an old claim may stay: none of its agents is being evacuated, its parts are free once
+    /// all jobs have ended, and it spares the guarantees of other pools.
+    fn may_claim_stay(
+        &self,
+        pool: PoolName<'_>,
+        claim: &WaitingClaim,
+        rules: RoomRules<'_>,
+    ) -> bool {
+        let has_room = |(node_index, part): (&NodeIndex, &Resources)| {
+            self.cluster.nodes[*node_index].agent.evacuation.is_none()
+                && self
+                    .cluster
+                    .usable_room(*node_index, pool, rules.for_waiting_claim())
+                    .contains(part)
+        };
+        claim.parts.iter().all(has_room) && self.spares_guarantees(pool, claim)
+    }
+
+    /// Whether a claim is still what a lane's current demand needs. An app may change while it waits; a run
+    /// keeps its version.
+    fn matches_shape(&self, lane_index: LaneIndex, role: &str, claim: &WaitingClaim) -> bool {
+        let lane = &self.queue.lanes[lane_index];
+        if lane.is_run() {
+            return true;
+        }
+        let Some(request) = lane.placement_request(role) else {
+            return true;
+        };
+        claim.parts.iter().all(|(node_index, part)| {
+            let mut freed_by_predecessor = Resources::new();
+            if let Some(task) = lane.predecessor()
+                && self.cluster.node_index_of(&task.agent) == Some(*node_index)
+            {
+                freed_by_predecessor = task.resources.clone();
+            }
+            let room = part + &freed_by_predecessor;
+            let Ok(task_resources) =
+                self.cluster
+                    .fit(*node_index, request.shape, &room, request.seed)
+            else {
+                return false;
+            };
+            // The part must be no larger than the task needs.
+            charged(&task_resources.less(&freed_by_predecessor)).contains(&charged(part))
+        })
+    }
+}

@@ -1,0 +1,155 @@
+//! The rules that say which unused resources (*room*) a placement may count on.
+//!
+//! Claims keep room for other apps and runs. An *assured* claim has its room once pending kills and
+//! offers have ended, and a *waiting* claim only when tasks of jobs have ended.
+
+use regency_resources::Resources;
+
+use crate::cluster::{Cluster, Horizon, NodeIndex, PoolName, WaitingClaim};
+
+/// The room that a placement may use. The default is all that comes soon, on attached agents.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RoomRules<'r> {
+    pub(crate) horizon: Horizon,
+    pub(crate) claims: AvoidedClaims,
+    pub(crate) offers: AvoidedOffers,
+    pub(crate) quota: EnforcedQuotas,
+    /// Whether it may use the guarantees that others lend.
+    pub(crate) borrows: bool,
+    /// Whether agents count that have yet to connect to the leader.
+    pub(crate) includes_detached_agents: bool,
+    /// Whether room counts that the waiting claims of other pools have given up in this pass.
+    pub(crate) includes_released_claims: bool,
+    /// If set, the pool must stay within its own guarantee of these resources, which the request lacks.
+    pub(crate) within_own_guarantee_of: Option<&'r [String]>,
+}
+
+/// The claims whose room a placement leaves alone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum AvoidedClaims {
+    None,
+    Assured,
+    /// Also the waiting claims that go first: in the placement's own pool, or in another pool of at
+    /// least the same precedence.
+    #[default]
+    AssuredOrAhead,
+    All,
+}
+
+/// The offers to frameworks that are not built in, whose room a placement leaves alone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum AvoidedOffers {
+    #[default]
+    None,
+    /// An offer is rescindable if it is overdue, and its pool does not rank above the placement's.
+    NotRescindable,
+}
+
+/// The quotas that a placement respects.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum EnforcedQuotas {
+    None,
+    Limits,
+    /// The limits of its own pool, and the guarantees of other pools.
+    #[default]
+    All,
+}
+
+impl RoomRules<'_> {
+    /// The rules for a launch: only room that can be offered now, outside all claims.
+    pub(crate) fn for_launch(self) -> Self {
+        Self {
+            horizon: Horizon::Now,
+            claims: AvoidedClaims::All,
+            ..self
+        }
+    }
+
+    /// Adds the room that cannot be given out in this pass, but is worth waiting for.
+    pub(crate) fn for_waiting(self) -> Self {
+        Self {
+            includes_detached_agents: true,
+            includes_released_claims: true,
+            ..self
+        }
+    }
+
+    /// The most room that waiting could ever give.
+    pub(crate) fn after_jobs(self) -> Self {
+        Self {
+            horizon: Horizon::AfterJobs,
+            claims: AvoidedClaims::Assured,
+            ..self.for_waiting()
+        }
+    }
+
+    /// The room that jobs will give back, outside the claims that go first.
+    pub(crate) fn for_waiting_claim(self) -> Self {
+        Self {
+            claims: AvoidedClaims::AssuredOrAhead,
+            ..self.after_jobs()
+        }
+    }
+
+    /// Whether a placement in `pool` leaves the waiting claim of the pool `claim_pool` alone.
+    pub(crate) fn avoids_waiting_claim(
+        self,
+        cluster: &Cluster<'_>,
+        pool: PoolName<'_>,
+        claim_pool: PoolName<'_>,
+        claim: &WaitingClaim,
+    ) -> bool {
+        match self.claims {
+            AvoidedClaims::None | AvoidedClaims::Assured => false,
+            AvoidedClaims::All => true,
+            AvoidedClaims::AssuredOrAhead if claim_pool == pool => claim.is_first_in_pool,
+            AvoidedClaims::AssuredOrAhead => {
+                cluster.precedence_of_claim(claim_pool, claim) >= cluster.account(pool).precedence()
+            }
+        }
+    }
+}
+
+impl Cluster<'_> {
+    /// The room of a node that a pool may use.
+    pub(crate) fn usable_room(
+        &self,
+        node_index: NodeIndex,
+        pool: PoolName<'_>,
+        rules: RoomRules<'_>,
+    ) -> Resources {
+        let node = &self.nodes[node_index];
+        let mut room = match rules.claims {
+            AvoidedClaims::None => node.room_with_claims(rules.horizon),
+            _ => node.unclaimed_room(rules.horizon),
+        };
+        // A claim that was released in this pass may still be stored. The state then refuses offers
+        // of its room, even to its own pool, so a launch avoids all released claims.
+        let is_launch = rules.claims == AvoidedClaims::All;
+        let released_claims = self
+            .released_claims
+            .iter()
+            .map(|(claim_pool, claim)| (claim_pool, claim))
+            .filter(|(claim_pool, _)| {
+                is_launch || (**claim_pool != pool && !rules.includes_released_claims)
+            });
+        for (claim_pool, claim) in self.waiting_claims.iter().chain(released_claims) {
+            if let Some(part) = claim.parts.get(&node_index)
+                && rules.avoids_waiting_claim(self, pool, *claim_pool, claim)
+            {
+                room = room.less(part);
+            }
+        }
+        if rules.offers == AvoidedOffers::NotRescindable {
+            room = room.less(&node.availability().newly_offered);
+            for offer in self.outside_offers(node_index) {
+                let may_rescind = self.overdue_offers.contains(&offer.id)
+                    && self.pool_rank(PoolName::from_role(&offer.role)) <= self.pool_rank(pool);
+                if !may_rescind {
+                    room = room.less(&offer.resources);
+                }
+            }
+        }
+        room
+    }
+}

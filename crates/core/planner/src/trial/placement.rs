@@ -1,0 +1,244 @@
+//! The placement of tasks in a what-if copy of the cluster, which takes further machines into use
+//! where the tasks need them.
+//!
+//! A *shape* is what one task needs of a node. The work is bounded by a budget of *visits* of a node.
+
+use regency_resources::Resources;
+use regency_state::charged;
+
+use super::{Obstacle, PendingTasks, Trial, TrialChange};
+use crate::cluster::{Node, NodeIndex, NodeKind, PoolName, QuotaConsumer};
+use crate::ranking::{NodeQueue, NodeRank, NodeRejection};
+use crate::remaining_quota::{RemainingQuota, Shortage};
+use crate::room_rules::{EnforcedQuotas, RoomRules};
+use crate::shape::{Shape, quantities};
+
+/// The cost of matching a task against a node, in visits.
+const FIT_VISITS: usize = 40;
+/// The further cost of each constraint whose regular expression backtracks.
+const BACKTRACKING_VISITS: usize = 1_000;
+
+/// The order of nodes in a trial, lowest first: active agents, then booting, leaving and new machines.
+/// Within each kind, the nodes that are already in use go first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TrialRank {
+    kind: NodeKind,
+    is_out_of_use: bool,
+    usual_rank: NodeRank,
+}
+
+/// How far the placement of pending tasks has got.
+pub(super) struct PlacementOutcome {
+    pub(super) n_placed: usize,
+    /// The obstacle for the remaining tasks, if any remain.
+    pub(super) result: Result<(), Obstacle>,
+}
+
+impl<'a> Trial<'a> {
+    /// Places as many tasks as possible on the nodes that are `is_usable`, gangs as a whole.
+    ///
+    /// # Errors
+    /// The reason why the rest has no room.
+    pub fn place(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        is_usable: impl Fn(&Node<'_>) -> bool,
+    ) -> Result<(), Obstacle> {
+        self.cluster.mark_claims_ahead_of(&tasks.owner);
+        for claim in self.cluster.waiting_claims.values_mut() {
+            // The claims of a job's own runs are for some of these very tasks, so they must not block them.
+            if claim.owner.app_or_job() == tasks.owner {
+                claim.is_first_in_pool = false;
+            }
+        }
+        let mut shapes = tasks.shapes.clone();
+        match tasks.predecessor {
+            None => self.place_shapes(tasks, &mut shapes, &is_usable).result,
+            Some(task) => self.all_or_none(|trial| {
+                trial.vacate(task);
+                trial.place_shapes(tasks, &mut shapes, &is_usable).result
+            }),
+        }
+    }
+
+    /// Places tasks in one role after another, and records them in `shapes`. Returns how many were
+    /// placed, and the obstacle for the rest.
+    pub(super) fn place_shapes(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        shapes: &mut [Shape<'a>],
+        is_usable: &dyn Fn(&Node<'_>) -> bool,
+    ) -> PlacementOutcome {
+        let mut n_placed = 0;
+        // Each role may meet another obstacle. The greatest is reported, and `Limit` is the least.
+        let mut obstacle = Obstacle::Limit;
+        for shape in shapes {
+            let nodes = &self.cluster.nodes;
+            let Some(visits_left) = self.visits_left.checked_sub(nodes.len()) else {
+                return PlacementOutcome {
+                    n_placed,
+                    result: Err(Obstacle::Budget),
+                };
+            };
+            self.visits_left = visits_left;
+            let candidates: Vec<NodeIndex> = (0..nodes.len())
+                .filter(|node_index| is_usable(&nodes[*node_index]))
+                .collect();
+            let amounts = shape.needs.amounts();
+            let may_have_room = |node_index: &NodeIndex| {
+                nodes[*node_index].may_have_room(&amounts, room_rules(tasks).horizon)
+            };
+            let large_enough = candidates.iter().copied().filter(may_have_room);
+            let mut queue = NodeQueue::new(large_enough, |node_index| {
+                trial_rank(&nodes[node_index], shape)
+            });
+            while n_placed + tasks.gang_size <= tasks.count {
+                let gang = self.all_or_none(|trial| {
+                    let mut members = 0..tasks.gang_size;
+                    members.try_for_each(|_| trial.place_one(tasks, shape, &mut queue, &candidates))
+                });
+                if let Err(reason) = gang {
+                    obstacle = obstacle.max(reason);
+                    break;
+                }
+                n_placed += tasks.gang_size;
+            }
+        }
+        let result = if n_placed == tasks.count {
+            Ok(())
+        } else {
+            Err(obstacle)
+        };
+        PlacementOutcome { n_placed, result }
+    }
+
+    /// Places one task on the best node of `queue`, and takes that node into use if necessary.
+    /// `candidates` are all usable nodes, including those that are too small for the task.
+    fn place_one(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        shape: &mut Shape<'a>,
+        queue: &mut NodeQueue<TrialRank>,
+        candidates: &[NodeIndex],
+    ) -> Result<(), Obstacle> {
+        let rules = room_rules(tasks);
+        // The task is not expected to end, so it is booked like an instance of an app.
+        let consumer = QuotaConsumer::app(shape.role());
+        self.cluster.load_account(consumer.pool);
+        let (node_index, resources) = self.search_node(shape, queue, rules)?;
+        self.set_in_use(node_index, true);
+        self.add_machines_for_guarantees(consumer.pool, rules, &resources, candidates)?;
+        let node = &mut self.cluster.nodes[node_index];
+        node.n_placed += 1;
+        shape.placed(node.agent, node.host, &resources);
+        self.cluster.count_as_used(consumer, node_index, &resources);
+        self.undo_log
+            .push(TrialChange::Placed(consumer, node_index, resources));
+        Ok(())
+    }
+
+    /// The best node of `queue` for one task, and the task's resources there. The search costs visits.
+    fn search_node(
+        &mut self,
+        shape: &Shape<'a>,
+        queue: &mut NodeQueue<TrialRank>,
+        rules: RoomRules<'_>,
+    ) -> Result<(NodeIndex, Resources), Obstacle> {
+        let pool = PoolName::from_role(shape.role());
+        let cluster = &self.cluster;
+        // Only limits can rule out a node. Guarantees are met afterwards, by adding machines.
+        let within_limits = RoomRules {
+            quota: EnforcedQuotas::Limits,
+            ..rules
+        };
+        let limits = RemainingQuota::new(cluster, pool, within_limits);
+        let is_at_limit = limits
+            .check(&quantities(shape.amounts_with_new_volumes()))
+            .is_err();
+        let mut n_nodes_tried = 0;
+        let visits_per_node = fit_visits(shape);
+        let port_seed = 0;
+        let try_node = |node_index: NodeIndex| {
+            // A pool at its limit can still use reserved resources.
+            if is_at_limit && !cluster.nodes[node_index].has_reservations() {
+                return Err(NodeRejection::Quota);
+            }
+            if n_nodes_tried * visits_per_node > self.visits_left {
+                return Err(NodeRejection::WorkBudgetSpent);
+            }
+            n_nodes_tried += 1;
+            let resources = cluster.fit(
+                node_index,
+                shape,
+                &cluster.usable_room(node_index, pool, rules),
+                port_seed,
+            )?;
+            limits
+                .check(&charged(&resources))
+                .map_err(|_| NodeRejection::Quota)?;
+            Ok(resources)
+        };
+        let best = queue.find_best(
+            shape,
+            |node_index| trial_rank(&cluster.nodes[node_index], shape),
+            try_node,
+        );
+        self.spend_visits(FIT_VISITS + cluster.accounts.len() + n_nodes_tried * visits_per_node)?;
+        let obstacle = if is_at_limit {
+            Obstacle::Limit
+        } else {
+            Obstacle::Nodes
+        };
+        best.ok_or(obstacle)
+    }
+
+    /// Takes `candidates` into use until a task with these resources no longer cuts into the
+    /// guarantees of other pools.
+    fn add_machines_for_guarantees(
+        &mut self,
+        pool: PoolName<'a>,
+        rules: RoomRules<'_>,
+        resources: &Resources,
+        candidates: &[NodeIndex],
+    ) -> Result<(), Obstacle> {
+        while let Err(Shortage::Guarantees(name)) =
+            RemainingQuota::new(&self.cluster, pool, rules).check(&charged(resources))
+        {
+            let nodes = &self.cluster.nodes;
+            let adds_resource = |node_index: &NodeIndex| {
+                let node = &nodes[*node_index];
+                !node.is_in_use && !node.agent.total.scalar(&name).is_zero()
+            };
+            let next = candidates
+                .iter()
+                .copied()
+                .filter(adds_resource)
+                .min_by_key(|node_index| nodes[*node_index].kind);
+            self.set_in_use(next.ok_or(Obstacle::Nodes)?, true);
+        }
+        Ok(())
+    }
+}
+
+/// The cost of matching one task of a shape against a node, in visits.
+pub(super) fn fit_visits(shape: &Shape<'_>) -> usize {
+    let constraints = shape.needs.demand.constraints;
+    let n_backtracking = constraints.iter().filter(|it| it.backtracks()).count();
+    FIT_VISITS + shape.ports.len() + constraints.len() + n_backtracking * BACKTRACKING_VISITS
+}
+
+pub(super) fn room_rules(tasks: &PendingTasks<'_>) -> RoomRules<'static> {
+    RoomRules {
+        borrows: tasks.borrows,
+        ..RoomRules::default().for_waiting()
+    }
+}
+
+fn trial_rank(node: &Node<'_>, shape: &Shape<'_>) -> TrialRank {
+    let failed_on = None;
+    TrialRank {
+        kind: node.kind,
+        is_out_of_use: !node.is_in_use,
+        usual_rank: NodeRank::new(node, shape, failed_on),
+    }
+}

@@ -1,0 +1,53 @@
+//! The answer of the `plan` command: how many tasks would fit, and why the others would not.
+
+use super::placement::{PlacementOutcome, fit_visits, room_rules};
+use super::{Obstacle, PendingTasks, Trial};
+use crate::cause::Rival;
+use crate::placement::PlacementRequest;
+
+impl<'a> Trial<'a> {
+    /// Places tasks one by one on the agents in use. If not all fit, returns how many do and the cause.
+    /// `may_see` decides whether that text may name an app, run, pool or framework that is in the way.
+    pub fn preview(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        may_see: &dyn Fn(Rival<'_>) -> bool,
+    ) -> Option<String> {
+        self.cluster.mark_claims_ahead_of(&tasks.owner);
+        let without_gangs = PendingTasks {
+            gang_size: 1,
+            ..tasks.clone()
+        };
+        let mut shapes = tasks.shapes.clone();
+        let PlacementOutcome { n_placed, result } =
+            self.place_shapes(&without_gangs, &mut shapes, &|it| it.is_in_use);
+        let obstacle = result.err()?;
+        let diagnosis_visits = self.cluster.nodes.len() * fit_visits(shapes.first()?);
+        let budget_obstacle = self.spend_visits(diagnosis_visits).err();
+        let reason = match budget_obstacle.unwrap_or(obstacle) {
+            Obstacle::Budget => {
+                "the others were not tried, because the request is too large".to_owned()
+            }
+            Obstacle::Limit | Obstacle::Nodes => {
+                let request = PlacementRequest::up_to(1, shapes.first()?);
+                let diagnosis =
+                    self.cluster
+                        .diagnose_request(request, &tasks.owner, room_rules(tasks));
+                diagnosis.cause.describe(may_see)
+            }
+        };
+        Some(format!("{n_placed} of {} fit; {reason}", tasks.count))
+    }
+
+    /// Like [`Self::preview`], but the placed tasks are rolled back.
+    pub fn probe(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        may_see: &dyn Fn(Rival<'_>) -> bool,
+    ) -> Option<String> {
+        // The preview is returned as an error, because that makes `all_or_none` roll back.
+        self.all_or_none(|trial| Err(trial.preview(tasks, may_see)))
+            .err()
+            .flatten()
+    }
+}
