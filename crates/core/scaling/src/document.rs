@@ -48,11 +48,15 @@ pub(crate) struct Machine {
     /// may be removed first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_have_volumes: bool,
-    /// Whether its agent could not report its unused volumes after the cluster was restored from a backup. It stays set
-    /// when the agent is upgraded.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_partial_inventory: bool,
-    /// Whether an operator has named it to be destroyed.
+    /// Whether its agent could not report its unused volumes after the cluster was restored from a backup. The flag
+    /// stays set when the agent is upgraded.
+    #[serde(
+        rename = "has_partial_inventory",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub(crate) may_have_unreported_volumes: bool,
+    /// Whether an operator has ordered its destruction.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_destroy_order: bool,
 }
@@ -65,8 +69,21 @@ impl Machine {
             phase,
             since,
             may_have_volumes: false,
-            has_partial_inventory: false,
+            may_have_unreported_volumes: false,
             has_destroy_order: false,
+        }
+    }
+
+    pub(crate) fn is_orphan(&self) -> bool {
+        self.group.as_str().is_empty()
+    }
+
+    /// A copy of this record that has entered the phase `Destroying` at `now`.
+    pub(crate) fn to_destroying(&self, now: ClusterTime) -> Self {
+        Self {
+            phase: MachinePhase::Destroying,
+            since: now,
+            ..self.clone()
         }
     }
 }
@@ -91,7 +108,7 @@ pub(crate) trait ScalingDocument: Serialize + DeserializeOwned {
     type Name: Ord + Display + for<'a> From<&'a str>;
     const PREFIX: &str;
 
-    fn all(state: &State) -> Records<Self> {
+    fn read_all(state: &State) -> Records<Self> {
         let mut readable = BTreeMap::new();
         let mut unreadable = BTreeSet::new();
         for stored in state.documents(Self::PREFIX) {

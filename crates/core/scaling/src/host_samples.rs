@@ -13,12 +13,12 @@ use regency_workload::constraint::{ConstraintCounts, Host};
 use crate::name::GroupName;
 use crate::snapshot::GroupSnapshot;
 
-/// The hosts that must be excluded before their group is. One is too few: a constraint may name
-/// just that host.
+/// The number of hosts that constraints must exclude before their whole group counts as excluded.
+/// One is too few: a constraint may name just that host.
 const HOSTS_MIN: usize = 2;
 
 #[derive(Debug)]
-struct Sample {
+struct HostSample {
     /// The revision of the template that these hosts were created from.
     revision: u64,
     /// The hosts of the current agents, filled up to [`HOSTS_MIN`] with earlier ones.
@@ -28,11 +28,11 @@ struct Sample {
 /// The sample of each group. It is not replicated, so a new leader may have to create machines to
 /// learn it again.
 #[derive(Debug, Default)]
-pub(crate) struct HostSamples(BTreeMap<GroupName, Sample>);
+pub(crate) struct HostSamples(BTreeMap<GroupName, HostSample>);
 
 impl HostSamples {
     /// Updates the samples from the current agents. Hosts from an earlier revision of a template are dropped.
-    pub(crate) fn follow(&mut self, snapshot: &GroupSnapshot<'_>) {
+    pub(crate) fn update(&mut self, snapshot: &GroupSnapshot<'_>) {
         let mut previous_samples = std::mem::take(&mut self.0);
         for (name, group) in &snapshot.groups {
             let revision = group.template.revision;
@@ -50,7 +50,7 @@ impl HostSamples {
                     hosts.push(host);
                 }
             }
-            self.0.insert(name.clone(), Sample { revision, hosts });
+            self.0.insert(name.clone(), HostSample { revision, hosts });
         }
     }
 

@@ -7,6 +7,7 @@ use regency_workload::Rights;
 /// The problems in the status of a round. Only administrators see what the machine program has printed.
 #[must_use]
 pub fn list(status: &GroupList, rights: &dyn Rights) -> Vec<Problem> {
+    let is_administrator = || rights.may_view(None);
     let mut problems = Vec::new();
     let mut add = |runbook: &str, subject: &str, message: String| {
         problems.push(Problem {
@@ -30,7 +31,7 @@ pub fn list(status: &GroupList, rights: &dyn Rights) -> Vec<Problem> {
             );
         }
         if let Some(failure) = &group.failure {
-            let failure = if rights.may_view(None) {
+            let failure = if is_administrator() {
                 failure
             } else {
                 "its machines do not come"
@@ -52,7 +53,7 @@ pub fn list(status: &GroupList, rights: &dyn Rights) -> Vec<Problem> {
         );
     }
     if let Some(first) = status.program_failures.first() {
-        let cause = if rights.may_view(None) {
+        let cause = if is_administrator() {
             first
         } else {
             "an administrator can see why"

@@ -4,45 +4,22 @@
 //! attributes. A group or machine is *unreadable* if its stored document cannot be decoded. An *orphan* is a
 //! machine that exists but belongs to no group.
 
+use std::collections::BTreeMap;
+
 use regency_api::scaling::{GroupList, GroupSettings};
 use regency_resources::{parse, role};
 use regency_state::{DocumentWrite, FEATURE_LEVEL_AUTOSCALING, State};
 use regency_workload::constraint::{GROUP_ATTRIBUTE, Host};
 use regency_workload::{Error, Violations};
 
-use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
-use crate::name::GroupName;
+use crate::document::{Group, Machine, MachinePhase, Records, ScalingDocument as _};
+use crate::name::{GroupName, MachineName};
+pub use crate::name::{NameError, check_name};
 use crate::template::{MACHINE_ATTRIBUTE, Template};
 
 const GROUPS_MAX: usize = 100;
-const NAME_BYTES_MAX: usize = 40;
 const TEMPLATE_BYTES_MAX: usize = 2048;
 const IDLE_SECONDS_DEFAULT: u32 = 600;
-
-/// A text that cannot be the name of a group or cluster.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "got '{0:.60}', expected up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, a letter first"
-)]
-pub struct NameError(String);
-
-/// Checks the name of a group or cluster, which becomes part of attributes, arguments and host names.
-///
-/// # Errors
-/// What such a name must be like.
-pub fn check_name(name: &str) -> Result<(), NameError> {
-    let is_plain = name.starts_with(|it: char| it.is_ascii_lowercase())
-        && name
-            .chars()
-            .all(|it| matches!(it, 'a'..='z' | '0'..='9' | '-'));
-    // In an attribute, a name such as `inf` or `nan` would look like a number.
-    let is_valid = is_plain && name.len() <= NAME_BYTES_MAX && name.parse::<f64>().is_err();
-    if is_valid {
-        Ok(())
-    } else {
-        Err(NameError(name.to_owned()))
-    }
-}
 
 /// Creates or changes a group, and forgets its failures. `machines_max` bounds the sum of the maxima of all groups.
 /// A group that cannot be read is replaced as if it were new, and keeps its machines.
@@ -62,49 +39,68 @@ pub fn set(
     )?;
     check_name(name).map_err(|why| Error::invalid("/name", why.to_string()))?;
     let name = GroupName::from(name);
-    let machines = Machine::all(state).readable;
-    let mut others = Group::all(state);
-    others.unreadable.remove(&name);
-    let before = match others.readable.remove(&name) {
+    let machines = Machine::read_all(state).readable;
+    let mut other_groups = Group::read_all(state);
+    other_groups.unreadable.remove(&name);
+    let before = match other_groups.readable.remove(&name) {
         Some(group) => group,
-        None if others.readable.len() + others.unreadable.len() >= GROUPS_MAX => {
-            return Err(Error::Conflict(format!(
-                "there are {GROUPS_MAX} agent groups; remove one"
-            )));
-        }
-        None if settings.resources.is_none() => {
-            return Err(Error::invalid("/resources", "is required for a new group"));
-        }
-        None if settings.max.is_none() => {
-            return Err(Error::invalid("/max", "is required for a new group"));
-        }
         None => {
-            let mut group = Group {
-                idle_seconds: IDLE_SECONDS_DEFAULT,
-                ..Group::default()
-            };
-            // An unreadable group may have left machines. Starting from their highest revision, which `with_settings`
-            // raises, keeps them from passing for machines of the new template.
-            let members = machines.values().filter(|it| it.group == name);
-            group.template.revision = members.filter_map(|it| it.revision).max().unwrap_or(0);
-            group
+            check_new_group(settings, &other_groups)?;
+            empty_group(&name, &machines)
         }
     };
     let group = with_settings(&before, settings);
     let mut violations = validate(&group);
-    // An unreadable group cannot grow, so its current size counts as its maximum.
-    let in_unreadable_groups = machines
-        .values()
-        .filter(|it| others.unreadable.contains(&it.group));
-    let maxima = others.readable.values().map(|it| it.max);
-    let n_available = maxima
-        .chain([in_unreadable_groups.count() as u32])
-        .fold(machines_max, u32::saturating_sub);
+    let n_available = machines_max.saturating_sub(sum_of_maxima(&other_groups, &machines));
     // A group may always keep or lower the maximum that it has.
     if group.max > n_available.max(before.max) {
         violations.add("/max", format!("got {}, but the masters' --machines-max of {machines_max} leaves {n_available} for this group", group.max));
     }
-    violations.into_result().map(|()| group.put(state, &name))
+    violations.into_result()?;
+    Ok(group.put(state, &name))
+}
+
+fn check_new_group(settings: &GroupSettings, other_groups: &Records<Group>) -> Result<(), Error> {
+    if other_groups.readable.len() + other_groups.unreadable.len() >= GROUPS_MAX {
+        return Err(Error::Conflict(format!(
+            "there are {GROUPS_MAX} agent groups; remove one"
+        )));
+    }
+    if settings.resources.is_none() {
+        return Err(Error::invalid("/resources", "is required for a new group"));
+    }
+    if settings.max.is_none() {
+        return Err(Error::invalid("/max", "is required for a new group"));
+    }
+    Ok(())
+}
+
+/// A new group before its first settings are applied.
+fn empty_group(name: &GroupName, machines: &BTreeMap<MachineName, Machine>) -> Group {
+    let mut group = Group {
+        idle_seconds: IDLE_SECONDS_DEFAULT,
+        ..Group::default()
+    };
+    // An unreadable group may have left machines. Starting from their highest revision, which `with_settings`
+    // raises, keeps them from passing for machines of the new template.
+    let members = machines.values().filter(|machine| machine.group == *name);
+    group.template.revision = members
+        .filter_map(|machine| machine.revision)
+        .max()
+        .unwrap_or(0);
+    group
+}
+
+/// The most machines that these groups can have. An unreadable group cannot grow, so its current size counts.
+fn sum_of_maxima(groups: &Records<Group>, machines: &BTreeMap<MachineName, Machine>) -> u32 {
+    let in_unreadable_groups = machines
+        .values()
+        .filter(|machine| groups.unreadable.contains(&machine.group));
+    let mut sum = in_unreadable_groups.count() as u32;
+    for group in groups.readable.values() {
+        sum = sum.saturating_add(group.max);
+    }
+    sum
 }
 
 /// A group after the change. Absent settings keep their values, and a changed template gets the next revision.
@@ -203,7 +199,7 @@ pub fn remove(state: &State, name: &str) -> Result<DocumentWrite, Error> {
     if !exists {
         return Err(Error::unknown("Agent group", name));
     }
-    let machines = Machine::all(state);
+    let machines = Machine::read_all(state);
     let members = machines
         .readable
         .values()

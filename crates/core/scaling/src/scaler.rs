@@ -10,22 +10,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_api::scaling::{GroupList, GroupStatus, MachineStatus};
+use regency_api::scaling::GroupList;
 use regency_planner::{ActiveRun, PendingTasks};
-use regency_state::model::{Agent, Evacuation};
-use regency_state::{AgentDrained, Command, SetEvacuation, State, WriteDocuments};
+use regency_state::model::Agent;
+use regency_state::{Command, State, WriteDocuments};
 use regency_types::{AgentId, ClusterTime};
 use regency_workload::MoveObstacle;
 use regency_workload::constraint::Hosts;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
+use crate::call_log::CallLog;
+use crate::document::{Machine, MachinePhase, ScalingDocument as _};
 use crate::host_samples::HostSamples;
-use crate::lifecycle::{Inventory, has_partial_inventory, needed_calls};
-use crate::name::GroupName;
-use crate::program::{Operation, ProgramCall, ProgramError, ProgramSettings, machine_name};
+use crate::lifecycle::{MachineLifecycle, needed_calls};
+use crate::listing::ListedMachines;
+use crate::name::{GroupName, MachineName, machine_name};
+use crate::program::{Operation, ProgramCall, ProgramError, ProgramSettings};
 use crate::sizing::{GroupSizer, SizingPlan, is_underused};
-use crate::snapshot::{GroupSnapshot, Member};
+use crate::snapshot::GroupSnapshot;
+use crate::{scale_in, status};
 
 /// The instances that need room if an agent leaves, or the reason why it must stay.
 pub type Replacements<'a> = Result<Vec<PendingTasks<'a>>, MoveObstacle>;
@@ -67,20 +70,20 @@ pub struct ScalerRound {
 /// The leader's memory between rounds. No guarantee depends on it.
 #[derive(Debug, Default)]
 pub struct Scaler {
-    /// With `n_names`, the source of new machine names.
+    /// With `n_generated_names`, the source of new machine names.
     seed: u128,
-    n_names: u64,
+    n_generated_names: u64,
     /// The state of the last round. `hosts` follows the changes of agents since then.
-    state: State,
+    previous_state: State,
     hosts: Hosts,
     host_samples: HostSamples,
-    /// The machines that the program has listed, and the results of its calls.
-    inventory: Inventory,
+    calls: CallLog,
+    listings: ListedMachines,
     /// Since when each agent has been less than half used.
-    idle_since: BTreeMap<AgentId, ClusterTime>,
+    underused_since: BTreeMap<AgentId, ClusterTime>,
     /// The groups that lacked machines in the last round. A shortage must last two rounds, because
     /// demand and free resources are not read at the same instant.
-    lacking: BTreeSet<GroupName>,
+    groups_lacking_machines: BTreeSet<GroupName>,
 }
 
 impl Scaler {
@@ -95,16 +98,12 @@ impl Scaler {
 
     /// Takes the standard output of a call, or the reason why it failed.
     pub fn record(&mut self, operation: &Operation, result: Result<String, ProgramError>) {
-        self.inventory.calls.record(operation, result);
+        self.calls.record(operation, result);
     }
 
     /// Decides one round. It leaves a machine and its agent alone if its record or its group cannot be read.
     pub fn round(&mut self, inputs: ScalerInputs<'_>) -> ScalerRound {
-        let before = std::mem::replace(&mut self.state, inputs.state.clone());
-        inputs
-            .state
-            .agents_since(&before)
-            .for_each(|it| self.hosts.update(it));
+        self.update_hosts(inputs.state);
         let hosts = self.hosts.clone();
         let replacements = |agent: &Agent| (inputs.replacements)(agent);
         // `ScalerInputs` is invariant in its lifetime, so it is rebuilt to borrow for this round
@@ -130,97 +129,87 @@ impl Scaler {
         };
         let snapshot = GroupSnapshot::new(&inputs, &hosts);
         let mut round = ScalerRound::default();
-        self.update_idle_since(state, &snapshot, now);
+        self.update_underused_since(state, &snapshot, now);
         if let Some(program) = program {
-            self.inventory.check_listing(&inputs, program, &snapshot);
-            round.commands = self.inventory.transitions(&inputs, program, &snapshot);
+            self.listings
+                .update(&mut self.calls, &inputs, program, &snapshot);
+            let lifecycle = MachineLifecycle {
+                inputs: &inputs,
+                snapshot: &snapshot,
+                calls: &self.calls,
+                listings: &self.listings,
+                boot_timeout: program.boot_timeout,
+            };
+            round.commands = lifecycle.transition_commands();
             round.calls =
-                self.inventory
-                    .calls
-                    .begin(needed_calls(&snapshot), program.calls_max, now);
+                self.calls
+                    .begin_due_calls(needed_calls(&snapshot), program.calls_max, now);
         }
-        self.host_samples.follow(&snapshot);
+        self.host_samples.update(&snapshot);
         let sizer = GroupSizer {
             host_samples: &self.host_samples,
             inputs: &inputs,
             snapshot: &snapshot,
-            calls: &self.inventory.calls,
-            idle_since: &self.idle_since,
+            calls: &self.calls,
+            underused_since: &self.underused_since,
         };
         let plan = sizer.plan();
-        round.status = self.status(&sizer, &plan);
+        round.status = status::group_list(&sizer, &plan, &self.listings);
         if let Some(program) = program
-            && !snapshot.awaits_agents
+            && !snapshot.awaits_agents_after_restore
         {
-            round.commands.extend(departures(&sizer, &plan));
-            round.commands.extend(withdrawals(&sizer, &plan));
+            round.commands.extend(scale_in::commands(&sizer, &plan));
             round
                 .commands
-                .extend(self.requests(&inputs, program, &snapshot, &plan));
+                .extend(self.request_machines(&inputs, program, &snapshot, &plan));
         }
         round
     }
 
-    /// Notes since when each active agent has been underused, and forgets all other agents.
-    fn update_idle_since(&mut self, state: &State, snapshot: &GroupSnapshot<'_>, now: ClusterTime) {
-        let previous = std::mem::take(&mut self.idle_since);
-        for agent in snapshot.members.iter().filter_map(|member| member.agent) {
-            if agent.is_active() && is_underused(state, agent) {
-                let since = previous.get(&agent.id).copied().unwrap_or(now);
-                self.idle_since.insert(agent.id.clone(), since);
-            }
+    fn update_hosts(&mut self, state: &State) {
+        let previous_state = std::mem::replace(&mut self.previous_state, state.clone());
+        for change in state.agents_since(&previous_state) {
+            self.hosts.update(change);
         }
     }
 
-    fn status(&self, sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> GroupList {
-        let snapshot = sizer.snapshot;
-        GroupList {
-            groups: snapshot
-                .groups
-                .iter()
-                .map(|(name, group)| group_status(sizer, plan, name, group))
-                .collect(),
-            has_program: sizer.inputs.program.is_some(),
-            program_failures: sizer
-                .calls
-                .failures()
-                .map(|(operation, failure)| format!("{operation}: {failure}"))
-                .collect(),
-            strays: self
-                .inventory
-                .orphans(snapshot)
-                .map(ToString::to_string)
-                .collect(),
-            unserved: plan.unserved.clone(),
+    /// Notes since when each active agent has been underused, and forgets all other agents.
+    fn update_underused_since(
+        &mut self,
+        state: &State,
+        snapshot: &GroupSnapshot<'_>,
+        now: ClusterTime,
+    ) {
+        let previous = std::mem::take(&mut self.underused_since);
+        for agent in snapshot.members.iter().filter_map(|member| member.agent) {
+            if agent.is_active() && is_underused(state, agent) {
+                let since = previous.get(&agent.id).copied().unwrap_or(now);
+                self.underused_since.insert(agent.id.clone(), since);
+            }
         }
     }
 
     /// The command that records the new machines. It is one log entry, so that tasks that must start together
     /// get all their machines or none.
-    fn requests(
+    fn request_machines(
         &mut self,
         inputs: &ScalerInputs<'_>,
         program: ProgramSettings<'_>,
         snapshot: &GroupSnapshot<'_>,
         plan: &SizingPlan,
     ) -> Option<Command> {
-        let previously_lacking =
-            std::mem::replace(&mut self.lacking, plan.additions.keys().cloned().collect());
-        let is_shortage_lasting = !self.lacking.is_disjoint(&previously_lacking);
-        if !is_shortage_lasting {
-            return None;
-        }
-        // A listed machine without a record may be adopted into a group, and then counts against its maximum.
-        // So requests wait for that.
-        let calls = &self.inventory.calls;
-        let has_listed =
-            calls.has_succeeded(&Operation::List) || calls.failure(&Operation::List).is_some();
-        let awaits_listing = !has_listed && !snapshot.unrecorded.is_empty();
-        if awaits_listing || self.inventory.adopts(snapshot) {
+        let previously_lacking = std::mem::replace(
+            &mut self.groups_lacking_machines,
+            plan.machines_to_request.keys().cloned().collect(),
+        );
+        let is_shortage_lasting = !self
+            .groups_lacking_machines
+            .is_disjoint(&previously_lacking);
+        if !is_shortage_lasting || self.may_adopt_machines(snapshot) {
             return None;
         }
         let mut writes = Vec::new();
-        for (name, n) in &plan.additions {
+        for (name, n_machines) in &plan.machines_to_request {
             let group = &snapshot.groups[name];
             // Rewriting the group makes the entry fail if the group has changed, or another request
             // for it was committed.
@@ -229,122 +218,27 @@ impl Scaler {
                 revision: Some(group.template.revision),
                 ..Machine::new(name.clone(), MachinePhase::Requested, inputs.now)
             };
-            for _ in 0..*n {
-                self.n_names += 1;
-                let random = xxh3_64_with_seed(&self.seed.to_le_bytes(), self.n_names);
-                writes.push(machine.put(inputs.state, &machine_name(program.cluster, random)));
+            for _ in 0..*n_machines {
+                let new_name = self.next_machine_name(program.cluster);
+                writes.push(machine.put(inputs.state, &new_name));
             }
         }
-        self.lacking.clear();
+        self.groups_lacking_machines.clear();
         Some(Command::WriteDocuments(WriteDocuments { writes }))
     }
-}
 
-/// The commands that end needless requests. A failed `create` may have left something behind, so `destroy` is called.
-fn withdrawals(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Command> {
-    let withdraw = |member: &Member<'_>| {
-        let record = Machine {
-            phase: MachinePhase::Destroying,
-            since: sizer.inputs.now,
-            ..member.record.clone()
-        };
-        Command::WriteDocuments(WriteDocuments {
-            writes: vec![record.put(sizer.inputs.state, &member.name)],
-        })
-    };
-    let members = sizer.snapshot.members.iter();
-    members
-        .filter(|it| plan.withdrawn.contains(&it.name) && !sizer.snapshot.must_keep(&it.record))
-        .map(withdraw)
-        .collect()
-}
+    /// Whether an existing machine without a record may be about to join a group. That machine would count against
+    /// the group's maximum, so requests for new machines wait.
+    fn may_adopt_machines(&self, snapshot: &GroupSnapshot<'_>) -> bool {
+        let has_list_ended = self.calls.has_succeeded(&Operation::List)
+            || self.calls.failure(&Operation::List).is_some();
+        let awaits_listing = !has_list_ended && !snapshot.agents_without_record.is_empty();
+        awaits_listing || self.listings.adoptable_machines(snapshot).next().is_some()
+    }
 
-/// The commands that start or cancel the evacuation of agents, and mark empty ones gone. The state
-/// checks again that an agent is empty when it applies that command.
-fn departures(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Command> {
-    let step = |member: &Member<'_>| {
-        let agent = member.agent?;
-        let set_evacuation = |evacuation| {
-            Some(Command::SetEvacuation(SetEvacuation {
-                agent: agent.id.clone(),
-                evacuation,
-            }))
-        };
-        // A recalled agent was leaving, and is needed again.
-        if plan.recalled.contains(&agent.id) {
-            return set_evacuation(None);
-        }
-        if plan.removable.contains(&agent.id) {
-            return set_evacuation(Some(Evacuation::ScaleIn));
-        }
-        if agent.evacuation != Some(Evacuation::ScaleIn) {
-            return None;
-        }
-        let may_have_volumes_or_reservations = !agent.checkpointed.is_empty()
-            || has_partial_inventory(sizer.inputs.state, &member.record, agent);
-        if may_have_volumes_or_reservations {
-            return set_evacuation(None);
-        }
-        let is_done = sizer.inputs.state.is_empty_of_work(agent)
-            && (sizer.inputs.is_attached)(&agent.id)
-            && sizer.freeze_reason(&member.record.group).is_none();
-        is_done.then(|| {
-            Command::AgentDrained(AgentDrained {
-                agent: agent.id.clone(),
-            })
-        })
-    };
-    sizer.snapshot.members.iter().filter_map(step).collect()
-}
-
-fn group_status(
-    sizer: &GroupSizer<'_, '_>,
-    plan: &SizingPlan,
-    name: &GroupName,
-    group: &Group,
-) -> GroupStatus {
-    let machine = |member: &Member<'_>| {
-        let id = member.agent.map(|agent| &agent.id);
-        let begins_to_leave = id.is_some_and(|id| plan.removable.contains(id));
-        let is_kept = member.stays() || id.is_some_and(|id| plan.recalled.contains(id));
-        let reason = if member.is_leaving() {
-            let freeze = sizer.freeze_reason(name);
-            let reason = freeze.unwrap_or("its instances move, and its other tasks are awaited");
-            Some(reason.to_owned())
-        } else {
-            id.and_then(|id| plan.reasons.get(id)).cloned()
-        };
-        MachineStatus {
-            name: member.name.to_string(),
-            state: member.state().to_owned(),
-            agent: id.map(ToString::to_string),
-            tasks: member.agent.map_or(0, |agent| agent.tasks.len()),
-            removable: begins_to_leave || !is_kept,
-            outdated: member
-                .record
-                .revision
-                .is_some_and(|revision| revision != group.template.revision),
-            reason,
-        }
-    };
-    let machines: Vec<_> = sizer.snapshot.members_in(name).map(machine).collect();
-    let n_kept = machines.iter().filter(|machine| !machine.removable).count();
-    let n_added = plan.additions.get(name).copied().unwrap_or(0);
-    let boot_failure = group
-        .boot_failure
-        .as_ref()
-        .map(|(_, failure)| failure.clone());
-    GroupStatus {
-        name: name.to_string(),
-        resources: group.template.resources.clone(),
-        attributes: group.template.attributes.clone(),
-        min: group.min,
-        max: group.max,
-        spare: group.spare,
-        idle_seconds: group.idle_seconds,
-        wanted: group.min.max((n_kept + n_added) as u32),
-        at_maximum: plan.at_maximum.contains(name),
-        failure: boot_failure.or_else(|| group.template.shortfall()),
-        machines,
+    fn next_machine_name(&mut self, cluster: &str) -> MachineName {
+        self.n_generated_names += 1;
+        let random = xxh3_64_with_seed(&self.seed.to_le_bytes(), self.n_generated_names);
+        machine_name(cluster, random)
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_state::State;
 use regency_state::model::{Agent, Evacuation};
 use regency_types::ClusterTime;
-use regency_workload::constraint::Hosts;
+use regency_workload::constraint::{Host, Hosts};
 use regency_workload::restore;
 
 use crate::ScalerInputs;
@@ -19,13 +19,13 @@ use crate::template::MACHINE_ATTRIBUTE;
 
 /// A machine with its agent.
 #[derive(Debug)]
-pub(crate) struct Member<'a> {
+pub(crate) struct GroupMember<'a> {
     pub(crate) name: MachineName,
     pub(crate) record: Machine,
     pub(crate) agent: Option<&'a Agent>,
 }
 
-impl Member<'_> {
+impl GroupMember<'_> {
     pub(crate) fn is_booting(&self) -> bool {
         self.agent.is_none() && self.record.phase == MachinePhase::Requested
     }
@@ -39,12 +39,12 @@ impl Member<'_> {
         })
     }
 
-    /// Whether it counts for the minimum of its group.
-    pub(crate) fn stays(&self) -> bool {
+    /// Whether the machine counts for the minimum of its group.
+    pub(crate) fn is_staying(&self) -> bool {
         self.is_booting() || (self.agent.is_some() && !self.is_leaving())
     }
 
-    pub(crate) fn state(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         match self.agent {
             None if self.is_booting() => "requested",
             None => "destroying",
@@ -59,18 +59,18 @@ impl Member<'_> {
 pub(crate) struct GroupSnapshot<'a> {
     pub(crate) hosts: &'a Hosts,
     pub(crate) groups: BTreeMap<GroupName, Group>,
-    pub(crate) members: Vec<Member<'a>>,
+    pub(crate) members: Vec<GroupMember<'a>>,
     /// The agents that name a machine without a record.
-    pub(crate) unrecorded: BTreeMap<MachineName, &'a Agent>,
+    pub(crate) agents_without_record: BTreeMap<MachineName, &'a Agent>,
     /// The machines whose record or group cannot be read. They are neither members nor orphans, so no round acts on them.
-    pub(crate) exempt: BTreeSet<MachineName>,
+    pub(crate) unreadable_machines: BTreeSet<MachineName>,
     /// For each machine whose record cannot be read, the group that its agent names, if any.
-    presumed_groups: Vec<Option<GroupName>>,
+    groups_of_unreadable_records: Vec<Option<GroupName>>,
     /// Whether at least a tenth of all agents are not connected. The fault may then be in the masters'
     /// network.
-    pub(crate) has_outage: bool,
+    pub(crate) has_many_disconnected_agents: bool,
     /// Whether a restored cluster does not know yet what its agents run.
-    pub(crate) awaits_agents: bool,
+    pub(crate) awaits_agents_after_restore: bool,
     restored_at: Option<ClusterTime>,
 }
 
@@ -79,78 +79,81 @@ impl<'a> GroupSnapshot<'a> {
     /// the agents that name a group are its members.
     pub(crate) fn new(inputs: &ScalerInputs<'a>, hosts: &'a Hosts) -> Self {
         let state = inputs.state;
-        let mut agents: Vec<_> = state
+        let agents: Vec<_> = state
             .agents()
             .filter_map(|agent| Some((&**agent, &**hosts.get(&agent.id)?)))
             .collect();
-        let n_silent = agents
+        let n_disconnected = agents
             .iter()
             .filter(|(agent, _)| !(inputs.is_attached)(&agent.id))
             .count();
-        let groups = Group::all(state);
+        let groups = Group::read_all(state);
         let mut snapshot = Self {
             hosts,
             groups: groups.readable,
             members: Vec::new(),
-            unrecorded: BTreeMap::new(),
-            exempt: BTreeSet::new(),
-            presumed_groups: Vec::new(),
-            has_outage: n_silent > 0 && n_silent * 10 >= agents.len(),
-            awaits_agents: restore::awaits_agents(state),
+            agents_without_record: BTreeMap::new(),
+            unreadable_machines: BTreeSet::new(),
+            groups_of_unreadable_records: Vec::new(),
+            has_many_disconnected_agents: n_disconnected > 0 && n_disconnected * 10 >= agents.len(),
+            awaits_agents_after_restore: restore::awaits_agents(state),
             restored_at: restore::restored_at(state),
         };
         if inputs.program.is_none() {
-            for (agent, host) in agents {
-                let Some(group) = host.group() else {
-                    continue;
-                };
-                let phase = MachinePhase::Running(agent.id.clone());
-                snapshot.members.push(Member {
-                    name: host.name.as_str().into(),
-                    record: Machine::new(group.into(), phase, inputs.now),
-                    agent: Some(agent),
-                });
-            }
-            return snapshot;
+            snapshot.add_members_from_agents(agents, inputs.now);
+        } else {
+            snapshot.join_records(state, agents_by_machine(agents), &groups.unreadable);
         }
-        // A machine has two agents if the first lost its work directory. The newest registered one
-        // wins.
-        agents.sort_by_key(|(agent, _)| (agent.is_registered(), agent.registered));
-        for (agent, host) in agents {
-            if let Some(machine) = host.value(MACHINE_ATTRIBUTE) {
-                snapshot.unrecorded.insert(machine.into(), agent);
-            }
-        }
-        snapshot.join_records(state, &groups.unreadable);
         snapshot
     }
 
-    /// Makes each recorded machine a member or exempt, and takes its agent out of `unrecorded`.
-    fn join_records(&mut self, state: &'a State, unreadable_groups: &BTreeSet<GroupName>) {
+    fn add_members_from_agents(&mut self, agents: Vec<(&'a Agent, &Host)>, now: ClusterTime) {
+        for (agent, host) in agents {
+            let Some(group) = host.group() else {
+                continue;
+            };
+            let phase = MachinePhase::Running(agent.id.clone());
+            self.members.push(GroupMember {
+                name: host.name.as_str().into(),
+                record: Machine::new(group.into(), phase, now),
+                agent: Some(agent),
+            });
+        }
+    }
+
+    /// Pairs each machine record with its agent. The agents that are left over have no record.
+    fn join_records(
+        &mut self,
+        state: &'a State,
+        mut agents: BTreeMap<MachineName, &'a Agent>,
+        unreadable_groups: &BTreeSet<GroupName>,
+    ) {
         let hosts = self.hosts;
-        let machines = Machine::all(state);
+        let machines = Machine::read_all(state);
         for name in machines.unreadable {
-            let agent = self.unrecorded.remove(&name);
+            let agent = agents.remove(&name);
             let group = agent.and_then(|agent| hosts.get(&agent.id)?.group());
-            self.presumed_groups.push(group.map(GroupName::from));
-            self.exempt.insert(name);
+            self.groups_of_unreadable_records
+                .push(group.map(GroupName::from));
+            self.unreadable_machines.insert(name);
         }
         for (name, record) in machines.readable {
-            let recorded = match &record.phase {
+            let recorded_agent = match &record.phase {
                 MachinePhase::Running(id) => state.agent(id).map(|it| &**it),
                 _ => None,
             };
-            let agent = self.unrecorded.remove(&name).or(recorded);
+            let agent = agents.remove(&name).or(recorded_agent);
             if unreadable_groups.contains(&record.group) {
-                self.exempt.insert(name);
+                self.unreadable_machines.insert(name);
                 continue;
             }
-            self.members.push(Member {
+            self.members.push(GroupMember {
                 name,
                 record,
                 agent,
             });
         }
+        self.agents_without_record = agents;
     }
 
     /// Whether a record is as the restored backup had it.
@@ -161,11 +164,9 @@ impl<'a> GroupSnapshot<'a> {
     /// Whether a machine without an agent must become an orphan instead of being destroyed: it may have data, and no
     /// operator has ordered its destruction. A record from a backup may be outdated, and an empty group is how releases
     /// up to 0.3.0 recorded an orphan.
-    pub(crate) fn must_keep(&self, record: &Machine) -> bool {
+    pub(crate) fn must_become_orphan(&self, record: &Machine) -> bool {
         !record.has_destroy_order
-            && (record.may_have_volumes
-                || record.group.as_str().is_empty()
-                || self.is_from_backup(record))
+            && (record.may_have_volumes || record.is_orphan() || self.is_from_backup(record))
     }
 
     /// The group in the attributes of an agent, if it exists and can be read.
@@ -177,7 +178,7 @@ impl<'a> GroupSnapshot<'a> {
     /// The number of machines that a group may still get. A machine whose group is unknown counts against the
     /// maximum of every group.
     pub(crate) fn headroom(&self, name: &GroupName) -> usize {
-        let presumed = self.presumed_groups.iter();
+        let presumed = self.groups_of_unreadable_records.iter();
         let n_presumed = presumed
             .filter(|presumed| presumed.as_ref().is_none_or(|group| group == name))
             .count();
@@ -187,9 +188,23 @@ impl<'a> GroupSnapshot<'a> {
     pub(crate) fn members_in<'f>(
         &'f self,
         group: &'f GroupName,
-    ) -> impl Iterator<Item = &'f Member<'a>> {
+    ) -> impl Iterator<Item = &'f GroupMember<'a>> {
         self.members
             .iter()
             .filter(move |it| it.record.group == *group)
     }
+}
+
+/// The agent of each machine that is named in an agent's attributes.
+fn agents_by_machine<'a>(mut agents: Vec<(&'a Agent, &Host)>) -> BTreeMap<MachineName, &'a Agent> {
+    let mut by_machine = BTreeMap::new();
+    // A machine has two agents if the first lost its work directory. The newest registered one
+    // wins.
+    agents.sort_by_key(|(agent, _)| (agent.is_registered(), agent.registered));
+    for (agent, host) in agents {
+        if let Some(machine) = host.value(MACHINE_ATTRIBUTE) {
+            by_machine.insert(machine.into(), agent);
+        }
+    }
+    by_machine
 }

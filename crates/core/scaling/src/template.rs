@@ -41,7 +41,8 @@ pub(crate) struct Template {
 pub(crate) struct ObservedAgent {
     abilities: Vec<String>,
     /// Its real amount of each resource that the template overstates.
-    smaller: BTreeMap<String, f64>,
+    #[serde(rename = "smaller")]
+    smaller_amounts: BTreeMap<String, f64>,
     missing_attributes: Vec<String>,
 }
 
@@ -49,17 +50,18 @@ impl Template {
     fn declared_resources(&self) -> Resources {
         let read = |text| parse::resources(text, role::DEFAULT).unwrap_or_default();
         let declared = read(&self.resources);
-        match declared.named("ports").is_empty() {
-            true => declared + &read(DEFAULT_PORTS),
-            false => declared,
+        if declared.named("ports").is_empty() {
+            declared + &read(DEFAULT_PORTS)
+        } else {
+            declared
         }
     }
 
     /// The resources that the agent of a new machine will have.
     pub(crate) fn expected_resources(&self) -> Resources {
-        let smaller = self.observed.iter().flat_map(|it| &it.smaller);
+        let smaller_amounts = self.observed.iter().flat_map(|it| &it.smaller_amounts);
         let mut resources = self.declared_resources();
-        for (name, amount) in smaller {
+        for (name, amount) in smaller_amounts {
             let real = Resources::from_scalar(name, Milli::from_f64(*amount).unwrap_or_default());
             resources = resources.less(&resources.named(name)) + &real;
         }
@@ -75,7 +77,7 @@ impl Template {
         attributes.trim_end_matches(';').to_owned()
     }
 
-    /// The agent that a machine is expected to get. Until one was observed, it has all abilities.
+    /// The agent that a machine is expected to get. All abilities are assumed until a real agent was observed.
     pub(crate) fn expected_agent(&self, group: &GroupName, machine: &MachineName) -> (Agent, Host) {
         let mut attributes =
             parse::attributes(&self.attributes_for(group, machine)).unwrap_or_default();
@@ -92,14 +94,15 @@ impl Template {
             address: String::new(),
             total: self.expected_resources(),
             version: String::new(),
-            abilities: self.observed.as_ref().map_or_else(
-                || abilities::to_names(&Ability::ALL.into()),
-                |it| it.abilities.clone(),
-            ),
+            abilities: match &self.observed {
+                Some(observed) => observed.abilities.clone(),
+                None => abilities::to_names(&Ability::ALL.into()),
+            },
         };
         if self.observed.is_none() {
-            // The agent is assumed to have a `regency discovery` that can bind all its ports: none is unbound.
-            spec.set_discovery(Some(&[]));
+            // The agent is assumed to have a `regency discovery` that can bind all its ports.
+            let unbound_ports = [];
+            spec.set_discovery(Some(&unbound_ports));
         }
         let agent = Agent::new(
             AgentId::new("template").expect("a valid id"),
@@ -113,7 +116,7 @@ impl Template {
 
     /// Whether an agent with a `regency discovery` has more abilities than were observed. That happens if
     /// the discovery starts after the agent has registered. *Lasting* abilities leave out faults and unbound ports.
-    pub(crate) fn is_exceeded_by(&self, agent: &Agent) -> bool {
+    pub(crate) fn lacks_abilities_of(&self, agent: &Agent) -> bool {
         let observed = self.observed.as_ref();
         agent.spec.has_discovery()
             && observed.is_some_and(|observed| {
@@ -128,12 +131,12 @@ impl Template {
         let real: Vec<Attribute> = attributes_from_wire(&info.attributes).unwrap_or_default();
         let resources = self.declared_resources();
         let attributes = parse::attributes(&self.attributes).unwrap_or_default();
-        let smaller = resources
+        let smaller_amounts = resources
             .names()
             .filter(|name| agent.total.scalar(name) < resources.scalar(name));
         self.observed = Some(ObservedAgent {
             abilities: agent.spec.lasting_abilities().map(str::to_owned).collect(),
-            smaller: smaller
+            smaller_amounts: smaller_amounts
                 .map(|name| (name.to_owned(), agent.total.scalar(name).to_f64()))
                 .collect(),
             missing_attributes: attributes
@@ -144,11 +147,11 @@ impl Template {
         });
     }
 
-    /// The ways in which real agents fall short of it, in words.
-    pub(crate) fn shortfall(&self) -> Option<String> {
+    /// The ways in which real agents fall short of the template, in words.
+    pub(crate) fn describe_shortfall(&self) -> Option<String> {
         let real = self.observed.as_ref()?;
         let resources = real
-            .smaller
+            .smaller_amounts
             .iter()
             .map(|(name, amount)| format!("only {amount} {name}"));
         let attributes = real

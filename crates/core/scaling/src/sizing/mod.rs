@@ -1,25 +1,23 @@
-//! The size of each group: the machines that waiting work needs, and the agents that nothing needs.
+//! The size of each agent group: the machines that waiting work needs, and the agents that nothing needs.
 //!
 //! The sizer works on a [`Trial`], a what-if copy of the cluster in which each agent is a *node*:
 //!
-//! 1. It adds booting machines, leaving agents, and the new machines that each group's maximum allows
-//!    (`prospects`).
+//! 1. It adds nodes for booting machines, leaving agents, and the new machines that each group's maximum allows
+//!    (`potential_agents`).
 //! 2. It places the waiting tasks (`placement`), and says why some get no machine (`unserved`).
-//! 3. It fills each group up to its minimum and its *spare* agents, the empty ones that it keeps ready
-//!    (`minimum`). It requests the new machines that the trial now uses, and *recalls* the leaving agents that it uses.
+//! 3. It fills each group up to its minimum and its *spare* agents, which are kept empty and ready (`minimum`).
+//!    New machines that the trial now uses are requested, and leaving agents that it uses stay.
 //! 4. It takes each underused agent out. If its app instances fit elsewhere, the agent may leave (`removal`).
 //!
-//! A *claim* holds room on agents for an app or job. It is *lasting* if it waits for that room, and no new
-//! machine would end the wait.
-//!
-//! A *group* is a set of agents whose machines are created and destroyed on demand. A *leftover* is waiting work that
-//! the trial could not place.
+//! A *claim* keeps room on agents for one app or job, which may still be waiting for that room to become free.
 
 mod minimum;
 mod placement;
-mod prospects;
+mod potential_agents;
 mod removal;
+mod removal_trial;
 mod unserved;
+mod utilization;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,13 +26,14 @@ use regency_state::model::Agent;
 use regency_types::{AgentId, ClusterTime};
 use regency_workload::constraint::Host;
 
-use self::placement::Leftover;
-pub(crate) use self::removal::is_underused;
+use self::placement::UnplacedWork;
+pub(crate) use self::utilization::is_underused;
 use crate::ScalerInputs;
+use crate::call_log::CallLog;
 use crate::host_samples::HostSamples;
 use crate::name::{GroupName, MachineName};
-use crate::program::{CallLog, Operation};
-use crate::snapshot::{GroupSnapshot, Member};
+use crate::program::Operation;
+use crate::snapshot::{GroupMember, GroupSnapshot};
 
 /// Most reasons that are reported for work that gets no machine.
 const UNSERVED_MAX: usize = 20;
@@ -42,18 +41,15 @@ const UNSERVED_MAX: usize = 20;
 /// The changes that one round wants.
 #[derive(Debug, Default)]
 pub(crate) struct SizingPlan {
-    /// The machines to request, by group.
-    pub(crate) additions: BTreeMap<GroupName, usize>,
+    pub(crate) machines_to_request: BTreeMap<GroupName, usize>,
     /// Requests whose `create` fails, and whose machines nothing needs any more.
-    pub(crate) withdrawn: BTreeSet<MachineName>,
-    /// Leaving agents that are needed again.
-    pub(crate) recalled: BTreeSet<AgentId>,
-    /// Agents that must stay while lasting claims wait.
-    wanted: BTreeSet<AgentId>,
+    pub(crate) requests_to_cancel: BTreeSet<MachineName>,
+    pub(crate) leaving_agents_to_keep: BTreeSet<AgentId>,
+    /// Agents that must stay while claims wait that no new machine would satisfy.
+    agents_kept_for_claims: BTreeSet<AgentId>,
     /// Agents that may begin to leave.
-    pub(crate) removable: BTreeSet<AgentId>,
-    /// The reason why each other agent stays.
-    pub(crate) reasons: BTreeMap<AgentId, String>,
+    pub(crate) agents_to_evacuate: BTreeSet<AgentId>,
+    pub(crate) reasons_to_stay: BTreeMap<AgentId, String>,
     /// The groups whose maximum keeps waiting work from getting a machine.
     pub(crate) at_maximum: BTreeSet<GroupName>,
     /// The reasons why waiting work gets no machine.
@@ -61,15 +57,15 @@ pub(crate) struct SizingPlan {
 }
 
 impl SizingPlan {
-    /// Requests the new machines that the trial uses, and recalls the leaving agents that it uses.
+    /// Requests the new machines that the trial uses, and keeps the leaving agents that it uses.
     fn add_growth(&mut self, trial: &Trial<'_>) {
         for node in trial.nodes().iter().filter(|it| it.is_in_use) {
             match (node.kind, node.group) {
                 (NodeKind::New, Some(group)) => {
-                    *self.additions.entry(group.into()).or_default() += 1
+                    *self.machines_to_request.entry(group.into()).or_default() += 1
                 }
                 (NodeKind::Leaving, _) => {
-                    self.recalled.insert(node.agent.id.clone());
+                    self.leaving_agents_to_keep.insert(node.agent.id.clone());
                 }
                 _ => {}
             }
@@ -84,37 +80,43 @@ pub(crate) struct GroupSizer<'a, 'm> {
     pub(crate) calls: &'m CallLog,
     pub(crate) host_samples: &'m HostSamples,
     /// Since when each agent has been [underused](is_underused).
-    pub(crate) idle_since: &'m BTreeMap<AgentId, ClusterTime>,
+    pub(crate) underused_since: &'m BTreeMap<AgentId, ClusterTime>,
 }
 
 impl GroupSizer<'_, '_> {
     pub(crate) fn plan(&self) -> SizingPlan {
         let mut plan = SizingPlan::default();
-        let prospects = self.prospects();
-        let (mut trial, mut leftovers) = self.place_pending(&prospects, &BTreeSet::new());
-        let lasting_claims = self.lasting_claims_of(&leftovers);
-        if !lasting_claims.is_empty() {
-            plan.wanted = self.wanted_agents(&trial, &lasting_claims);
+        let potential_agents = self.potential_agents();
+        let (mut trial, mut unplaced_work) =
+            self.place_pending(&potential_agents, &BTreeSet::new());
+        let stuck_claim_owners = self.owners_of_stuck_claims(&unplaced_work);
+        if !stuck_claim_owners.is_empty() {
+            plan.agents_kept_for_claims =
+                self.agents_to_keep_for_claims(&trial, &stuck_claim_owners);
             // The first trial has ignored these claims, so it is repeated with them.
-            (trial, leftovers) = self.place_pending(&prospects, &lasting_claims);
+            (trial, unplaced_work) = self.place_pending(&potential_agents, &stuck_claim_owners);
         }
-        for Leftover { tasks, obstacle } in leftovers.iter().take(UNSERVED_MAX) {
-            let reason = self.explain(tasks, *obstacle, &mut plan.at_maximum);
+        for UnplacedWork { tasks, obstacle } in unplaced_work.iter().take(UNSERVED_MAX) {
+            let reason = self.explain_unserved(tasks, *obstacle, &mut plan.at_maximum);
             plan.unserved.push(format!("{}: {reason}", tasks.owner));
         }
-        // The work for which no node has room, as opposed to that held back by its pool's limit, for example.
-        let unplaced = leftovers
+        let tasks_without_room: Vec<_> = unplaced_work
             .iter()
-            .filter(|leftover| leftover.obstacle == Obstacle::Nodes);
-        let unplaced: Vec<_> = unplaced.map(|leftover| leftover.tasks).collect();
+            .filter(|work| work.obstacle == Obstacle::Nodes)
+            .map(|work| work.tasks)
+            .collect();
         for (name, group) in &self.snapshot.groups {
-            self.fill(&mut trial, name, group);
-            plan.withdrawn
-                .extend(self.needless_requests(&trial, name, group, &unplaced));
+            self.add_minimum_and_spares(&mut trial, name, group);
+            plan.requests_to_cancel.extend(self.needless_requests(
+                &trial,
+                name,
+                group,
+                &tasks_without_room,
+            ));
         }
         plan.add_growth(&trial);
         for (name, group) in &self.snapshot.groups {
-            self.shrink(&mut trial, name, group, &mut plan);
+            self.choose_agents_to_evacuate(&mut trial, name, group, &mut plan);
         }
         plan
     }
@@ -123,12 +125,12 @@ impl GroupSizer<'_, '_> {
     fn n_staying(&self, name: &GroupName) -> usize {
         self.snapshot
             .members_in(name)
-            .filter(|member| member.stays())
+            .filter(|member| member.is_staying())
             .count()
     }
 
     /// Whether a machine is requested, and its last `create` failed.
-    fn cannot_be_created(&self, member: &Member<'_>) -> bool {
+    fn has_create_failed(&self, member: &GroupMember<'_>) -> bool {
         member.is_booting()
             && self
                 .calls
@@ -142,13 +144,13 @@ fn has_gpus(agent: &Agent) -> bool {
 }
 
 /// Whether one of these tasks fits an empty machine.
-fn fits(tasks: &PendingTasks<'_>, agent: &Agent, host: &Host) -> bool {
+fn fits_empty_agent(tasks: &PendingTasks<'_>, agent: &Agent, host: &Host) -> bool {
     let node = Node::new(NodeKind::New, agent, host, None);
     tasks.shapes.iter().any(|shape| node.check(shape).is_ok())
 }
 
 /// The number of a group's spare nodes: those that the trial keeps (`is_in_use`) although they are empty.
-fn n_spare(trial: &Trial<'_>, group: &GroupName) -> usize {
+fn count_spare_nodes(trial: &Trial<'_>, group: &GroupName) -> usize {
     trial
         .nodes()
         .iter()

@@ -1,11 +1,9 @@
-//! The placement of waiting work in a *trial*, a what-if copy of the cluster, to learn which machines it needs.
+//! The placement of waiting work in a *trial*, a what-if copy of the cluster, to learn which machines the work needs.
 //!
-//! The *nodes* of the trial are the agents in use, and the *prospects*: booting machines, leaving agents, and
-//! machines that could be requested.
+//! The nodes of the trial are the agents in use, booting machines, leaving agents, and machines that could be requested.
 //!
-//! A *claim* holds room on agents for an app or job. It is *assured* if that room is free or being freed, and
-//! *waiting* otherwise. A waiting claim is *lasting* if its owner is left over even with all prospects.
-//! An *instance* is a task of an app. Unlike other tasks, it can be replaced on another agent.
+//! A *claim* keeps room on agents for its owner, an app or job. It is *assured* if that room is free or being freed.
+//! Otherwise the claim waits, and blocks other work from using the room.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,11 +14,11 @@ use regency_types::AgentId;
 use regency_workload::every_agent;
 use regency_workload::framework::SERVICES;
 
-use super::prospects::Prospect;
-use super::{GroupSizer, fits, has_gpus};
+use super::potential_agents::PotentialAgent;
+use super::{GroupSizer, fits_empty_agent, has_gpus};
 
 /// Waiting work of which some has no room even with further machines.
-pub(super) struct Leftover<'a> {
+pub(super) struct UnplacedWork<'a> {
     pub(super) tasks: &'a PendingTasks<'a>,
     pub(super) obstacle: Obstacle,
 }
@@ -29,23 +27,23 @@ impl<'a> GroupSizer<'a, '_> {
     /// Places all waiting work on the agents and the machines that could be added.
     pub(super) fn place_pending<'t>(
         &self,
-        prospects: &'t [Prospect<'a>],
-        lasting_claims: &BTreeSet<&str>,
-    ) -> (Trial<'t>, Vec<Leftover<'a>>)
+        potential_agents: &'t [PotentialAgent<'a>],
+        stuck_claim_owners: &BTreeSet<&str>,
+    ) -> (Trial<'t>, Vec<UnplacedWork<'a>>)
     where
         'a: 't,
     {
-        let mut trial = self.trial(lasting_claims);
-        for Prospect {
+        let mut trial = self.current_cluster_trial(stuck_claim_owners);
+        for PotentialAgent {
             kind,
             group,
             agent,
             host,
-        } in prospects
+        } in potential_agents
         {
             trial.add_node(Node::new(*kind, agent, host, Some(group.as_str())));
         }
-        let mut leftovers = Vec::new();
+        let mut unplaced_work = Vec::new();
         for tasks in self.inputs.pending {
             let avoids_gpus = LazyCell::new(|| self.fits_template_without_gpus(tasks));
             let excluded = self.host_samples.excluded_groups(tasks);
@@ -57,28 +55,31 @@ impl<'a> GroupSizer<'a, '_> {
             let placement = trial.place(tasks, |node| {
                 node.kind != NodeKind::New || !is_unsuitable(node)
             });
-            leftovers.extend(placement.err().map(|obstacle| Leftover { tasks, obstacle }));
+            if let Err(obstacle) = placement {
+                unplaced_work.push(UnplacedWork { tasks, obstacle });
+            }
         }
-        (trial, leftovers)
+        (trial, unplaced_work)
     }
 
-    /// The owners of the waiting claims that will last, because no new machine helps them. Other
-    /// work cannot count on their room.
-    pub(super) fn lasting_claims_of(&self, leftovers: &[Leftover<'_>]) -> BTreeSet<&'a str> {
-        let owners: BTreeSet<&Owner> = leftovers
-            .iter()
-            .map(|leftover| &leftover.tasks.owner)
-            .collect();
+    /// The owners of the claims that will keep waiting, because their tasks find no room even with new machines.
+    /// Other work cannot count on the room of these claims.
+    pub(super) fn owners_of_stuck_claims(
+        &self,
+        unplaced_work: &[UnplacedWork<'_>],
+    ) -> BTreeSet<&'a str> {
+        let unplaced_owners: BTreeSet<&Owner> =
+            unplaced_work.iter().map(|work| &work.tasks.owner).collect();
         let waiting = self.inputs.state.claims().filter(|it| !it.is_assured);
         waiting
             .map(|claim| claim.owner.as_str())
-            .filter(|owner| owners.contains(&Owner::from_text(owner).app_or_job()))
+            .filter(|owner| unplaced_owners.contains(&Owner::from_text(owner).app_or_job()))
             .collect()
     }
 
-    /// A trial of the current cluster. It has the `lasting_claims`, and the claims that keep room
+    /// A trial of the current cluster. It has the claims of `stuck_claim_owners`, and the claims that keep room
     /// for an app that is not pending, as during a back-off.
-    fn trial<'t>(&self, lasting_claims: &BTreeSet<&str>) -> Trial<'t>
+    fn current_cluster_trial<'t>(&self, stuck_claim_owners: &BTreeSet<&str>) -> Trial<'t>
     where
         'a: 't,
     {
@@ -91,11 +92,11 @@ impl<'a> GroupSizer<'a, '_> {
             Cluster::survey(inputs.state, self.snapshot.hosts, conditions, inputs.runs);
         let pending: BTreeSet<&str> = inputs.pending.iter().map(|it| it.owner.as_str()).collect();
         cluster.add_claims(|claim| {
-            let is_kept_room = claim.is_assured
+            let keeps_room_for_app = claim.is_assured
                 && SERVICES.has_id(claim.framework.as_str())
                 && claim.offers().next().is_none()
                 && !pending.contains(claim.owner.as_str());
-            is_kept_room || lasting_claims.contains(claim.owner.as_str())
+            keeps_room_for_app || stuck_claim_owners.contains(claim.owner.as_str())
         });
         let members = self.snapshot.members.iter();
         let groups: BTreeMap<_, _> = members
@@ -115,36 +116,43 @@ impl<'a> GroupSizer<'a, '_> {
             .iter()
             .filter(|(_, group)| group.max > 0);
         groups
-            .map(|(name, group)| self.expected_agent(name, group, &name.as_str().into()))
-            .any(|(agent, host)| !has_gpus(&agent) && fits(tasks, &agent, &host))
+            .map(|(name, group)| self.template_agent(name, group))
+            .any(|(agent, host)| !has_gpus(&agent) && fits_empty_agent(tasks, &agent, &host))
     }
 
-    /// The agents that must stay while the `lasting_claims` wait. `trial` has placed the work without those claims.
-    pub(super) fn wanted_agents(
+    /// The agents that must stay while the claims of `stuck_claim_owners` wait.
+    /// `trial` has placed the work without those claims.
+    pub(super) fn agents_to_keep_for_claims(
         &self,
         trial: &Trial<'_>,
-        lasting_claims: &BTreeSet<&str>,
+        stuck_claim_owners: &BTreeSet<&str>,
     ) -> BTreeSet<AgentId> {
-        // The agents that got work must stay. If one left, its claim would end, and the work that the claim
-        // blocks would recall the agent at once.
+        // An agent that got work must stay. If the agent began to leave, the claim on it would end, and the work
+        // that the claim blocks would need the agent again at once.
         let used = trial.nodes().iter().filter(|node| node.n_placed > 0);
-        let mut wanted: BTreeSet<AgentId> = used.map(|node| node.agent.id.clone()).collect();
-        // So must claimed agents with instances. The claim would move along with the instances,
+        let mut kept: BTreeSet<AgentId> = used.map(|node| node.agent.id.clone()).collect();
+        // So must claimed agents with app instances. The claim would move along with the instances,
         // and take the room that they need elsewhere.
         let state = self.inputs.state;
         // Instances of apps that run on every agent do not move, and so do not count.
-        let has_instances = |agent: &Agent| {
+        let has_movable_instances = |agent: &Agent| {
             agent.tasks.iter().any(|key| {
                 SERVICES.has_id(key.framework.as_str()) && !every_agent::is_instance(key)
             })
         };
-        for claim in lasting_claims.iter().filter_map(|owner| state.claim(owner)) {
+        for claim in stuck_claim_owners
+            .iter()
+            .filter_map(|owner| state.claim(owner))
+        {
             for id in claim.parts.keys() {
-                if state.agent(id).is_some_and(|agent| has_instances(agent)) {
-                    wanted.insert(id.clone());
+                if state
+                    .agent(id)
+                    .is_some_and(|agent| has_movable_instances(agent))
+                {
+                    kept.insert(id.clone());
                 }
             }
         }
-        wanted
+        kept
     }
 }

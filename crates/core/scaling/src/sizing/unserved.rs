@@ -6,64 +6,76 @@
 
 use std::collections::BTreeSet;
 
-use regency_planner::{Node, NodeKind, Obstacle, PendingTasks, PoolName};
+use regency_planner::{Node, NodeKind, Obstacle, PendingTasks, PoolName, Shape};
 use regency_workload::explain::nearest_miss;
 
-use super::prospects::STEP_MAX;
+use super::potential_agents::NEW_MACHINES_PER_ROUND_MAX;
 use super::{GroupSizer, has_gpus};
 use crate::name::GroupName;
 
 impl GroupSizer<'_, '_> {
     /// The reason why tasks get no machine. Groups whose maximum is that reason are added to `at_maximum`.
-    pub(super) fn explain(
+    pub(super) fn explain_unserved(
         &self,
         tasks: &PendingTasks<'_>,
         obstacle: Obstacle,
         at_maximum: &mut BTreeSet<GroupName>,
     ) -> String {
-        let shape = match (obstacle, tasks.shapes.first()) {
-            (Obstacle::Nodes, Some(shape)) => shape,
-            (Obstacle::Budget, _) => {
-                return "was not tried, because too much else waits".to_owned();
-            }
-            _ => {
-                let role = tasks.shapes.first().map_or("", |it| it.role());
-                return format!("waits at the limit of pool '{}'", PoolName::from_role(role));
-            }
-        };
+        if obstacle == Obstacle::Budget {
+            return "was not tried, because too much else waits".to_owned();
+        }
+        if obstacle == Obstacle::Nodes
+            && let Some(shape) = tasks.shapes.first()
+        {
+            return self.explain_lack_of_room(tasks, shape, at_maximum);
+        }
+        let role = tasks.shapes.first().map_or("", |shape| shape.role());
+        format!("waits at the limit of pool '{}'", PoolName::from_role(role))
+    }
+
+    fn explain_lack_of_room(
+        &self,
+        tasks: &PendingTasks<'_>,
+        shape: &Shape<'_>,
+        at_maximum: &mut BTreeSet<GroupName>,
+    ) -> String {
         let avoids_gpus = self.fits_template_without_gpus(tasks);
         let groups = self.snapshot.groups.iter();
-        let samples: Vec<_> = groups
+        let template_agents: Vec<_> = groups
             .map(|(name, group)| {
-                let agent_and_host = self.expected_agent(name, group, &name.as_str().into());
+                let agent_and_host = self.template_agent(name, group);
                 (name, group, agent_and_host)
             })
             .collect();
         let excluded = self.host_samples.excluded_groups(tasks);
         let mut reasons = Vec::new();
         let mut misses = Vec::new();
-        for (name, group, (agent, host)) in &samples {
-            match Node::new(NodeKind::New, agent, host, None).check(shape) {
-                Err(miss) => misses.push((miss, host)),
-                // A machine with GPUs is not requested for tasks that fit one without.
-                Ok(()) if avoids_gpus && has_gpus(agent) => {}
-                Ok(()) if excluded.contains(&name.as_str()) => reasons.push(format!(
+        for (name, group, (agent, host)) in &template_agents {
+            if let Err(miss) = Node::new(NodeKind::New, agent, host, None).check(shape) {
+                misses.push((miss, host));
+                continue;
+            }
+            // A machine with GPUs is not requested for tasks that fit a machine without.
+            if avoids_gpus && has_gpus(agent) {
+                continue;
+            }
+            if excluded.contains(&name.as_str()) {
+                reasons.push(format!(
                     "its constraints exclude the agents that {name} has had"
-                )),
-                Ok(_) if self.backs_off(name, group) => {
-                    reasons.push(format!("the machines of {name} do not come"))
-                }
-                Ok(_) if self.snapshot.headroom(name) > STEP_MAX => {
-                    reasons.push(format!("{name} grows by {STEP_MAX} at a time"))
-                }
-                Ok(_) => {
-                    reasons.push(format!(
-                        "needs more than the maximum of {name}, {}",
-                        group.max
-                    ));
-                    if group.max > 0 {
-                        at_maximum.insert((*name).clone());
-                    }
+                ));
+            } else if self.is_backing_off(name, group) {
+                reasons.push(format!("the machines of {name} do not come"));
+            } else if self.snapshot.headroom(name) > NEW_MACHINES_PER_ROUND_MAX {
+                reasons.push(format!(
+                    "{name} grows by {NEW_MACHINES_PER_ROUND_MAX} at a time"
+                ));
+            } else {
+                reasons.push(format!(
+                    "needs more than the maximum of {name}, {}",
+                    group.max
+                ));
+                if group.max > 0 {
+                    at_maximum.insert((*name).clone());
                 }
             }
         }
@@ -71,7 +83,7 @@ impl GroupSizer<'_, '_> {
             return reasons.join("; ");
         }
         // The nearest miss goes first.
-        misses.sort_by(|left, right| right.0.cmp(&left.0));
+        misses.sort_by(|(left, _), (right, _)| right.cmp(left));
         let nearest = nearest_miss(
             &shape.needs.demand,
             shape.amounts_with_new_volumes(),

@@ -1,8 +1,8 @@
-//! The prospects of the agent groups: the agents that are not in use, but could be.
+//! The agents that are not in use, but on which the scaler could place waiting work.
 //!
-//! There are three kinds: the agent that a booting machine will have, a leaving agent that could be *recalled*
-//! into use, and the agent of a new machine that the maximum of its group allows. Apps with `everyAgent` start on
-//! them first, so other work gets only the resources that those leave.
+//! There are three kinds: the agent that a booting machine will have, a leaving agent that could stay after all, and the
+//! agent of a new machine that the maximum of its group allows. Apps with `everyAgent` start on these agents first, so
+//! other work gets only the remaining resources.
 
 use regency_planner::NodeKind;
 use regency_resources::Resources;
@@ -15,10 +15,10 @@ use crate::document::Group;
 use crate::name::{GroupName, MachineName};
 
 /// Most machines that one round adds to a group, unless a *gang*, a set of tasks that must start together, needs more.
-pub(super) const STEP_MAX: usize = 100;
+pub(super) const NEW_MACHINES_PER_ROUND_MAX: usize = 100;
 
 /// An agent that is not in use but could be.
-pub(super) struct Prospect<'a> {
+pub(super) struct PotentialAgent<'a> {
     pub(super) kind: NodeKind,
     pub(super) group: &'a GroupName,
     pub(super) agent: Agent,
@@ -28,7 +28,7 @@ pub(super) struct Prospect<'a> {
 impl<'a> GroupSizer<'a, '_> {
     /// The agents that are not in use but could be. Groups with a boot failure come last. Otherwise groups
     /// without GPUs come first, then those of smaller machines.
-    pub(super) fn prospects(&self) -> Vec<Prospect<'a>> {
+    pub(super) fn potential_agents(&self) -> Vec<PotentialAgent<'a>> {
         let mut groups: Vec<_> = self.snapshot.groups.iter().collect();
         groups.sort_by_cached_key(|(_, group)| {
             let machine_size = ["gpus", "cpus", "mem"]
@@ -36,59 +36,92 @@ impl<'a> GroupSizer<'a, '_> {
             (group.boot_failure.is_some(), machine_size)
         });
         let gang_sizes = self.inputs.pending.iter().map(|tasks| tasks.gang_size);
-        let new_machines_max = gang_sizes.fold(STEP_MAX, usize::max);
+        let new_machines_max = gang_sizes.fold(NEW_MACHINES_PER_ROUND_MAX, usize::max);
         let may_grow = !self.inputs.pending.is_empty()
             || groups
                 .iter()
                 .any(|(name, group)| self.may_need_machines(name, group));
-        let mut prospects = Vec::new();
+        let mut potential_agents = Vec::new();
         for (name, group) in groups {
-            let members = || self.snapshot.members_in(name);
-            let max = group.max as usize;
-            let expected = |kind, machine: &MachineName| {
-                let (agent, host) = self.expected_agent(name, group, machine);
-                Prospect {
-                    kind,
-                    group: name,
-                    agent,
-                    host,
+            for member in self.snapshot.members_in(name) {
+                if member.is_booting() && !self.has_create_failed(member) {
+                    potential_agents.push(self.future_agent(
+                        NodeKind::Booting,
+                        name,
+                        group,
+                        &member.name,
+                    ));
                 }
-            };
-            let booting = members().filter(|it| it.is_booting() && !self.cannot_be_created(it));
-            prospects.extend(booting.map(|it| expected(NodeKind::Booting, &it.name)));
-            let leaving = members()
-                .filter_map(|it| it.agent)
-                .filter(|agent| {
-                    agent.is_registered() && agent.evacuation == Some(Evacuation::ScaleIn)
-                })
-                // Its maintenance would empty it again, so a new machine takes its place.
-                .filter(|agent| self.inputs.state.unavailability_of(&agent.spec).is_none());
-            let n_recallable = max.saturating_sub(self.n_staying(name));
-            for agent in leaving.take(n_recallable) {
-                let (agent, host) = self.recalled_agent(agent);
-                prospects.push(Prospect {
-                    kind: NodeKind::Leaving,
-                    group: name,
-                    agent,
-                    host,
-                });
             }
-            if may_grow && !self.backs_off(name, group) {
+            self.add_leaving_agents(name, group, &mut potential_agents);
+            if may_grow && !self.is_backing_off(name, group) {
                 let n_new = self.snapshot.headroom(name).min(new_machines_max);
                 for number in 0..n_new {
                     let placeholder = MachineName::from(format!("new-{name}-{number}").as_str());
-                    prospects.push(expected(NodeKind::New, &placeholder));
+                    potential_agents.push(self.future_agent(
+                        NodeKind::New,
+                        name,
+                        group,
+                        &placeholder,
+                    ));
                 }
             }
         }
-        prospects
+        potential_agents
     }
 
-    /// Whether a group may need new machines although no work waits. One that is above its maximum does too, because
+    fn future_agent(
+        &self,
+        kind: NodeKind,
+        name: &'a GroupName,
+        group: &Group,
+        machine: &MachineName,
+    ) -> PotentialAgent<'a> {
+        let (agent, host) = self.expected_agent(name, group, machine);
+        PotentialAgent {
+            kind,
+            group: name,
+            agent,
+            host,
+        }
+    }
+
+    /// Adds the leaving agents of a group that could stay, as far as the group's maximum allows.
+    fn add_leaving_agents(
+        &self,
+        name: &'a GroupName,
+        group: &Group,
+        potential_agents: &mut Vec<PotentialAgent<'a>>,
+    ) {
+        let leaving_agents = self
+            .snapshot
+            .members_in(name)
+            .filter_map(|member| member.agent)
+            .filter(|agent| agent.is_registered() && agent.evacuation == Some(Evacuation::ScaleIn))
+            // Scheduled maintenance would empty the agent again, so a new machine takes its place.
+            .filter(|agent| self.inputs.state.unavailability_of(&agent.spec).is_none());
+        let n_below_maximum = (group.max as usize).saturating_sub(self.n_staying(name));
+        for leaving in leaving_agents.take(n_below_maximum) {
+            let (agent, host) = self.agent_back_in_use(leaving);
+            potential_agents.push(PotentialAgent {
+                kind: NodeKind::Leaving,
+                group: name,
+                agent,
+                host,
+            });
+        }
+    }
+
+    /// Whether a group may need new machines although no work waits. A group above its maximum does too, because
     /// its instances may have to move to machines of other groups.
     fn may_need_machines(&self, name: &GroupName, group: &Group) -> bool {
         let size = self.n_staying(name);
         group.spare > 0 || size < group.min as usize || size > group.max as usize
+    }
+
+    /// The expected agent of any new machine of a group. The group's name serves as its host name.
+    pub(super) fn template_agent(&self, name: &GroupName, group: &Group) -> (Agent, Host) {
+        self.expected_agent(name, group, &MachineName::from(name.as_str()))
     }
 
     /// The agent of a new machine, less what the apps on every agent will take.
@@ -99,13 +132,13 @@ impl<'a> GroupSizer<'a, '_> {
         machine: &MachineName,
     ) -> (Agent, Host) {
         let (mut agent, host) = group.template.expected_agent(name, machine);
-        agent.total = self.less_apps_on_every_agent(&agent, &host);
+        agent.total = self.free_after_every_agent_apps(&agent, &host);
         (agent, host)
     }
 
     /// A leaving agent as it would be in use again. The `everyAgent` apps stop there once all other tasks are gone.
-    /// They would return after a recall, so their resources count as allocated.
-    fn recalled_agent(&self, leaving: &Agent) -> (Agent, Host) {
+    /// They would return if the agent stayed, so their resources count as allocated.
+    fn agent_back_in_use(&self, leaving: &Agent) -> (Agent, Host) {
         let host = Host::from_agent(leaving);
         let mut agent = Agent {
             evacuation: None,
@@ -114,13 +147,13 @@ impl<'a> GroupSizer<'a, '_> {
         if !self.inputs.on_every_agent.is_empty() && !has_other_tasks(leaving) {
             agent.allocated = agent
                 .total
-                .less(&self.less_apps_on_every_agent(&agent, &host));
+                .less(&self.free_after_every_agent_apps(&agent, &host));
         }
         (agent, host)
     }
 
     /// The resources of an empty agent that remain after the apps on every agent.
-    fn less_apps_on_every_agent(&self, agent: &Agent, host: &Host) -> Resources {
+    fn free_after_every_agent_apps(&self, agent: &Agent, host: &Host) -> Resources {
         let mut free = agent.total.clone();
         // The seed only chooses among the free ports, so any value will do.
         let port_seed = 0;
@@ -133,7 +166,7 @@ impl<'a> GroupSizer<'a, '_> {
     }
 
     /// Whether a group gets no more machines for now, because its last ones failed to start.
-    pub(super) fn backs_off(&self, name: &GroupName, group: &Group) -> bool {
+    pub(super) fn is_backing_off(&self, name: &GroupName, group: &Group) -> bool {
         // After a boot failure, the group pauses for a third of the boot timeout.
         let pause_ms = self
             .inputs
@@ -147,6 +180,6 @@ impl<'a> GroupSizer<'a, '_> {
             || self
                 .snapshot
                 .members_in(name)
-                .any(|member| self.cannot_be_created(member))
+                .any(|member| self.has_create_failed(member))
     }
 }

@@ -1,0 +1,119 @@
+//! The test of whether the cluster can do without one agent.
+//!
+//! The agent is taken out of a *trial*, a what-if copy of the cluster in which each agent is a node, and its app
+//! instances are placed on the other nodes. A group above its maximum must shrink, so fewer conditions apply to it.
+
+use regency_planner::{Node, NodeKind, Obstacle, Owner, Trial};
+use regency_state::model::Agent;
+use regency_types::DurationMs;
+use regency_workload::MoveObstacle;
+
+use super::{GroupSizer, count_spare_nodes};
+use crate::document::Group;
+
+/// The reason why an agent may not leave.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RemovalObstacle {
+    /// A condition of the agent, its group or the cluster.
+    #[error("{0}")]
+    Condition(&'static str),
+    /// Its tasks cannot be replaced on other agents, for this reason.
+    #[error("{0}")]
+    Irreplaceable(MoveObstacle),
+    #[error("it may leave in {seconds} s")]
+    IdleTime { seconds: u64 },
+    #[error("the limit of its pool allows {0} no additional instance")]
+    PoolLimit(Owner),
+    #[error("{0} fits on no other agent in use")]
+    NoRoom(Owner),
+    #[error("too much else waits to try its instances elsewhere")]
+    TrialBudget,
+    #[error("without it, jobs would be preempted for the guarantee of a framework")]
+    FrameworkGuarantee,
+    #[error("too few spare agents would be left")]
+    SpareAgents,
+}
+
+impl<'a> GroupSizer<'a, '_> {
+    /// Takes an agent out of the trial, and places its instances on the other nodes. After an error, the caller must
+    /// roll the trial back.
+    pub(super) fn try_without_agent<'t>(
+        &self,
+        trial: &mut Trial<'t>,
+        agent: &Agent,
+        node_index: Option<usize>,
+        group: &Group,
+        is_group_above_max: bool,
+    ) -> Result<(), RemovalObstacle>
+    where
+        'a: 't,
+    {
+        let n_spares_before = self.n_wanted_spares_present(trial);
+        // Victims are the jobs that would be preempted for the guarantees of outside frameworks.
+        let n_victims_before = trial.n_victims_of_frameworks();
+        if let Some(node_index) = node_index {
+            trial.set_in_use(node_index, false);
+        }
+        let is_usable = |node: &Node<'_>| self.may_receive_instances(node, is_group_above_max);
+        for tasks in (self.inputs.replacements)(agent).map_err(RemovalObstacle::Irreplaceable)? {
+            trial
+                .place(&tasks, is_usable)
+                .map_err(|obstacle| match obstacle {
+                    Obstacle::Limit => RemovalObstacle::PoolLimit(tasks.owner.clone()),
+                    Obstacle::Nodes => RemovalObstacle::NoRoom(tasks.owner.clone()),
+                    Obstacle::Budget => RemovalObstacle::TrialBudget,
+                })?;
+        }
+        if is_group_above_max {
+            return Ok(());
+        }
+        if trial.n_victims_of_frameworks() > n_victims_before {
+            return Err(RemovalObstacle::FrameworkGuarantee);
+        }
+        if self.n_wanted_spares_present(trial) != n_spares_before {
+            return Err(RemovalObstacle::SpareAgents);
+        }
+        self.check_underused_long_enough(agent, group)
+    }
+
+    fn may_receive_instances(&self, node: &Node<'_>, is_group_above_max: bool) -> bool {
+        // Booting, leaving and new machines are used only to bring a group down to its maximum.
+        if node.kind != NodeKind::Active {
+            return is_group_above_max;
+        }
+        // Filling one empty machine to empty another would restart instances, and gain nothing.
+        if !is_group_above_max && node.group.is_some() && node.is_empty() {
+            return false;
+        }
+        node.is_in_use && (self.inputs.is_attached)(&node.agent.id)
+    }
+
+    /// The number of empty agents in all groups, counting no more than each group wants to keep ready.
+    fn n_wanted_spares_present(&self, trial: &Trial<'_>) -> usize {
+        self.snapshot
+            .groups
+            .iter()
+            .filter(|(_, group)| group.spare > 0)
+            .map(|(name, group)| count_spare_nodes(trial, name).min(group.spare as usize))
+            .sum()
+    }
+
+    fn check_underused_long_enough(
+        &self,
+        agent: &Agent,
+        group: &Group,
+    ) -> Result<(), RemovalObstacle> {
+        let since = self
+            .underused_since
+            .get(&agent.id)
+            .copied()
+            .unwrap_or(self.inputs.now);
+        let removable_at = since + DurationMs::from_secs(group.idle_seconds.into());
+        match removable_at.since(self.inputs.now).0 {
+            0 => Ok(()),
+            remaining_ms => Err(RemovalObstacle::IdleTime {
+                seconds: remaining_ms.div_ceil(1000),
+            }),
+        }
+    }
+}
