@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use crate::Error;
 
-/// The beginning of the ids of such jobs. The name of the app and eight hexadecimal digits follow.
+/// The beginning of the ids of `beforeDeploy` jobs. The name of the app and eight hexadecimal digits follow.
 pub const JOB_PREFIX: &str = "before-deploy.";
-/// The label of such a job that has the id of its app.
+/// The label whose value is the id of the job's app.
 pub const APP_LABEL: &str = "REGENCY_APP";
 
 /// Whether an id is that of a `beforeDeploy` job, which only its app may define and start.
@@ -32,7 +32,7 @@ pub enum RunStatus {
     Unfinished,
     /// Its command exited with 0.
     Succeeded,
-    /// It had another end, or is no longer known; with the cause.
+    /// The run ended in any other way, or is no longer known; with the cause.
     Failed(String),
 }
 
@@ -49,7 +49,7 @@ pub struct JobOrder<'a> {
 
 /// The jobs of one state. The writes of one call are refused if other writes of jobs come before them.
 pub trait JobRunner {
-    /// The ids of the apps that have such a job.
+    /// The ids of the apps that have a `beforeDeploy` job.
     fn apps(&self) -> Vec<&str>;
 
     /// The progress of a run of a job.

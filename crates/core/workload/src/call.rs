@@ -100,7 +100,7 @@ impl Call {
             Self::Accept(accept) => {
                 wire.accept = Some(call::Accept {
                     offer_ids: offer_ids(&accept.offers),
-                    operations: accept.operations(),
+                    operations: accept.into_operations(),
                     filters: Some(v1::Filters {
                         refuse_seconds: Some(0.0),
                     }),
@@ -135,7 +135,7 @@ impl Call {
 }
 
 impl Accept {
-    fn operations(self) -> Vec<Operation> {
+    fn into_operations(self) -> Vec<Operation> {
         use operation::Type;
         let wire = |resources: &Resources| {
             to_wire(

@@ -175,9 +175,10 @@ impl Violations {
     /// # Errors
     /// If anything was recorded.
     pub fn into_result(self) -> Result<(), Error> {
-        match self.0.is_empty() {
-            true => Ok(()),
-            false => Err(Error::Invalid(self.0)),
+        if self.0.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Invalid(self.0))
         }
     }
 }

@@ -8,17 +8,17 @@ use regency_types::TaskKey;
 
 use crate::framework::SERVICES;
 
-/// The end of the ids of their tasks; the launches of other instances are numbered from 1. Running tasks keep it, so it
-/// is a stored format.
+/// The end of the task ids of `everyAgent` apps. Other apps number their launches from 1, so their ids never end
+/// like this. Running tasks keep their ids, so the suffix is a stored format.
 pub const TASK_ID_SUFFIX: &str = "._app.0";
 
-/// Whether a task is such an instance.
+/// Whether a task belongs to an `everyAgent` app.
 #[must_use]
 pub fn is_instance(task: &TaskKey) -> bool {
     task.task.as_str().ends_with(TASK_ID_SUFFIX) && SERVICES.has_id(task.framework.as_str())
 }
 
-/// Whether an agent has other tasks than such instances.
+/// Whether an agent has a task that belongs to no `everyAgent` app.
 #[must_use]
 pub fn has_other_tasks(agent: &Agent) -> bool {
     !agent.tasks.iter().all(is_instance)

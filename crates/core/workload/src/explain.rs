@@ -7,7 +7,7 @@
 use regency_resources::Milli;
 
 use crate::constraint::Host;
-use crate::fit::{Mismatch, SCALARS, TaskDemand};
+use crate::fit::{ANY_PORT, Mismatch, SCALARS, TaskDemand};
 
 /// Describes which requirements the best agents meet, and what they lack. `amounts` are those of [`SCALARS`] that a
 /// task needs, with its volumes. `misses` begins with the nearest.
@@ -17,7 +17,7 @@ pub fn nearest_miss(
     amounts: [Milli; 4],
     misses: &[(Mismatch, &Host)],
 ) -> String {
-    let Some((miss, nearest)) = misses.first() else {
+    let Some((miss, nearest_host)) = misses.first() else {
         return "no agent is attached and active".to_owned();
     };
     let n_agents = misses
@@ -39,7 +39,7 @@ pub fn nearest_miss(
             format!("{} the {names}", agents(n_agents, "has", "have"))
         }
     };
-    let is_in_ranges = |port: u16| {
+    let any_agent_has_port = |port: u16| {
         misses[..n_agents]
             .iter()
             .any(|(_, host)| host.ports.has(port.into()))
@@ -63,14 +63,14 @@ pub fn nearest_miss(
         }
         Mismatch::Constraint(0) => format!("no agent satisfies {}", demand.constraints[0].text),
         Mismatch::Constraint(index) => {
-            let n_agents = misses.iter().filter(|(other, _)| other == miss).count();
+            let n_satisfying = misses.iter().filter(|(other, _)| other == miss).count();
             let satisfied: Vec<&str> = demand.constraints[..*index]
                 .iter()
                 .map(|it| it.text.as_str())
                 .collect();
             format!(
                 "{} {}, none satisfies {}",
-                agents(n_agents, "satisfies", "satisfy"),
+                agents(n_satisfying, "satisfies", "satisfy"),
                 satisfied.join(" and "),
                 demand.constraints[*index].text
             )
@@ -81,17 +81,17 @@ pub fn nearest_miss(
             describe_passed_checks(*index),
             amounts[*index],
             SCALARS[*index],
-            nearest.name
+            nearest_host.name
         ),
-        Mismatch::Port(0) => format!(
+        Mismatch::Port(ANY_PORT) => format!(
             "{}, none has enough ports free",
             describe_passed_checks(SCALARS.len())
         ),
-        Mismatch::Port(port) if !is_in_ranges(*port) => format!(
+        Mismatch::Port(port) if !any_agent_has_port(*port) => format!(
             "{}, none has port {port} in its port ranges; {} has {}",
             describe_passed_checks(SCALARS.len()),
-            nearest.name,
-            nearest.ports
+            nearest_host.name,
+            nearest_host.ports
         ),
         Mismatch::Port(port) => {
             let all_lack_this_port = misses[..n_agents].iter().all(|(other, _)| other == miss);

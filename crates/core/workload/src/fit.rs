@@ -16,6 +16,9 @@ use crate::constraint::{Constraint, ConstraintCounts, Host};
 /// The scalar resources of a task, in the order in which they are tried.
 pub const SCALARS: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
 
+/// The port number by which a task asks for any free port.
+pub(crate) const ANY_PORT: u16 = 0;
+
 /// The resources that a task without `acceptedResourceRoles` takes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AcceptedRoles {
@@ -61,7 +64,7 @@ impl Mismatch {
             Self::Role => 1,
             Self::Region | Self::Constraint(_) | Self::Ability(_) => 2,
             Self::Scalar(index, _) => 3 + index,
-            Self::Port(_) => 7,
+            Self::Port(_) => 3 + SCALARS.len(),
         }
     }
 }
@@ -92,10 +95,10 @@ pub struct TaskDemand<'a> {
 pub struct Requirements<'a> {
     /// The demand.
     pub demand: TaskDemand<'a>,
-    spread: ConstraintCounts<'a>,
+    constraint_counts: ConstraintCounts<'a>,
     /// The region that agents must be in: that of the masters, unless a constraint names a region
     /// or zone.
-    region: Option<&'a str>,
+    required_region: Option<&'a str>,
 }
 
 impl<'a> Requirements<'a> {
@@ -107,8 +110,12 @@ impl<'a> Requirements<'a> {
     ) -> Self {
         let selects_domain = |it: &Constraint| matches!(it.field.as_str(), "@region" | "@zone");
         Self {
-            spread: ConstraintCounts::new(demand.constraints, placed),
-            region: region.filter(|_| !demand.constraints.iter().any(selects_domain)),
+            constraint_counts: ConstraintCounts::new(demand.constraints, placed),
+            required_region: if demand.constraints.iter().any(selects_domain) {
+                None
+            } else {
+                region
+            },
             demand,
         }
     }
@@ -123,7 +130,7 @@ impl<'a> Requirements<'a> {
 
     /// Records that a task was placed.
     pub fn placed(&mut self, host: &'a Host) {
-        self.spread.add(host);
+        self.constraint_counts.add(host);
     }
 
     /// Checks the role, region and constraints, for a task that is not tied to any agent.
@@ -134,15 +141,16 @@ impl<'a> Requirements<'a> {
         if agent.evacuation.is_some() {
             return Err(Mismatch::Evacuation);
         }
-        if !agent.total.iter().any(|(key, _)| self.accepts(key)) {
+        if !agent.total.iter().any(|(key, _)| self.may_use(key)) {
             return Err(Mismatch::Role);
         }
-        if let (Some(master_region), Some(agent_region)) = (self.region, host.region.as_deref())
+        if let (Some(master_region), Some(agent_region)) =
+            (self.required_region, host.region.as_deref())
             && master_region != agent_region
         {
             return Err(Mismatch::Region);
         }
-        match self.spread.violated(host, self.demand.count) {
+        match self.constraint_counts.violated(host, self.demand.count) {
             Some(index) => Err(Mismatch::Constraint(index)),
             None => Ok(()),
         }
@@ -151,7 +159,7 @@ impl<'a> Requirements<'a> {
     /// The tasks that share a GROUP_BY group with `host`.
     #[must_use]
     pub fn crowding(&self, host: &Host) -> usize {
-        self.spread.crowding(host)
+        self.constraint_counts.crowding(host)
     }
 
     /// Selects the scalar resources that a task would get from `free`.
@@ -161,7 +169,7 @@ impl<'a> Requirements<'a> {
     pub fn take_scalars(&self, agent: &Agent, free: &Resources) -> Result<Resources, Mismatch> {
         self.check_abilities(agent)?;
         self.check_discovery(agent)?;
-        let usable = self.usable(free);
+        let usable = self.usable_reserved_first(free);
         let mut resources = Resources::new();
         for (index, wanted) in self.amounts().into_iter().enumerate() {
             let mut missing = wanted;
@@ -211,22 +219,25 @@ impl<'a> Requirements<'a> {
 
     /// The entries of `free` that a task may use. Reserved ones come first, since no other role can
     /// use them.
-    fn usable<'r>(&self, free: &'r Resources) -> Vec<(&'r ResourceKey, &'r Value)> {
-        let mut usable: Vec<_> = free.iter().filter(|(key, _)| self.accepts(key)).collect();
+    fn usable_reserved_first<'r>(&self, free: &'r Resources) -> Vec<(&'r ResourceKey, &'r Value)> {
+        let mut usable: Vec<_> = free.iter().filter(|(key, _)| self.may_use(key)).collect();
         usable.sort_by_key(|(key, _)| key.reservations.is_empty());
         usable
     }
 
     /// Whether a task may use such a resource. Reservations with labels are excluded, since a
     /// framework has made them for its own purpose.
-    fn accepts(&self, key: &ResourceKey) -> bool {
+    fn may_use(&self, key: &ResourceKey) -> bool {
         let accepted = self.demand.accepted_roles;
         let reserved_for = key.reserved_role().unwrap_or(role::DEFAULT);
-        let is_accepted = match self.demand.default_roles {
-            _ if !accepted.is_empty() => accepted.iter().any(|role| role == reserved_for),
-            AcceptedRoles::Any => true,
-            AcceptedRoles::Unreserved => reserved_for == role::DEFAULT,
-            AcceptedRoles::Reserved => reserved_for == self.demand.role,
+        let is_accepted = if accepted.is_empty() {
+            match self.demand.default_roles {
+                AcceptedRoles::Any => true,
+                AcceptedRoles::Unreserved => reserved_for == role::DEFAULT,
+                AcceptedRoles::Reserved => reserved_for == self.demand.role,
+            }
+        } else {
+            accepted.iter().any(|role| role == reserved_for)
         };
         key.is_allocatable_to(self.demand.role)
             && is_accepted
@@ -247,14 +258,14 @@ impl<'a> Requirements<'a> {
         seed: u64,
         taken: &mut Resources,
     ) -> Result<Vec<Option<u16>>, Mismatch> {
-        let usable = self.usable(free);
+        let usable = self.usable_reserved_first(free);
         let port_resources = usable.iter().filter_map(|(key, value)| match value {
             Value::Ranges(ranges) if key.name == "ports" => Some((*key, ranges)),
             _ => None,
         });
         let mut ports: Vec<Option<u16>> = wanted.to_vec();
         // Ports that are asked for by number must not be chosen for the others.
-        let fixed: BTreeSet<u16> = ports.iter().flatten().copied().collect();
+        let fixed_ports: BTreeSet<u16> = ports.iter().flatten().copied().collect();
         let ranges: Vec<_> = port_resources
             .clone()
             .flat_map(|(_, ranges)| ranges.iter())
@@ -268,10 +279,10 @@ impl<'a> Requirements<'a> {
         let rotated = free_ports.clone().skip(start).chain(free_ports.take(start));
         let mut dynamic_ports = rotated
             .map(|port| port as u16)
-            .filter(|port| !fixed.contains(port));
+            .filter(|port| !fixed_ports.contains(port));
         for port in ports.iter_mut().flatten() {
-            if *port == 0 {
-                *port = dynamic_ports.next().ok_or(Mismatch::Port(0))?;
+            if *port == ANY_PORT {
+                *port = dynamic_ports.next().ok_or(Mismatch::Port(ANY_PORT))?;
             }
             let number = u64::from(*port);
             let (key, _) = port_resources

@@ -41,14 +41,14 @@ pub struct BuiltinFramework {
 }
 
 impl BuiltinFramework {
-    fn number(&self, id: &str) -> Option<u32> {
+    fn sequence_number(&self, id: &str) -> Option<u32> {
         id.strip_prefix(self.id_prefix)?.parse().ok()
     }
 
     /// Whether this is one of its ids.
     #[must_use]
     pub fn has_id(&self, id: &str) -> bool {
-        self.number(id).is_some()
+        self.sequence_number(id).is_some()
     }
 
     /// Its record, from its first subscription until a teardown.
@@ -59,7 +59,7 @@ impl BuiltinFramework {
             .rfind(|framework| self.has_id(framework.id.as_str()))
     }
 
-    /// The id to subscribe with: the one it has, or after a teardown the next.
+    /// The id to subscribe with: the current id, or after a teardown the id with the next sequence number.
     #[must_use]
     pub fn id(&self, state: &State) -> FrameworkId {
         if let Some(framework) = self.current(state) {
@@ -67,7 +67,7 @@ impl BuiltinFramework {
         }
         let ended = state.completed_frameworks();
         let last = ended
-            .filter_map(|ended| self.number(ended.framework.id.as_str()))
+            .filter_map(|ended| self.sequence_number(ended.framework.id.as_str()))
             .max();
         let next = last.unwrap_or(0).wrapping_add(1);
         FrameworkId::new(format!("{}{next}", self.id_prefix))

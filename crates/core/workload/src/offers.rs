@@ -23,7 +23,7 @@ pub struct MergedOffer<'a> {
     pub accept: Accept,
 }
 
-/// Merges offers by agent and role. Those of an agent that is not attached have nothing free:
+/// Merges offers by agent and role. The offers of an agent that is not attached have nothing free:
 /// offers survive a failover, and the agent may have failed together with the old leader.
 pub fn merge<'a>(
     state: &'a State,
@@ -33,7 +33,7 @@ pub fn merge<'a>(
 ) -> Vec<MergedOffer<'a>> {
     let mut merged = BTreeMap::new();
     for offer in offers.filter_map(|id| state.offer(id)) {
-        let Some((agent, host)) = state.agent(&offer.agent).zip(hosts.get(&offer.agent)) else {
+        let (Some(agent), Some(host)) = (state.agent(&offer.agent), hosts.get(&offer.agent)) else {
             continue;
         };
         let offered = merged
@@ -61,9 +61,10 @@ pub fn answer(offered: Vec<MergedOffer<'_>>) -> (Vec<Call>, Vec<OfferId>) {
     let mut accepts = Vec::new();
     let mut unused = Vec::new();
     for MergedOffer { accept, .. } in offered {
-        match accept.tasks.is_empty() && accept.destroy.is_empty() {
-            true => unused.extend(accept.offers),
-            false => accepts.push(Call::Accept(accept)),
+        if accept.tasks.is_empty() && accept.destroy.is_empty() {
+            unused.extend(accept.offers);
+        } else {
+            accepts.push(Call::Accept(accept));
         }
     }
     (accepts, unused)

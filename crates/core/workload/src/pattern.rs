@@ -150,10 +150,12 @@ fn class_bytes(class: &str, ignores_case: bool) -> usize {
         .map(|it| class.matches(it).count())
         .sum();
     let is_plain = class.is_ascii() && !class.contains(['\\', '^']);
-    let base = match (is_plain, ignores_case) {
-        (true, _) => 0,
-        (false, false) => SMALL_CLASS_BYTES,
-        (false, true) => LARGE_CLASS_BYTES,
+    let base = if is_plain {
+        0
+    } else if ignores_case {
+        LARGE_CLASS_BYTES
+    } else {
+        SMALL_CLASS_BYTES
     };
     base + class.len() * CHARACTER_BYTES + n_large * LARGE_CLASS_BYTES
 }

@@ -37,8 +37,13 @@ pub fn calls(
             suppress.push(role.clone());
         }
     }
-    // Without roles, either call would mean all of them.
-    let revive = (!revive.is_empty()).then_some(Call::Revive(revive));
-    let suppress = (!suppress.is_empty()).then_some(Call::Suppress(suppress));
-    revive.into_iter().chain(suppress).collect()
+    // With an empty list, either call would apply to all roles.
+    let mut calls = Vec::new();
+    if !revive.is_empty() {
+        calls.push(Call::Revive(revive));
+    }
+    if !suppress.is_empty() {
+        calls.push(Call::Suppress(suppress));
+    }
+    calls
 }

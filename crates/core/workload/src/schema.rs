@@ -68,15 +68,18 @@ impl Kind {
 
     /// Translates the JSON schema of one value.
     fn from_schema(schema: &Value) -> Self {
-        let list = |keyword: &str| schema[keyword].as_array().into_iter().flatten();
-        let has_type = |name: &str| schema["type"] == name || list("type").any(|it| it == name);
-        let child = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
+        let array_at = |keyword: &str| schema[keyword].as_array().into_iter().flatten();
+        let has_type = |name: &str| schema["type"] == name || array_at("type").any(|it| it == name);
+        let kind_at = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
         // An enumeration lists its words under one of these keywords, or in its variants.
-        let words = list("enum")
-            .chain(list("x-words"))
+        let listed_words = array_at("enum")
+            .chain(array_at("x-words"))
             .chain([&schema["const"]]);
-        let mut words: Vec<_> = words.filter_map(Value::as_str).map(String::from).collect();
-        for variant in list("anyOf").chain(list("oneOf")) {
+        let mut words: Vec<_> = listed_words
+            .filter_map(Value::as_str)
+            .map(String::from)
+            .collect();
+        for variant in array_at("anyOf").chain(array_at("oneOf")) {
             match Self::from_schema(variant) {
                 // Such as the `null` variant of an `Option`.
                 Any => {}
@@ -88,20 +91,28 @@ impl Kind {
         if schema["x-opaque"] == true {
             return Any;
         }
-        match schema["properties"].as_object() {
-            Some(fields) => Self::object(
+        if let Some(fields) = schema["properties"].as_object() {
+            Self::object(
                 fields
                     .iter()
                     .map(|(name, field)| (name, Self::from_schema(field))),
-            ),
-            None if !words.is_empty() => Word(words),
-            None if schema["x-unit"] == "cpus" => Cpus,
-            None if schema["x-unit"] == "MiB" => Mebibytes,
-            None if has_type("object") => Map(child("additionalProperties")),
-            None if has_type("array") => List(child("items")),
-            None if has_type("string") => Text,
-            None if has_type("number") || has_type("integer") => Number,
-            None => Any,
+            )
+        } else if !words.is_empty() {
+            Word(words)
+        } else if schema["x-unit"] == "cpus" {
+            Cpus
+        } else if schema["x-unit"] == "MiB" {
+            Mebibytes
+        } else if has_type("object") {
+            Map(kind_at("additionalProperties"))
+        } else if has_type("array") {
+            List(kind_at("items"))
+        } else if has_type("string") {
+            Text
+        } else if has_type("number") || has_type("integer") {
+            Number
+        } else {
+            Any
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A leader commits the [`preparation`] before it serves requests, and then regularly the
 //! [`next_step`]. The engines of apps and jobs do nothing while the cluster [`awaits_agents`], and
-//! silence causes no timeout while it [`is_idle`].
+//! silence causes no timeout while the cluster [`is_idle`].
 //!
 //! The backup's drains and maintenance are *held*: suspended until an operator resumes or discards
 //! them. A restore keeps these documents in the replicated state:
@@ -14,6 +14,8 @@
 //! | `restore/maintenance/MACHINE` | a held machine of the backup's maintenance schedule |
 
 mod drains;
+mod holds;
+mod maintenance;
 mod problems;
 mod record;
 mod steps;
@@ -30,6 +32,9 @@ pub use self::steps::{
 use crate::document::DocumentKind;
 use crate::store::Store;
 
+/// Most agents or machines in one log entry.
+const HOLDS_PER_ENTRY_MAX: usize = 100;
+
 /// The kinds of documents of a restore.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
     DocumentKind::new::<record::RestoreRecord>(record::KEY, Store::Settings, FEATURE_LEVEL_ORPHANS),
@@ -38,8 +43,8 @@ pub const DOCUMENT_KINDS: &[DocumentKind] = &[
         Store::Settings,
         FEATURE_LEVEL_ORPHANS,
     ),
-    DocumentKind::new::<drains::HeldMaintenance>(
-        drains::MAINTENANCE_PREFIX,
+    DocumentKind::new::<maintenance::HeldMaintenance>(
+        maintenance::MAINTENANCE_PREFIX,
         Store::Settings,
         FEATURE_LEVEL_ORPHANS,
     ),

@@ -5,7 +5,9 @@
 
 use regency_state::{FEATURE_LEVEL_ORPHANS, State};
 
-use super::drains::{DRAIN_PREFIX, HeldDrain, HeldMaintenance, MAINTENANCE_PREFIX, held};
+use super::drains::{DRAIN_PREFIX, HeldDrain};
+use super::holds::read_holds;
+use super::maintenance::{HeldMaintenance, MAINTENANCE_PREFIX};
 use super::record::{RestorePhase, awaited_agents, phase};
 
 /// Something that waits since a restore. Its runbook is `restore-waits`.
@@ -17,7 +19,7 @@ pub struct RestoreProblem {
     pub message: String,
 }
 
-/// All that waits, apart from apps and runs.
+/// The cluster's wait for its agents, and each held drain and maintenance. Held apps and runs are not included.
 #[must_use]
 pub fn problems(state: &State) -> Vec<RestoreProblem> {
     let mut problems = Vec::new();
@@ -35,10 +37,10 @@ pub fn problems(state: &State) -> Vec<RestoreProblem> {
             "{hold} is held since the restore; resume it with 'regency snapshot release', or end it with 'regency snapshot release --discard-drains'"
         ),
     };
-    for (_, hold) in held::<HeldDrain>(state, DRAIN_PREFIX) {
+    for (_, hold) in read_holds::<HeldDrain>(state, DRAIN_PREFIX) {
         problems.push(problem(&hold.hostname, hold.to_string()));
     }
-    for (_, hold) in held::<HeldMaintenance>(state, MAINTENANCE_PREFIX) {
+    for (_, hold) in read_holds::<HeldMaintenance>(state, MAINTENANCE_PREFIX) {
         problems.push(problem(hold.name(), hold.to_string()));
     }
     problems

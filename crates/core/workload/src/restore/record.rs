@@ -67,7 +67,7 @@ impl RestoreRecord {
     }
 
     /// The write that stores this record with a new phase.
-    pub(super) fn enter(self, state: &State, phase: RestorePhase) -> DocumentWrite {
+    pub(super) fn write_with_phase(self, state: &State, phase: RestorePhase) -> DocumentWrite {
         document::put(state, KEY.to_owned(), &Self { phase, ..self }, None)
     }
 }
@@ -83,11 +83,11 @@ pub(super) fn phase(state: &State) -> RestorePhase {
         return record.phase;
     }
     // Holds can be committed only before the first report.
-    if parent.allows_holds && !has_report(state) {
+    if parent.allows_holds && !has_any_agent_reported(state) {
         RestorePhase::Unprepared
     } else if awaited_agents(state).next().is_none() {
         RestorePhase::Active
-    } else if has_report(state) {
+    } else if has_any_agent_reported(state) {
         RestorePhase::Reporting(state.now())
     } else {
         RestorePhase::Idle
@@ -95,7 +95,7 @@ pub(super) fn phase(state: &State) -> RestorePhase {
 }
 
 /// Whether any agent has sent its inventory.
-pub(super) fn has_report(state: &State) -> bool {
+pub(super) fn has_any_agent_reported(state: &State) -> bool {
     state.agents().any(|agent| !agent.inventory_due)
 }
 
@@ -117,12 +117,18 @@ pub fn awaits_agents(state: &State) -> bool {
 /// Whether no agent has found a restored cluster yet, so that it may be a copy for inspection.
 #[must_use]
 pub fn is_idle(state: &State) -> bool {
-    matches!(phase(state), RestorePhase::Unprepared | RestorePhase::Idle) && !has_report(state)
+    matches!(phase(state), RestorePhase::Unprepared | RestorePhase::Idle)
+        && !has_any_agent_reported(state)
 }
 
 /// The time of the last restore, if it is known. What was recorded until then may be outdated.
 #[must_use]
 pub fn restored_at(state: &State) -> Option<ClusterTime> {
-    let recorded = RestoreRecord::current(state).map(|record| record.at);
-    recorded.or_else(|| awaits_agents(state).then(|| state.now()))
+    if let Some(record) = RestoreRecord::current(state) {
+        Some(record.at)
+    } else if awaits_agents(state) {
+        Some(state.now())
+    } else {
+        None
+    }
 }

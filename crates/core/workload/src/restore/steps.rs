@@ -5,15 +5,14 @@
 //! 2. `Idle`: no agent has *reported* yet, that is, sent the inventory of what it runs.
 //! 3. `Reporting`: the cluster waits for the reports of all registered agents.
 //! 4. `Active`: it launches and kills tasks again.
-//!
-//! An *entry* is one command in the replicated log.
 
 use regency_state::model::RestoreKind;
 use regency_state::{AtomicBatch, Command, DocumentWrite, State, WriteDocuments};
 use regency_types::{BatchLimit, ClusterTime, DurationMs, split_into_batches};
 
 use super::drains::{self, DrainRelease};
-use super::record::{RestorePhase, RestoreRecord, has_report, phase};
+use super::record::{RestorePhase, RestoreRecord, has_any_agent_reported, phase};
+use super::{holds, maintenance};
 use crate::document::{self, WRITE_OVERHEAD_BYTES};
 
 /// The least wait after the first report, so that agents which the backup lacks can attach too.
@@ -43,11 +42,11 @@ fn write_command(writes: Vec<DocumentWrite>) -> Command {
 /// Whether a leader must commit the [`preparation`] before it serves.
 #[must_use]
 pub fn needs_preparation(state: &State) -> bool {
-    phase(state) == RestorePhase::Unprepared && !has_report(state)
+    phase(state) == RestorePhase::Unprepared && !has_any_agent_reported(state)
 }
 
-/// The entries to commit in order, up to the first that fails. The next leader plans the rest again. `app_writes` hold
-/// or release the apps, as `kind` requires.
+/// The log entries to commit in order, up to the first that fails. The next leader plans the rest again.
+/// `app_writes` hold or release the apps, as `kind` requires.
 #[must_use]
 pub fn preparation(
     state: &State,
@@ -55,7 +54,7 @@ pub fn preparation(
     app_writes: Vec<DocumentWrite>,
     proposal_bytes_max: usize,
 ) -> Vec<Command> {
-    let entries = |writes| {
+    let batched_commands = |writes| {
         write_batches(writes, proposal_bytes_max)
             .into_iter()
             .map(write_command)
@@ -65,71 +64,79 @@ pub fn preparation(
         RestorePhase::Reporting(state.now())
     } else {
         // Save the drains and the maintenance schedule as holds, and then remove them from the state.
-        commands.extend(entries(drains::hold_writes(state)));
-        commands.extend(drains::lifting_commands(state));
+        let mut hold_writes = drains::hold_writes(state);
+        hold_writes.extend(maintenance::hold_writes(state));
+        commands.extend(batched_commands(hold_writes));
+        commands.extend(drains::clearing_commands(state));
+        commands.extend(maintenance::clearing_commands(state));
         RestorePhase::Idle
     };
-    commands.extend(entries(app_writes));
+    commands.extend(batched_commands(app_writes));
     commands.push(write_command(vec![
-        RestoreRecord::new(state, kind).enter(state, phase),
+        RestoreRecord::new(state, kind).write_with_phase(state, phase),
     ]));
     commands
 }
 
-/// The entry after a preparation that was refused. Agents may then be admitted, and all engines wait for a release.
+/// The log entry after a preparation that was refused. Agents may then be admitted, and all engines wait for a release.
 #[must_use]
 pub fn abandon_preparation(state: &State, kind: RestoreKind) -> Command {
     write_command(vec![
-        RestoreRecord::new(state, kind).enter(state, RestorePhase::Unprepared),
+        RestoreRecord::new(state, kind).write_with_phase(state, RestorePhase::Unprepared),
     ])
 }
 
-/// The entry that is due at `now`, if any.
+/// The log entry that is due at `now`, if any.
 #[must_use]
 pub fn next_step(state: &State, now: ClusterTime) -> Option<Command> {
     let record = RestoreRecord::current(state)?;
-    // Also an agent that the backup lacks may be in the middle of its inventory.
-    let have_all_reported = || {
-        !state
-            .agents()
-            .any(|agent| agent.inventory_due && agent.is_registered())
-    };
     let mut step = HoldRelease::default();
-    match record.phase {
-        RestorePhase::Idle if has_report(state) => {
-            step.writes
-                .push(record.enter(state, RestorePhase::Reporting(now)));
-        }
-        RestorePhase::Reporting(since)
-            if now.since(since) >= REPORTING_MIN && have_all_reported() =>
-        {
-            step.writes.push(record.enter(state, RestorePhase::Active));
-        }
-        // This restore wants no holds, but its backup may contain those of an earlier restore. Release them.
-        _ if record.kind == RestoreKind::RestoreWithoutHold => {
-            step = drains::release(state, DrainRelease::Resume)
-        }
-        // Remove the holds on which an operator has since decided by another command.
-        _ => step.writes = drains::superseded_holds(state),
+    if let Some(next) = next_phase(state, record.phase, now) {
+        step.writes.push(record.write_with_phase(state, next));
+    } else if record.kind == RestoreKind::RestoreWithoutHold {
+        // This restore wants no holds, but its backup may contain the holds of an earlier restore.
+        step = holds::release_next_batch(state, DrainRelease::Resume);
+    } else {
+        step.writes = holds::removals_of_superseded_holds(state);
     }
     step.into_command()
 }
 
-/// One entry of a release.
+/// The phase that follows `current`, if its condition is met at `now`.
+fn next_phase(state: &State, current: RestorePhase, now: ClusterTime) -> Option<RestorePhase> {
+    match current {
+        RestorePhase::Idle if has_any_agent_reported(state) => Some(RestorePhase::Reporting(now)),
+        RestorePhase::Reporting(since)
+            if now.since(since) >= REPORTING_MIN && have_all_agents_reported(state) =>
+        {
+            Some(RestorePhase::Active)
+        }
+        _ => None,
+    }
+}
+
+/// Agents that the backup lacks count too, since they may be in the middle of sending their inventory.
+fn have_all_agents_reported(state: &State) -> bool {
+    !state
+        .agents()
+        .any(|agent| agent.inventory_due && agent.is_registered())
+}
+
+/// One log entry of a release.
 #[derive(Debug, Default)]
 pub struct HoldRelease {
-    /// The holds that end.
+    /// The removals of the holds that end, and any change of phase.
     pub writes: Vec<DocumentWrite>,
-    /// To be committed atomically with them.
+    /// The commands to commit atomically with `writes`.
     pub commands: Vec<Command>,
     /// What happens, for people.
     pub changes: Vec<String>,
-    /// The holds that need a further entry.
+    /// The number of holds that need a further entry.
     pub n_remaining: usize,
 }
 
 impl HoldRelease {
-    /// The entry, unless it would change nothing.
+    /// The log entry, unless it would change nothing.
     #[must_use]
     pub fn into_command(self) -> Option<Command> {
         if self.writes.is_empty() {
@@ -144,7 +151,7 @@ impl HoldRelease {
 /// Ends the holds of drains and maintenance. Resuming them also ends the wait for a first agent.
 #[must_use]
 pub fn release(state: &State, mode: DrainRelease, now: ClusterTime) -> HoldRelease {
-    let mut release = drains::release(state, mode);
+    let mut release = holds::release_next_batch(state, mode);
     if mode == DrainRelease::Resume
         && matches!(phase(state), RestorePhase::Unprepared | RestorePhase::Idle)
     {
@@ -152,7 +159,7 @@ pub fn release(state: &State, mode: DrainRelease, now: ClusterTime) -> HoldRelea
             .unwrap_or_else(|| RestoreRecord::new(state, RestoreKind::Restore));
         release
             .writes
-            .push(record.enter(state, RestorePhase::Reporting(now)));
+            .push(record.write_with_phase(state, RestorePhase::Reporting(now)));
         release
             .changes
             .push("the cluster acts once its agents have reported or are unreachable".to_owned());

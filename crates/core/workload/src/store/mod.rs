@@ -26,7 +26,7 @@ pub const CAPACITY_KIND: DocumentKind = DocumentKind::new::<StoreSize>(
 /// The smallest size of a store.
 pub const SIZE_MIN: StoreSize = StoreSize::new(100, 64 << 10);
 /// The limit of all documents together, in a cluster below [`FEATURE_LEVEL_SHARED_STORE`].
-const FIRST_TOTAL: StoreSize = StoreSize::new(
+const LEGACY_TOTAL_LIMIT: StoreSize = StoreSize::new(
     DocumentLimits::FIRST.total_documents,
     DocumentLimits::FIRST.total_bytes,
 );
@@ -82,7 +82,7 @@ impl Store {
     #[must_use]
     pub const fn default_size(self) -> StoreSize {
         match self {
-            Self::Services => FIRST_TOTAL,
+            Self::Services => LEGACY_TOTAL_LIMIT,
             Self::Jobs => StoreSize::new(150_000, 256 << 20),
             Self::Secrets => StoreSize::new(2_000, 2 << 20),
             Self::Tokens | Self::Scaling | Self::Settings | Self::StablePorts => self.size_max(),
@@ -108,11 +108,11 @@ impl Store {
         self.size_max().share(RESERVE_DIVISOR + 2, RESERVE_DIVISOR)
     }
 
-    /// Its limits. `flags` is the size that the leader's flags give; a size that an operator has set overrides it.
+    /// The limits of the store. A size that an operator has set overrides `size_from_flags`.
     #[must_use]
-    pub fn capacity(self, state: &State, flags: StoreSize) -> Capacity {
+    pub fn capacity(self, state: &State, size_from_flags: StoreSize) -> Capacity {
         if state.feature_level() >= FEATURE_LEVEL_SHARED_STORE {
-            let size = self.setting(state).unwrap_or(flags);
+            let size = self.setting(state).unwrap_or(size_from_flags);
             return Capacity {
                 size,
                 reserve: size.share(1, RESERVE_DIVISOR),
@@ -121,15 +121,16 @@ impl Store {
         }
         // Below that level services and jobs get half of one total each. Services get all of it
         // while there are no documents of jobs.
-        let is_alone = self == Self::Services && state.documents(JOBS_PREFIX).next().is_none();
-        let limit = if is_alone {
-            FIRST_TOTAL
+        let has_whole_total =
+            self == Self::Services && state.documents(JOBS_PREFIX).next().is_none();
+        let limit = if has_whole_total {
+            LEGACY_TOTAL_LIMIT
         } else {
-            FIRST_TOTAL.share(1, 2)
+            LEGACY_TOTAL_LIMIT.share(1, 2)
         };
         let size = StoreSize::new(
-            flags.documents.min(limit.documents),
-            flags.bytes.min(limit.bytes),
+            size_from_flags.documents.min(limit.documents),
+            size_from_flags.bytes.min(limit.bytes),
         );
         Capacity {
             size,

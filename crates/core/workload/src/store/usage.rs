@@ -90,10 +90,12 @@ impl StoreUsage {
 
     fn change(&mut self, owner: Owner, change: impl Fn(StoreSize) -> StoreSize) {
         self.total = change(self.total);
-        match change(self.used_by(&owner)) {
-            StoreSize { documents: 0, .. } => self.by_owner.remove(&owner),
-            used => self.by_owner.insert(owner, used),
-        };
+        let used = change(self.used_by(&owner));
+        if used.documents == 0 {
+            self.by_owner.remove(&owner);
+        } else {
+            self.by_owner.insert(owner, used);
+        }
     }
 
     /// The use of all owners.
@@ -106,7 +108,8 @@ impl StoreUsage {
         self.by_owner.get(owner).copied().unwrap_or_default()
     }
 
-    /// Whether a write of `owner` may lead to this use: up to `limit`, and with the reserve unless it is the largest user.
+    /// Whether a write of `owner` may lead to this usage. Any owner may fill `limit`, and all but the largest user
+    /// may also fill the reserve.
     #[must_use]
     pub fn is_admitted(&self, owner: &Owner, limit: StoreSize, capacity: Capacity) -> bool {
         if !self.total.exceeds(limit) {
@@ -165,9 +168,10 @@ impl StoreUsage {
         let parts: Vec<_> = largest
             .map(|(owner, used)| format!("{owner} {:.0} %", 100.0 * used.ratio(capacity.size)))
             .collect();
-        match parts.is_empty() {
-            true => "it is empty".to_owned(),
-            false => format!("largest users: {}", parts.join(", ")),
+        if parts.is_empty() {
+            "it is empty".to_owned()
+        } else {
+            format!("largest users: {}", parts.join(", "))
         }
     }
 }

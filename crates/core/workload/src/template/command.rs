@@ -74,7 +74,11 @@ impl CommandTemplate<'_> {
                 secret: Some(self.secrets.reference(&it.secret)),
             },
         });
-        let program = self.args.first().filter(|_| !self.has_image);
+        let program = if self.has_image {
+            None
+        } else {
+            self.args.first()
+        };
         CommandInfo {
             uris: uris.collect(),
             environment: Some(v1::Environment {
@@ -87,8 +91,8 @@ impl CommandTemplate<'_> {
         }
     }
 
-    /// Records what is wrong with it. `artifacts` is the path of that field.
-    pub fn validate(&self, artifacts: &str, violations: &mut Violations) {
+    /// Records what is wrong with the command. `artifacts_path` is the path of the field with the downloads.
+    pub fn validate(&self, artifacts_path: &str, violations: &mut Violations) {
         let has_cmd = self.cmd.is_some();
         let has_args = !self.args.is_empty();
         if has_cmd && has_args {
@@ -102,7 +106,7 @@ impl CommandTemplate<'_> {
         }
         for (n, artifact) in self.artifacts.iter().enumerate() {
             if artifact.uri.is_empty() {
-                violations.add(format!("{artifacts}({n})/uri"), "must not be empty");
+                violations.add(format!("{artifacts_path}({n})/uri"), "must not be empty");
             }
         }
     }

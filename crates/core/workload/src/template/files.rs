@@ -110,7 +110,7 @@ impl FileRules<'_> {
     }
 
     fn validate_texts(&self, violations: &mut Violations) {
-        let mut total = 0;
+        let mut total_bytes = 0;
         for (index, file) in self.sample.config_files().iter().enumerate() {
             let mut add = |why: String| {
                 violations.add(
@@ -118,22 +118,23 @@ impl FileRules<'_> {
                     format!("'{:.255}' {why}", file.path),
                 )
             };
-            total += file.text.len();
-            if total > TEXT_BYTES_MAX {
+            total_bytes += file.text.len();
+            if total_bytes > TEXT_BYTES_MAX {
                 return add(format!(
                     "has {} bytes, and all files together may have {TEXT_BYTES_MAX}; fetch large files instead",
                     file.text.len()
                 ));
             }
-            let mut seen_names = self.variable_names();
             if !file.expand() {
                 continue;
             }
+            let mut known_or_reported = self.variable_names();
             for (line, number) in file.text.lines().zip(1..) {
-                // An unknown name joins the set, so that it is reported once for each file.
-                let unknown_names = config_files::variables(line)
-                    .filter(|name| seen_names.insert((*name).to_owned()));
-                for name in unknown_names {
+                for name in config_files::variables(line) {
+                    if known_or_reported.contains(name) {
+                        continue;
+                    }
+                    known_or_reported.insert(name.to_owned());
                     add(format!(
                         "has the unknown variable ${{{name:.100}}} in its line {number}; set it in 'env', or write $${{{name:.100}}} to keep the text"
                     ));

@@ -64,10 +64,9 @@ pub fn kill_policy(seconds: u32) -> v1::KillPolicy {
 pub fn validate_task(task: &TaskInfo) -> Result<(), Error> {
     // The task is checked as its agent will get it: with values in place of references to secrets.
     let mut resolved = task.clone();
-    resolved
-        .secrets_mut()
-        .into_iter()
-        .for_each(|it| *it = v1::Secret::from_value(Default::default()));
+    for secret in resolved.secrets_mut() {
+        *secret = v1::Secret::from_value(Default::default());
+    }
     if let Some(command) = &resolved.command {
         validate::task::command_in(command, task.container.as_ref())
             .map_err(|why| Error::invalid("/", why))?;

@@ -38,9 +38,10 @@ impl TryFrom<serde_json::Value> for EnvValue {
     type Error = serde_json::Error;
 
     fn try_from(value: serde_json::Value) -> Result<Self, Self::Error> {
-        match value.is_object() {
-            true => serde_json::from_value(value).map(Self::Secret),
-            false => serde_json::from_value(value).map(Self::Text),
+        if value.is_object() {
+            serde_json::from_value(value).map(Self::Secret)
+        } else {
+            serde_json::from_value(value).map(Self::Text)
         }
     }
 }
@@ -111,7 +112,7 @@ impl SecretSources {
     }
 
     /// The name of the stored secret that a key stands for.
-    fn name<'a>(&'a self, key: &'a str) -> &'a str {
+    fn stored_name<'a>(&'a self, key: &'a str) -> &'a str {
         self.0
             .get(key)
             .map_or(key, |it| &it.source)
@@ -120,11 +121,12 @@ impl SecretSources {
 
     /// The name of the stored secret for each of these uses.
     pub fn names<'a>(&self, uses: impl Iterator<Item = (String, &'a str)>) -> Vec<String> {
-        uses.map(|(_, key)| self.name(key).to_owned()).collect()
+        uses.map(|(_, key)| self.stored_name(key).to_owned())
+            .collect()
     }
 
     pub(super) fn reference(&self, key: &str) -> v1::Secret {
-        v1::Secret::from_name(self.name(key))
+        v1::Secret::from_name(self.stored_name(key))
     }
 
     /// A secret as a file.

@@ -1,4 +1,4 @@
-//! The check that no other volume hides a secret file, or receives it.
+//! The check that no other volume hides a secret file, or has a secret file written into it.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -21,7 +21,7 @@ struct ListedVolume<'a> {
 }
 
 impl ListedVolume<'_> {
-    /// Whether it must not lie where it does, which is at or below `outer`.
+    /// Whether this volume conflicts with `outer`, given that its path is at or below the path of `outer`.
     fn clashes_with(&self, outer: &Self, has_image: bool) -> bool {
         if outer.volume.is_secret {
             return true;

@@ -29,7 +29,7 @@ impl Upstreams {
         self.0.is_empty()
     }
 
-    /// The name and the target of each that is valid.
+    /// The name and the target of each valid upstream.
     pub fn targets(&self) -> impl Iterator<Item = (&String, AppPort)> {
         self.0
             .iter()
@@ -40,7 +40,7 @@ impl Upstreams {
         self.0.keys().flat_map(|name| variable_names(name))
     }
 
-    /// Records those that are malformed, or whose variables `env` has too.
+    /// Records the upstreams that are malformed, or whose variables `env` has too.
     pub fn validate(&self, env: &Environment, violations: &mut Violations) {
         if self.0.len() > UPSTREAMS_MAX {
             return violations.add(

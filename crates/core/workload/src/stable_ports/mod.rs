@@ -7,9 +7,9 @@
 //! Tasks send passwords to such a port, so it keeps its target as long as a task or a stored version
 //! of a definition names it.
 
+mod range;
+
 use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
 
 use regency_api::endpoints::{AppPort, Vip};
 use regency_state::{DocumentWrite, FEATURE_LEVEL_DISCOVERY, State};
@@ -17,6 +17,7 @@ use regency_wire::upstreams::{BoundUpstream, BoundUpstreams};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+pub use self::range::{PortRange, PortRangeError};
 use crate::Error;
 use crate::document::{self, DocumentKind};
 use crate::store::{Owner, Store, has_free_slot};
@@ -31,63 +32,6 @@ pub const KIND: DocumentKind = DocumentKind::new::<PortRecord>(
 
 /// The role of a port whose app has not existed yet. The port takes the role of the first app with that id.
 pub const UNDECIDED_ROLE: &str = "";
-
-/// The numbers that new stable ports get.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PortRange {
-    first: u16,
-    last: u16,
-}
-
-/// A text that is no [`PortRange`].
-#[derive(Debug, thiserror::Error)]
-#[error("expected FIRST-LAST, such as {}", PortRange::DEFAULT)]
-pub struct PortRangeError;
-
-impl PortRange {
-    /// Above Marathon's service ports, and below the ports of tasks and Linux's ephemeral ones.
-    pub const DEFAULT: Self = Self {
-        first: 21_000,
-        last: 29_999,
-    };
-
-    /// The number of its ports.
-    #[must_use]
-    pub fn size(self) -> usize {
-        usize::from(self.last - self.first) + 1
-    }
-
-    /// The number of ports that any principal may take. The last fifth is a reserve for principals
-    /// that have fewer ports than the largest user.
-    #[must_use]
-    pub fn shared_size(self) -> usize {
-        self.size() - self.size() / 5
-    }
-
-    /// All of its ports, from one that `seed` chooses.
-    fn rotated(self, seed: u64) -> impl Iterator<Item = u16> {
-        let start = self.first + (seed % self.size() as u64) as u16;
-        (start..=self.last).chain(self.first..start)
-    }
-}
-
-impl FromStr for PortRange {
-    type Err = PortRangeError;
-
-    fn from_str(text: &str) -> Result<Self, PortRangeError> {
-        let (first, last) = text.split_once('-').ok_or(PortRangeError)?;
-        match (first.parse(), last.parse()) {
-            (Ok(first @ 1..), Ok(last)) if first <= last => Ok(Self { first, last }),
-            _ => Err(PortRangeError),
-        }
-    }
-}
-
-impl fmt::Display for PortRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.first, self.last)
-    }
-}
 
 /// The document of one port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -136,7 +80,7 @@ impl PortRecord {
     /// The record of a port, if it has one that can be read.
     #[must_use]
     pub fn read(state: &State, port: u16) -> Option<Self> {
-        document::decode(state.document(&key(port))?).ok()
+        document::decode(state.document(&document_key(port))?).ok()
     }
 
     /// Whether it leads where an upstream expects.
@@ -150,7 +94,7 @@ impl PortRecord {
     }
 }
 
-fn key(port: u16) -> String {
+fn document_key(port: u16) -> String {
     format!("{}{port}", KIND.prefix)
 }
 
@@ -159,10 +103,8 @@ fn key(port: u16) -> String {
 pub struct PortTable<'a> {
     state: &'a State,
     records: BTreeMap<u16, PortRecord>,
-    /// The reverse of `records`.
-    ports: BTreeMap<PortRecord, u16>,
-    /// The number of ports that each principal has taken.
-    counts: BTreeMap<Owner, usize>,
+    port_by_record: BTreeMap<PortRecord, u16>,
+    n_ports_by_owner: BTreeMap<Owner, usize>,
     /// The last change of each port since the table was read.
     writes: BTreeMap<u16, DocumentWrite>,
 }
@@ -172,23 +114,23 @@ impl<'a> PortTable<'a> {
     #[must_use]
     pub fn read(state: &'a State) -> Self {
         let mut records: BTreeMap<u16, PortRecord> = BTreeMap::new();
-        let mut counts = BTreeMap::new();
+        let mut n_ports_by_owner = BTreeMap::new();
         for stored in state.documents(KIND.prefix) {
             let port = stored.key[KIND.prefix.len()..].parse::<u16>();
             if let (Ok(port), Ok(record)) = (port, document::decode(stored)) {
                 records.insert(port, record);
             }
             let owner = Owner::new(stored.principal.as_deref());
-            *counts.entry(owner).or_default() += 1;
+            *n_ports_by_owner.entry(owner).or_default() += 1;
         }
         Self {
             state,
-            ports: records
+            port_by_record: records
                 .iter()
                 .map(|(port, record)| (record.clone(), *port))
                 .collect(),
             records,
-            counts,
+            n_ports_by_owner,
             writes: BTreeMap::new(),
         }
     }
@@ -241,7 +183,7 @@ impl<'a> PortTable<'a> {
         range: PortRange,
         principal: Option<&str>,
     ) -> Option<u16> {
-        let port = match self.ports.get(&record) {
+        let port = match self.port_by_record.get(&record) {
             Some(port) => *port,
             None => self.take_free_port(&record, range, Owner::new(principal))?,
         };
@@ -259,40 +201,40 @@ impl<'a> PortTable<'a> {
         range: PortRange,
         owner: Owner,
     ) -> Option<u16> {
-        if !has_free_slot(&self.counts, &owner, range.shared_size()) {
+        if !has_free_slot(&self.n_ports_by_owner, &owner, range.shared_size()) {
             return None;
         }
         let seed = xxh3_64(format!("{:?} {record:?}", self.state.cluster()).as_bytes());
         let port = range.rotated(seed).find(|port| self.is_free(*port))?;
-        *self.counts.entry(owner).or_default() += 1;
+        *self.n_ports_by_owner.entry(owner).or_default() += 1;
         Some(port)
     }
 
     /// Whether a port has no document.
     #[must_use]
     pub fn is_free(&self, port: u16) -> bool {
-        !self.records.contains_key(&port) && self.state.document(&key(port)).is_none()
+        !self.records.contains_key(&port) && self.state.document(&document_key(port)).is_none()
     }
 
     /// Writes a record. It counts for the principal that wrote it first.
     pub fn put(&mut self, port: u16, record: PortRecord, principal: Option<&str>) {
-        let stored = self.state.document(&key(port));
+        let stored = self.state.document(&document_key(port));
         let principal = stored.map_or(principal, |it| it.principal.as_deref());
         self.remove(port);
         self.writes.insert(
             port,
-            document::put(self.state, key(port), &record, principal),
+            document::put(self.state, document_key(port), &record, principal),
         );
-        self.ports.insert(record.clone(), port);
+        self.port_by_record.insert(record.clone(), port);
         self.records.insert(port, record);
     }
 
     /// Removes the record of a port. A stored port becomes free only once this log entry is applied.
     pub fn remove(&mut self, port: u16) {
         if let Some(record) = self.records.remove(&port) {
-            self.ports.remove(&record);
+            self.port_by_record.remove(&record);
             self.writes
-                .insert(port, document::remove(self.state, key(port)));
+                .insert(port, document::remove(self.state, document_key(port)));
         }
     }
 
@@ -303,9 +245,8 @@ impl<'a> PortTable<'a> {
     }
 }
 
-/// The role to which an upstream is tied while its app does not exist. It keeps the role that it
-/// had `before`, so that another team cannot take over the app's id. A new one gets `own_role`, if
-/// the ACLs give one.
+/// The role to which an upstream is tied while its app does not exist. An upstream that was bound `before` keeps its
+/// role, so that another team cannot take over the app's id. A new upstream gets `own_role`, if the ACLs give one.
 #[must_use]
 pub fn role_of_missing_app(
     state: &State,
