@@ -3,8 +3,12 @@
 //! [`syntax`] parses the text, and [`fields`] converts it to the JSON of the API. In the other direction,
 //! [`short_form`] removes the defaults from a stored definition, and [`yaml`] writes it.
 
+mod field_hints;
 pub mod fields;
+mod node_paths;
 pub mod pod;
+mod scalars;
 pub mod short_form;
 pub mod syntax;
 pub mod yaml;
+mod yaml_reader;

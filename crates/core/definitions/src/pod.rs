@@ -9,7 +9,11 @@ use std::fmt;
 use serde_json::{Value, json};
 
 use crate::fields::FieldWarning;
-use crate::syntax::{Member, Node};
+use crate::node_paths::{
+    elements_at, move_fields, node_at, path_of_first_value, remove_if_default, set_field,
+    take_field,
+};
+use crate::syntax::Node;
 
 /// The line number of a field that the translation creates.
 const NO_LINE: u64 = 0;
@@ -64,7 +68,7 @@ impl fmt::Display for PodError {
 }
 
 impl PodError {
-    fn below(self, parent: impl fmt::Display) -> Self {
+    fn prefixed_with(self, parent: impl fmt::Display) -> Self {
         Self {
             path: format!("{parent}.{}", self.path),
             ..self
@@ -79,26 +83,26 @@ impl PodError {
 pub fn translate_all(node: &mut Node, warnings: &mut Vec<FieldWarning>) -> Result<(), PodError> {
     if let Node::List(items) = node {
         for (index, item) in items.iter_mut().enumerate() {
-            translate_all(item, warnings).map_err(|error| error.below(index))?;
+            translate_all(item, warnings).map_err(|error| error.prefixed_with(index))?;
         }
     } else if is_pod(node) {
         warnings.push(FieldWarning {
-            line: node.line_of(["containers"].into_iter()).unwrap_or(0),
+            line: node.line_of(["containers"].into_iter()).unwrap_or(NO_LINE),
             text: "this pod becomes an app, with its further containers as sidecars; they share one sandbox, and an instance ends with any of them".to_owned(),
             is_unknown_field: false,
         });
-        *node = translate(node)?;
+        *node = pod_to_app(node)?;
     } else {
         for key in ["groups", "pods"] {
-            if let Some(members) = descendant(node, key) {
-                translate_all(members, warnings).map_err(|error| error.below(key))?;
+            if let Some(members) = node_at(node, key) {
+                translate_all(members, warnings).map_err(|error| error.prefixed_with(key))?;
             }
         }
-        let pods = elements(node, "pods").to_vec();
+        let pods = elements_at(node, "pods").to_vec();
         if !pods.is_empty() && matches!(node.get("apps"), None | Some(Node::List(_))) {
-            let apps = [elements(node, "apps").to_vec(), pods].concat();
-            take(node, "pods");
-            set(node, "apps", Node::List(apps), NO_LINE);
+            let apps = [elements_at(node, "apps").to_vec(), pods].concat();
+            take_field(node, "pods");
+            set_field(node, "apps", Node::List(apps), NO_LINE);
         }
     }
     Ok(())
@@ -111,22 +115,22 @@ fn is_pod(node: &Node) -> bool {
 }
 
 /// Empties a pod into a new app.
-fn translate(pod: &mut Node) -> Result<Node, PodError> {
+fn pod_to_app(pod: &mut Node) -> Result<Node, PodError> {
     let mut app = Node::Object(Vec::new());
-    transfer(pod, &mut app, &POD_FIELDS);
+    move_fields(pod, &mut app, &POD_FIELDS);
     // These fields are discarded, so that they do not count as left over.
-    take(pod, "version");
-    take(pod, "executorResources");
-    take_default(pod, "scaling.kind", &json!("fixed"));
-    take_default(pod, "networks.0.mode", &json!("host"));
-    set(&mut app, "constraints", take_constraints(pod), NO_LINE);
+    take_field(pod, "version");
+    take_field(pod, "executorResources");
+    remove_if_default(pod, "scaling.kind", &json!("fixed"));
+    remove_if_default(pod, "networks.0.mode", &json!("host"));
+    set_field(&mut app, "constraints", take_constraints(pod), NO_LINE);
 
-    let containers = elements(pod, "containers");
+    let containers = elements_at(pod, "containers");
     let first_is_server = containers.first_mut().is_some_and(|first| {
-        first.get("healthCheck").is_some() || !elements(first, "endpoints").is_empty()
+        first.get("healthCheck").is_some() || !elements_at(first, "endpoints").is_empty()
     });
     let ports = take_ports(containers);
-    let exports = exports(&ports);
+    let port_exports = port_export_commands(&ports);
     // The containers of a pod are equals, but sidecars start before the main task and stop after it. So the first of
     // several becomes the main task only if it is evidently the server.
     let Some((main, others)) = containers
@@ -138,23 +142,23 @@ fn translate(pod: &mut Node) -> Result<Node, PodError> {
             remedy: "the first becomes the main task, and needs an endpoint or a health check to show that; reorder them, or write it as an app with sidecars",
         });
     };
-    transfer_main_fields(main, others, &mut app);
-    if let Some(check) = descendant(main, "healthCheck").and_then(|it| health_check(it, &ports)) {
-        set(&mut app, "healthChecks", Node::List(vec![check]), NO_LINE);
+    move_main_fields(main, others, &mut app);
+    if let Some(check) = node_at(main, "healthCheck").and_then(|it| take_health_check(it, &ports)) {
+        set_field(&mut app, "healthChecks", Node::List(vec![check]), NO_LINE);
     }
-    transfer_process(main, &mut app, &exports);
-    take(main, "name");
+    move_command_and_resources(main, &mut app, &port_exports);
+    take_field(main, "name");
     let sidecars = others
         .iter_mut()
-        .map(|container| translate_sidecar(container, &exports));
-    set(
+        .map(|container| translate_sidecar(container, &port_exports));
+    set_field(
         &mut app,
         "sidecars",
         Node::List(sidecars.collect()),
         NO_LINE,
     );
-    set(&mut app, "portDefinitions", Node::List(ports), NO_LINE);
-    match first_value(pod) {
+    set_field(&mut app, "portDefinitions", Node::List(ports), NO_LINE);
+    match path_of_first_value(pod) {
         Some(path) => Err(PodError {
             remedy: "write it as an app with sidecars",
             path: path.trim_end_matches('.').to_owned(),
@@ -166,8 +170,8 @@ fn translate(pod: &mut Node) -> Result<Node, PodError> {
 /// Takes the constraints out of a pod, as the `[field, operator, value]` lists of an app.
 fn take_constraints(pod: &mut Node) -> Node {
     let mut constraints = Vec::new();
-    for constraint in elements(pod, "scheduling.placement.constraints") {
-        let members = ["fieldName", "operator", "value"].map(|key| take(constraint, key));
+    for constraint in elements_at(pod, "scheduling.placement.constraints") {
+        let members = ["fieldName", "operator", "value"].map(|key| take_field(constraint, key));
         let words = members.into_iter().flatten().map(|member| member.value);
         constraints.push(Node::List(words.collect()));
     }
@@ -175,39 +179,39 @@ fn take_constraints(pod: &mut Node) -> Node {
 }
 
 /// Moves the image, variables, disk and gpus of the main container to the app.
-fn transfer_main_fields(main: &mut Node, others: &[Node], app: &mut Node) {
+fn move_main_fields(main: &mut Node, others: &[Node], app: &mut Node) {
     // Sidecars would inherit the image and the variables of the main task, so those move only
     // where no sidecar is affected.
     if others.iter().all(|it| it.get("image").is_some()) {
-        transfer(main, app, &[("image.id", "container.docker.image")]);
+        move_fields(main, app, &[("image.id", "container.docker.image")]);
     }
     if others.is_empty() && app.get("env").is_none() {
-        transfer(main, app, &[("environment", "env")]);
+        move_fields(main, app, &[("environment", "env")]);
     }
     if app.get("container").is_some() {
-        set(
+        set_field(
             app,
             "container.type",
             Node::from_json(json!("MESOS")),
             NO_LINE,
         );
     }
-    transfer(
+    move_fields(
         main,
         app,
         &[("resources.disk", "disk"), ("resources.gpus", "gpus")],
     );
 }
 
-fn translate_sidecar(container: &mut Node, exports: &str) -> Node {
+fn translate_sidecar(container: &mut Node, port_exports: &str) -> Node {
     let mut sidecar = Node::Object(Vec::new());
-    transfer(
+    move_fields(
         container,
         &mut sidecar,
         &[("image.id", "image"), ("environment", "env")],
     );
-    transfer_process(container, &mut sidecar, exports);
-    transfer(container, &mut sidecar, &[("name", "name")]);
+    move_command_and_resources(container, &mut sidecar, port_exports);
+    move_fields(container, &mut sidecar, &[("name", "name")]);
     sidecar
 }
 
@@ -216,26 +220,26 @@ fn take_ports(containers: &mut [Node]) -> Vec<Node> {
     let mut ports = Vec::new();
     for endpoint in containers
         .iter_mut()
-        .flat_map(|it| elements(it, "endpoints"))
+        .flat_map(|it| elements_at(it, "endpoints"))
     {
         let mut port = Node::Object(Vec::new());
-        transfer(
+        move_fields(
             endpoint,
             &mut port,
             &[("name", "name"), ("labels", "labels")],
         );
-        if let [protocol] = elements(endpoint, "protocol") {
-            set(&mut port, "protocol", protocol.clone(), NO_LINE);
-            take(endpoint, "protocol");
+        if let [protocol] = elements_at(endpoint, "protocol") {
+            set_field(&mut port, "protocol", protocol.clone(), NO_LINE);
+            take_field(endpoint, "protocol");
         }
-        take_default(endpoint, "hostPort", &json!(0));
+        remove_if_default(endpoint, "hostPort", &json!(0));
         ports.push(port);
     }
     ports
 }
 
 /// Shell commands that set the variables by which the containers of a pod know its ports.
-fn exports(ports: &[Node]) -> String {
+fn port_export_commands(ports: &[Node]) -> String {
     let commands = ports.iter().enumerate().filter_map(|(index, port)| {
         let Node::Scalar(Value::String(name), _) = port.get("name")? else {
             return None;
@@ -251,12 +255,11 @@ fn exports(ports: &[Node]) -> String {
 }
 
 /// Moves the command and the resources of a container to an app or sidecar.
-fn transfer_process(container: &mut Node, target: &mut Node, exports: &str) {
-    if let Some(Node::Scalar(Value::String(command), _)) =
-        descendant(container, "exec.command.shell")
+fn move_command_and_resources(container: &mut Node, target: &mut Node, port_exports: &str) {
+    if let Some(Node::Scalar(Value::String(command), _)) = node_at(container, "exec.command.shell")
     {
-        command.insert_str(0, exports);
-    } else if !exports.is_empty() {
+        command.insert_str(0, port_exports);
+    } else if !port_exports.is_empty() {
         // Only a shell can set those variables, so a value is left at `exec`, for which the pod
         // is then refused.
         *container = Node::from_json(json!({"exec": "no shell"}));
@@ -267,18 +270,18 @@ fn transfer_process(container: &mut Node, target: &mut Node, exports: &str) {
         ("resources.cpus", "cpus"),
         ("resources.mem", "mem"),
     ];
-    transfer(container, target, &fields);
+    move_fields(container, target, &fields);
     if let Some(name) = container.get("name") {
-        set(target, "env.MARATHON_CONTAINER_ID", name.clone(), NO_LINE);
+        set_field(target, "env.MARATHON_CONTAINER_ID", name.clone(), NO_LINE);
     }
-    take_default(container, "image.kind", &json!("DOCKER"));
-    take_default(container, "image.forcePull", &json!(false));
-    take_default(container, "resources.disk", &json!(0));
-    take_default(container, "resources.gpus", &json!(0));
+    remove_if_default(container, "image.kind", &json!("DOCKER"));
+    remove_if_default(container, "image.forcePull", &json!(false));
+    remove_if_default(container, "resources.disk", &json!(0));
+    remove_if_default(container, "resources.gpus", &json!(0));
 }
 
 /// Moves an HTTP or TCP check into the form of an app, which names its port by index.
-fn health_check(source: &mut Node, ports: &[Node]) -> Option<Node> {
+fn take_health_check(source: &mut Node, ports: &[Node]) -> Option<Node> {
     let kind = ["http", "tcp"]
         .into_iter()
         .find(|it| source.get(it).is_some())?;
@@ -288,94 +291,11 @@ fn health_check(source: &mut Node, ports: &[Node]) -> Option<Node> {
         .position(|it| it.get("name") == Some(endpoint))?;
     let protocol = format!("MESOS_{}", kind.to_uppercase());
     let mut check = Node::from_json(json!({"protocol": protocol, "portIndex": index}));
-    take(source, &format!("{kind}.endpoint"));
-    take_default(source, "http.scheme", &json!("HTTP"));
-    transfer(source, &mut check, &[("http.path", "path")]);
-    transfer(source, &mut check, &CHECK_FIELDS.map(|it| (it, it)));
+    take_field(source, &format!("{kind}.endpoint"));
+    remove_if_default(source, "http.scheme", &json!("HTTP"));
+    move_fields(source, &mut check, &[("http.path", "path")]);
+    move_fields(source, &mut check, &CHECK_FIELDS.map(|it| (it, it)));
     Some(check)
-}
-
-fn descendant<'a>(node: &'a mut Node, path: &str) -> Option<&'a mut Node> {
-    path.split_terminator('.')
-        .try_fold(node, |parent, key| match parent {
-            Node::Object(fields) => fields
-                .iter_mut()
-                .find(|it| it.key == key)
-                .map(|it| &mut it.value),
-            Node::List(items) => items.get_mut(key.parse::<usize>().ok()?),
-            Node::Scalar(..) => None,
-        })
-}
-
-/// The elements of the list at a path; none if there is no list.
-fn elements<'a>(node: &'a mut Node, path: &str) -> &'a mut [Node] {
-    match descendant(node, path) {
-        Some(Node::List(items)) => items,
-        _ => &mut [],
-    }
-}
-
-/// Removes the field at a path, and returns it.
-fn take(node: &mut Node, path: &str) -> Option<Member> {
-    let (parent, key) = path.rsplit_once('.').unwrap_or(("", path));
-    let Node::Object(fields) = descendant(node, parent)? else {
-        return None;
-    };
-    let index = fields.iter().position(|it| it.key == key)?;
-    Some(fields.remove(index))
-}
-
-/// Removes the field at a path if it has its default value.
-fn take_default(node: &mut Node, path: &str, default: &Value) {
-    if let Some(Node::Scalar(value, _)) = descendant(node, path)
-        && (*value == *default || (value.is_number() && value.as_f64() == default.as_f64()))
-    {
-        take(node, path);
-    }
-}
-
-/// Sets the field at a path, and creates its parents. A parent of the wrong type stays, for the masters to refuse.
-fn set(node: &mut Node, path: &str, value: Node, line: u64) {
-    if path.is_empty() {
-        *node = value;
-    } else if let Node::Object(fields) = node {
-        let (key, rest) = path.split_once('.').unwrap_or((path, ""));
-        let index = fields
-            .iter()
-            .position(|it| it.key == key)
-            .unwrap_or(fields.len());
-        if index == fields.len() {
-            fields.push(Member {
-                key: key.to_owned(),
-                line,
-                value: Node::Object(Vec::new()),
-            });
-        }
-        set(&mut fields[index].value, rest, value, line);
-    }
-}
-
-/// Moves fields, each from the first path of its pair to the second.
-fn transfer(source: &mut Node, target: &mut Node, paths: &[(&str, &str)]) {
-    for (from, to) in paths {
-        if let Some(field) = take(source, from) {
-            set(target, to, field.value, field.line);
-        }
-    }
-}
-
-/// The path of the first value that is not null, with a dot after each part.
-fn first_value(node: &Node) -> Option<String> {
-    match node {
-        Node::Scalar(value, _) => (!value.is_null()).then(String::new),
-        Node::List(items) => items
-            .iter()
-            .enumerate()
-            .find_map(|(index, it)| Some(format!("{index}.{}", first_value(it)?))),
-        Node::Object(fields) => fields
-            .iter()
-            .find_map(|it| Some(format!("{}.{}", it.key, first_value(&it.value)?))),
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Definitions without the fields that the masters would fill in.
 //!
 //! Defaults depend on other fields, so each field is left out on trial, and the masters' own reader decides whether the
-//! definition is still the same. One that this release does not understand entirely thus stays whole.
+//! definition is still the same. A definition that this release does not understand entirely thus stays whole.
 
 use regency_jobs::spec;
 use regency_services::{PathId, app};
@@ -9,7 +9,7 @@ use regency_workload::schema::Kind;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-/// The only role that is ever left out, so that a definition keeps any other in another cluster.
+/// The only role that is ever left out, so that a definition keeps any other role in another cluster.
 pub const UNRESERVED_ROLE: &str = "*";
 
 /// The fields of an app in a response that are not part of its definition.
@@ -67,7 +67,7 @@ pub fn job(stored: &Value, may_omit_role: bool) -> Value {
     short
 }
 
-/// The default role in the trials. No stored role equals the empty one, so with it the role stays.
+/// The default role in the trials. No stored role is empty, so an empty default keeps `role` in the short form.
 fn default_role(may_omit_role: bool) -> &'static str {
     if may_omit_role { UNRESERVED_ROLE } else { "" }
 }

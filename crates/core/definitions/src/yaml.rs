@@ -30,7 +30,7 @@ const LEADING_FIELDS: [&str; 11] = [
 /// # Errors
 /// If no style reads back as `definition`.
 pub fn document(definition: &Value) -> anyhow::Result<String> {
-    let ordered = Ordered(definition);
+    let ordered = OrderedValue(definition);
     let blocks = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX / 2 };
     let quotes = serde_saphyr::ser_options! { prefer_block_scalars: false };
     let styles = [
@@ -56,7 +56,7 @@ fn is_printable(text: &str) -> bool {
 }
 
 /// JSON with the escapes of YAML (1.2.2, 5.7) for all but printable ASCII.
-fn ascii_json(definition: &Ordered<'_>) -> serde_json::Result<String> {
+fn ascii_json(definition: &OrderedValue<'_>) -> serde_json::Result<String> {
     let text = serde_json::to_string_pretty(definition)?;
     let escaped = text.chars().map(|character| match character {
         ..='~' => character.to_string(),
@@ -78,15 +78,15 @@ fn reads_as(text: &str, expected: &Value) -> bool {
 }
 
 /// A value with the [`LEADING_FIELDS`] first, and whole numbers without a fraction.
-struct Ordered<'a>(&'a Value);
+struct OrderedValue<'a>(&'a Value);
 
-impl Serialize for Ordered<'_> {
+impl Serialize for OrderedValue<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
-            Value::Array(items) => serializer.collect_seq(items.iter().map(Ordered)),
+            Value::Array(items) => serializer.collect_seq(items.iter().map(OrderedValue)),
             Value::Object(fields) => {
                 let mut fields =
-                    Vec::from_iter(fields.iter().map(|(key, value)| (key, Ordered(value))));
+                    Vec::from_iter(fields.iter().map(|(key, value)| (key, OrderedValue(value))));
                 fields.sort_by_key(|(key, _)| {
                     LEADING_FIELDS
                         .iter()

@@ -39,8 +39,8 @@ impl DigestBuilder {
         latest_state: TaskState,
         head: Option<UpdateUuid>,
     ) {
-        self.text(key.framework.as_str());
-        self.text(key.task.as_str());
+        self.add_text(key.framework.as_str());
+        self.add_text(key.task.as_str());
         self.hasher.update(&generation.0.to_le_bytes());
         self.hasher.update(&latest_state.number().to_le_bytes());
         match head {
@@ -60,14 +60,14 @@ impl DigestBuilder {
         executor: &ExecutorId,
         instance: Generation,
     ) {
-        // No task begins like this: it would have a framework id of that length.
+        // This marker tells executors from tasks, which begin with the length of their framework's id.
         self.hasher.update(&u64::MAX.to_le_bytes());
-        self.text(framework.as_str());
-        self.text(executor.as_str());
+        self.add_text(framework.as_str());
+        self.add_text(executor.as_str());
         self.hasher.update(&instance.0.to_le_bytes());
     }
 
-    fn text(&mut self, text: &str) {
+    fn add_text(&mut self, text: &str) {
         // The length keeps ("ab","c") apart from ("a","bc").
         self.hasher.update(&(text.len() as u64).to_le_bytes());
         self.hasher.update(text.as_bytes());

@@ -23,10 +23,11 @@ pub fn secret_name(given: &str) -> Result<&str, InvalidSecretName> {
                 .bytes()
                 .all(|it| it.is_ascii_alphanumeric() || b"-_.@:#+=".contains(&it))
     };
-    match name.len() <= NAME_BYTES_MAX && name.split('/').all(is_plain) {
-        true => Ok(name),
-        false => Err(InvalidSecretName {
+    if name.len() <= NAME_BYTES_MAX && name.split('/').all(is_plain) {
+        Ok(name)
+    } else {
+        Err(InvalidSecretName {
             given: given.to_owned(),
-        }),
+        })
     }
 }

@@ -1,0 +1,78 @@
+//! The hints for unknown fields in the definition of an app or job, such as "did you mean cmd?".
+
+use regency_workload::schema::Kind;
+
+/// Field names of Kubernetes, Compose and Nomad, and fields at the wrong level, each with the field to suggest.
+const APP_FIELD_SUGGESTIONS: [(&str, &str); 19] = [
+    ("command", "cmd"),
+    ("count", "instances"),
+    ("cpu", "cpus"),
+    ("depends_on", "dependencies"),
+    ("docker", "container.docker"),
+    ("entrypoint", "cmd"),
+    ("environment", "env"),
+    ("forcePullImage", "container.docker.forcePullImage"),
+    ("healthCheck", "healthChecks"),
+    ("healthcheck", "healthChecks"),
+    ("image", "container.docker.image"),
+    ("memory", "mem"),
+    ("name", "id"),
+    ("network", "networks"),
+    ("portMappings", "container.portMappings"),
+    ("privileged", "container.docker.privileged"),
+    ("replicas", "instances"),
+    ("resources", "cpus and mem"),
+    ("volumes", "container.volumes"),
+];
+
+/// The same for jobs, also with the names of Chronos.
+const JOB_FIELD_SUGGESTIONS: [(&str, &str); 14] = [
+    ("backoffLimit", "retries"),
+    ("command", "cmd, below run"),
+    ("cpu", "cpus"),
+    ("cron", "schedules"),
+    ("dependsOn", "dependencies"),
+    ("depends_on", "dependencies"),
+    ("environment", "env"),
+    ("image", "docker.image, below run"),
+    ("instances", "count"),
+    ("memory", "mem"),
+    ("name", "id"),
+    ("parents", "dependencies"),
+    ("timeout", "timeoutSeconds"),
+    ("uris", "artifacts"),
+];
+
+/// The end of the warning about an unknown field, with the field that was probably meant.
+pub(crate) fn unknown_field_hint(key: &str, kind: &Kind) -> String {
+    let Kind::Object(fields) = kind else {
+        return String::new();
+    };
+    let normalize = |text: &str| text.to_lowercase().replace(['_', '-'], "");
+    let mut names = fields.keys().map(String::as_str);
+    let similar_name = names
+        .find(|name| key.len() > 3 && strsim::osa_distance(&normalize(key), &normalize(name)) <= 1);
+    // The known fields tell whether this object is part of a job or of an app.
+    let has = |name: &str| fields.contains_key(name);
+    let suggestions: &[_] = if has("run") || has("artifacts") {
+        &JOB_FIELD_SUGGESTIONS
+    } else if has("cmd") || has("docker") {
+        &APP_FIELD_SUGGESTIONS
+    } else {
+        &[]
+    };
+    if kind
+        .field("run")
+        .is_some_and(|run| run.field(key).is_some())
+    {
+        return "; it belongs below run".to_owned();
+    }
+    let suggestion = suggestions
+        .iter()
+        .find(|(written, _)| *written == key)
+        .map(|(_, meant)| *meant);
+    suggestion
+        .or(similar_name)
+        .map(|field| format!("; did you mean {field}?"))
+        .unwrap_or_default()
+}
