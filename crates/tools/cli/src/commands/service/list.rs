@@ -45,7 +45,8 @@ pub(super) async fn show(
             true => status(app, wait_reason),
             false => status_for_scripts(app, wait_reason),
         };
-        if status.starts_with("deploying")
+        if is_wide
+            && status.starts_with("deploying")
             && cause(app, wait_reason).is_none()
             && let Some(other) = awaited.get(app.id.as_str())
         {
