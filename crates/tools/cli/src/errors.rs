@@ -59,9 +59,10 @@ impl ErrorFormat {
         }
         // After `exec` or `run`, `--json` is a flag of the user's program.
         let runs_program = matches!(name, "exec" | "run");
-        match flags.contains(&"--json") && !runs_program {
-            true => Self::TextAndJson,
-            false => Self::Text,
+        if flags.contains(&"--json") && !runs_program {
+            Self::TextAndJson
+        } else {
+            Self::Text
         }
     }
 

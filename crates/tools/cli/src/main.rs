@@ -195,13 +195,13 @@ fn command_line() -> clap::Command {
     let global = program.get_arguments().filter(|it| it.is_global_set());
     let hidden: Vec<_> = global.map(|it| it.clone().hide(true)).collect();
     // A command's own flag replaces a global one with the same id (clap's `Command::_propagate_global_args`).
-    let program =
-        program.mut_subcommands(
-            |command| match LOGGING_COMMANDS.contains(&command.get_name()) {
-                true => command,
-                false => command.args(&hidden),
-            },
-        );
+    let program = program.mut_subcommands(|command| {
+        if LOGGING_COMMANDS.contains(&command.get_name()) {
+            command
+        } else {
+            command.args(&hidden)
+        }
+    });
     help::with_groups(help::with_examples(
         synonyms::with_synonyms(program),
         "regency",
@@ -245,7 +245,6 @@ fn main() -> ExitCode {
         Ok(variables) => variables,
         Err(error) => return errors::report_failure(&error, error_format()),
     };
-    // There is a selection if the command has `--cluster`.
     let result = match selection {
         Some(selection) => selection.run(&arguments, || run(program, &variables)),
         None => run(program, &variables),

@@ -152,7 +152,7 @@ const UNSUPPORTED: [UnsupportedSetting; 18] = [
 pub(crate) struct MesosVariables {
     /// To be added to the command line.
     pub(crate) arguments: Vec<String>,
-    read: Vec<String>,
+    applied: Vec<String>,
     ignored: Vec<String>,
 }
 
@@ -215,12 +215,13 @@ impl MesosVariables {
         let applies =
             |it: &&UnsupportedSetting| it.name == name && it.commands.contains(&command.get_name());
         if let Some(setting) = UNSUPPORTED.iter().find(applies) {
-            return match value.is_empty() || switch == setting.harmless {
-                true => Ok(()),
-                false => Err(anyhow!(
+            return if value.is_empty() || switch == setting.harmless {
+                Ok(())
+            } else {
+                Err(anyhow!(
                     "{variable} is not supported: {}; then unset it",
                     setting.advice
-                )),
+                ))
             };
         }
         let Some(flag) = command.get_arguments().find(|flag| flag.get_id() == name) else {
@@ -249,26 +250,37 @@ impl MesosVariables {
         } else if is_switch && !["true", "false"].contains(&value) {
             bail!("{variable} is '{value}'; set it to true or false");
         } else if !value.is_empty() {
-            let argument = format!("--{long}={value}");
-            let earlier = self
-                .arguments
-                .iter()
-                .find(|it| it.starts_with(&format!("--{long}=")));
-            match earlier {
-                None => self.arguments.push(argument),
-                Some(earlier) if *earlier == argument => {}
-                Some(_) => {
-                    bail!("{variable} and another variable set --{long} differently; unset one");
-                }
+            self.push_argument_once(variable, long, value)?;
+            self.applied.push(variable.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Adds `--long=value`. Fails if an alias of `variable` has given that flag another value.
+    fn push_argument_once(
+        &mut self,
+        variable: &str,
+        long: &str,
+        value: &str,
+    ) -> anyhow::Result<()> {
+        let argument = format!("--{long}={value}");
+        let earlier = self
+            .arguments
+            .iter()
+            .find(|it| it.starts_with(&format!("--{long}=")));
+        match earlier {
+            None => self.arguments.push(argument),
+            Some(earlier) if *earlier == argument => {}
+            Some(_) => {
+                bail!("{variable} and another variable set --{long} differently; unset one");
             }
-            self.read.push(variable.to_owned());
         }
         Ok(())
     }
 
     pub(crate) fn log(&self) {
-        if !self.read.is_empty() {
-            tracing::info!("read flags from {}", self.read.join(", "));
+        if !self.applied.is_empty() {
+            tracing::info!("read flags from {}", self.applied.join(", "));
         }
         if !self.ignored.is_empty() {
             tracing::warn!(

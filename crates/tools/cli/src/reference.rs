@@ -27,7 +27,9 @@ pub(crate) fn flatten(name: String, command: &Command) -> Vec<(String, &Command)
     let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
     let below = visible.filter(|it| it.get_name() != "help");
     let below = below.flat_map(|it| flatten(format!("{name} {}", it.get_name()), it));
-    [(name.clone(), command)].into_iter().chain(below).collect()
+    std::iter::once((name.clone(), command))
+        .chain(below)
+        .collect()
 }
 
 pub(crate) fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {

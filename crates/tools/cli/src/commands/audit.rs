@@ -64,9 +64,10 @@ struct Request {
 pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     block_on(async {
         let audit = collect(flags.common.masters.client()?, flags.after).await?;
-        match flags.common.json {
-            true => print(serde_json::to_string(&audit)?),
-            false => print(text(&audit)),
+        if flags.common.json {
+            print(serde_json::to_string(&audit)?)
+        } else {
+            print(text(&audit))
         }
     })
 }
@@ -128,6 +129,11 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
         failures.sort_by_key(|it| matches!(it, CallError::NoResponse { .. }));
         return Err(failures.swap_remove(0).into());
     }
+    warn_of_missing_refusals(failures)?;
+    Ok(merged_audit)
+}
+
+fn warn_of_missing_refusals(failures: Vec<CallError>) -> std::io::Result<()> {
     for failure in failures {
         // The usual text of `NoResponse` has advice for a cluster that cannot be found, which would mislead here.
         let failure = match failure {
@@ -141,7 +147,7 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
             "warning: the refusals of one master are missing: {failure}"
         )?;
     }
-    Ok(merged_audit)
+    Ok(())
 }
 
 fn text(audit: &MergedAudit) -> String {

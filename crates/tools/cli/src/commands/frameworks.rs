@@ -60,9 +60,10 @@ struct UsedResources {
 }
 
 pub(super) fn connection_state(is_connected: bool) -> &'static str {
-    match is_connected {
-        true => "connected",
-        false => "disconnected",
+    if is_connected {
+        "connected"
+    } else {
+        "disconnected"
     }
 }
 

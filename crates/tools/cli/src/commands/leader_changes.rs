@@ -117,9 +117,10 @@ fn describe(change: &LeaderChange) -> String {
         }
         (None, _) => None,
     });
-    match durations.is_empty() {
-        true => takeover,
-        false => format!("{takeover}: {}", durations.join(", ")),
+    if durations.is_empty() {
+        takeover
+    } else {
+        format!("{takeover}: {}", durations.join(", "))
     }
 }
 

@@ -15,9 +15,10 @@ use super::execute::print;
 
 /// Prints a plan. It is an error if a part of it does not fit.
 pub(super) fn show(common: &QueryFlags, plans: &[ChangePlan]) -> anyhow::Result<()> {
-    print(match common.json {
-        true => json!({"plan": plans}).to_string(),
-        false => text(plans),
+    print(if common.json {
+        json!({"plan": plans}).to_string()
+    } else {
+        text(plans)
     })?;
     check_fit(plans)
 }

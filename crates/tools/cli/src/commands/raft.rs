@@ -94,7 +94,6 @@ pub(crate) fn run(command: RaftCommand) -> anyhow::Result<ExitCode> {
         }
         RaftCommand::Convert(flags) => {
             let dir = &flags.data_dir;
-            // If root runs this, the new files are given to the owner of the directory.
             let change = DataOwner::from_dir(dir)?
                 .change(dir, || change_engine(dir, flags.to, flags.keep_old))?;
             if flags.json {

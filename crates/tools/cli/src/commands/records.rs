@@ -68,8 +68,10 @@ impl RecordStream {
             let result = match kind {
                 RequestKind::Read => {
                     let hedged = client
-                        .hedge(&master, kind, send, |it| {
-                            it.as_ref().is_ok_and(|it| it.status().is_success())
+                        .hedge(&master, kind, send, |result| {
+                            result
+                                .as_ref()
+                                .is_ok_and(|response| response.status().is_success())
                         })
                         .await;
                     master = hedged.master;

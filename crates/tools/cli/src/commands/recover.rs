@@ -1,8 +1,6 @@
 //! The `regency recover` command: last-resort repairs of the data directory of a stopped master.
 //!
 //! Nothing is changed unless the user repeats a value from the preview; a plain flag would be typed by habit.
-//!
-//! Changes go through `DataOwner::change`, so that files which root writes end up with the owner of the directory.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -197,11 +197,10 @@ fn report(list: &SecretList) -> String {
             it.used_by.join(", "),
         ]
     });
-    match list.secrets.is_empty() {
-        true => {
-            "no secrets that you may use or manage; create one with 'regency secret set'".to_owned()
-        }
-        false => table(["secret", "set at", "by", "key", "used by"], rows),
+    if list.secrets.is_empty() {
+        "no secrets that you may use or manage; create one with 'regency secret set'".to_owned()
+    } else {
+        table(["secret", "set at", "by", "key", "used by"], rows)
     }
 }
 

@@ -86,9 +86,10 @@ async fn show(common: QueryFlags) -> anyhow::Result<ExitCode> {
         let security = security::rows(&security, SystemClock::default().wall().0);
         print(text(&health, security, &problems))?;
     }
-    Ok(match health.healthy {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    Ok(if health.healthy {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 
@@ -227,9 +228,10 @@ fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> 
             .map(|text| ["note".to_owned(), suggest(text)]),
     );
     // In a pipe each problem stays on one line, for grep.
-    match std::io::stdout().is_terminal() {
-        true => table(["cluster", state], rows),
-        false => lines(["cluster", state], rows),
+    if std::io::stdout().is_terminal() {
+        table(["cluster", state], rows)
+    } else {
+        lines(["cluster", state], rows)
     }
 }
 

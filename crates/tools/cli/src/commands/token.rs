@@ -131,11 +131,12 @@ fn report(list: &TokenList) -> String {
             it.description,
         ]
     });
-    match list.tokens.is_empty() {
-        true => "no tokens; create one with 'regency token create'".to_owned(),
-        false => table(
+    if list.tokens.is_empty() {
+        "no tokens; create one with 'regency token create'".to_owned()
+    } else {
+        table(
             ["id", "kind", "principal", "expires", "by", "description"],
             rows,
-        ),
+        )
     }
 }

@@ -53,9 +53,10 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
 }
 
 fn largest_first(a: Consumption, b: Consumption, by_memory: bool) -> Ordering {
-    match by_memory {
-        true => b.mem_used.total_cmp(&a.mem_used),
-        false => b.cpus_used.total_cmp(&a.cpus_used),
+    if by_memory {
+        b.mem_used.total_cmp(&a.mem_used)
+    } else {
+        b.cpus_used.total_cmp(&a.cpus_used)
     }
 }
 

@@ -27,9 +27,11 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
         commit,
         feature_level,
     } = BUILD;
-    let line = match flags.json {
-        true => serde_json::json!({"version": version, "commit": commit, "feature_level": feature_level}).to_string(),
-        false => format!("regency {version} (commit {commit}, feature level {feature_level})"),
+    let line = if flags.json {
+        serde_json::json!({"version": version, "commit": commit, "feature_level": feature_level})
+            .to_string()
+    } else {
+        format!("regency {version} (commit {commit}, feature level {feature_level})")
     };
     writeln!(std::io::stdout(), "{line}")?;
     Ok(ExitCode::SUCCESS)

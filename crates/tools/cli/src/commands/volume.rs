@@ -76,12 +76,15 @@ async fn destroy(
         ))?;
     }
     send::<IgnoredAny>(&client, Method::DELETE, &path, None).await?;
-    print(match is_lost {
-        _ if common.json => json!({"name": volume.name}).to_string(),
-        true => format!("the lost volume {name} is forgotten"),
-        false => suggest(format!(
+    if common.json {
+        return print(json!({"name": volume.name}));
+    }
+    print(if is_lost {
+        format!("the lost volume {name} is forgotten")
+    } else {
+        suggest(format!(
             "{name} is being destroyed; 'regency volume list' shows it until then"
-        )),
+        ))
     })
 }
 

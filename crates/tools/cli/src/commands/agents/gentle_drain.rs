@@ -29,13 +29,14 @@ pub(super) async fn list(operator: &OperatorClient) -> anyhow::Result<Vec<DrainS
 
 /// The state of a drain, for the list of agents.
 pub(super) fn summary(drain: &DrainStatus) -> String {
-    match drain.waits_for.is_empty() {
-        true => format!("drained ({})", drain.cause),
-        false => suggest(format!(
+    if drain.waits_for.is_empty() {
+        format!("drained ({})", drain.cause)
+    } else {
+        suggest(format!(
             "draining ({}); waits for {}",
             drain.cause,
             drain.waits_for.join("; ")
-        )),
+        ))
     }
 }
 

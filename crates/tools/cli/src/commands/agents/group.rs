@@ -115,6 +115,26 @@ pub(super) async fn run(command: GroupCommand) -> anyhow::Result<()> {
 }
 
 fn report(list: &GroupList) -> String {
+    let mut sections = vec![group_table(list)];
+    let machines = machine_rows(list);
+    let notes = notes(list);
+    if !machines.is_empty() {
+        sections.push(table(
+            ["machine", "group", "state", "tasks", "remark"],
+            machines,
+        ));
+    }
+    if !notes.is_empty() {
+        let rows = notes.into_iter().map(|note| [suggest(note)]);
+        sections.push(table(["notes"], rows));
+    }
+    sections.join("\n\n")
+}
+
+fn group_table(list: &GroupList) -> String {
+    if list.groups.is_empty() {
+        return suggest("no agent groups; create one with 'regency agents group set'");
+    }
     let groups = list.groups.iter().map(|group| {
         let [wanted, min, max, spare] =
             [group.wanted, group.min, group.max, group.spare].map(|n| n.to_string());
@@ -129,34 +149,43 @@ fn report(list: &GroupList) -> String {
             format!("{} {}", group.resources, group.attributes),
         ]
     });
-    let mut sections = vec![match list.groups.is_empty() {
-        true => suggest("no agent groups; create one with 'regency agents group set'"),
-        false => table(
-            [
-                "group", "machines", "wanted", "min", "max", "spare", "idle", "template",
-            ],
-            groups,
-        ),
-    }];
+    table(
+        [
+            "group", "machines", "wanted", "min", "max", "spare", "idle", "template",
+        ],
+        groups,
+    )
+}
+
+fn machine_rows(list: &GroupList) -> Vec<[String; 5]> {
     let mut machines = Vec::new();
-    let mut notes = Vec::new();
     for group in &list.groups {
         for machine in &group.machines {
-            let remarks = [
-                machine
-                    .reason
-                    .as_deref()
-                    .or(machine.removable.then_some("not needed")),
-                machine.outdated.then_some("of an older template"),
-            ];
+            let mut remarks = Vec::new();
+            if let Some(reason) = machine.reason.as_deref() {
+                remarks.push(reason);
+            } else if machine.removable {
+                remarks.push("not needed");
+            }
+            if machine.outdated {
+                remarks.push("of an older template");
+            }
             machines.push([
                 machine.name.clone(),
                 group.name.clone(),
                 machine.state.clone(),
                 machine.tasks.to_string(),
-                remarks.into_iter().flatten().collect::<Vec<_>>().join("; "),
+                remarks.join("; "),
             ]);
         }
+    }
+    machines
+}
+
+/// Failures, orphans, and the work that gets no machine.
+fn notes(list: &GroupList) -> Vec<String> {
+    let mut notes = Vec::new();
+    for group in &list.groups {
         notes.extend(
             group
                 .failure
@@ -176,15 +205,5 @@ fn report(list: &GroupList) -> String {
     if !list.has_program {
         notes.push("the leader has no --machine-program, so groups only report".to_owned());
     }
-    if !machines.is_empty() {
-        sections.push(table(
-            ["machine", "group", "state", "tasks", "remark"],
-            machines,
-        ));
-    }
-    if !notes.is_empty() {
-        let rows = notes.into_iter().map(|note| [suggest(note)]);
-        sections.push(table(["notes"], rows));
-    }
-    sections.join("\n\n")
+    notes
 }

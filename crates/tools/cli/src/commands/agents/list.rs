@@ -53,9 +53,10 @@ pub(super) async fn show(common: &QueryFlags, layout: LayoutFlags) -> anyhow::Re
         &gentle_drain::list(&client).await?,
         layout.is_wide(),
     );
-    match common.json {
-        true => print(json!({"agents": rows})),
-        false => print(table(&rows, layout.is_wide())),
+    if common.json {
+        print(json!({"agents": rows}))
+    } else {
+        print(table(&rows, layout.is_wide()))
     }
 }
 
@@ -121,7 +122,9 @@ fn table(rows: &[AgentRow<'_>], is_wide: bool) -> String {
     }
     // A pipe gets the heading of earlier releases, on which scripts may depend.
     header.push(if is_wide { "state" } else { "use" });
-    header.extend(has_certificates.then_some("certificate"));
+    if has_certificates {
+        header.push("certificate");
+    }
     let lines = rows.iter().map(|row| {
         let mut cells = vec![agent_name(row.id).to_owned(), row.hostname.to_owned()];
         if is_wide {
@@ -131,7 +134,9 @@ fn table(rows: &[AgentRow<'_>], is_wide: bool) -> String {
             Some(faults) => format!("{}, no new tasks: {faults}", row.state),
             None => row.state.clone(),
         });
-        cells.extend(has_certificates.then(|| row.certificate.unwrap_or("-").to_owned()));
+        if has_certificates {
+            cells.push(row.certificate.unwrap_or("-").to_owned());
+        }
         cells
     });
     variable_lines(header, lines)

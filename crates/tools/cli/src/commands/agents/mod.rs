@@ -199,7 +199,8 @@ impl AgentArgs {
             other => other?,
         };
         let labels = targets.iter().map(|it| &it.labels);
-        let agents = labels.filter_map(|it| it.agent_id.as_deref().zip(it.hostname.as_deref()));
+        let agents =
+            labels.filter_map(|it| Some((it.agent_id.as_deref()?, it.hostname.as_deref()?)));
         let named = names::resolve(agents, |(id, hostname)| {
             names::match_agent(&self.agent, id, hostname)
         });

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use regency_telemetry::printable;
 
-use crate::commands::definitions::{self, Document};
+use crate::commands::definitions::{self, Document, UnknownFieldPolicy};
 use crate::commands::job::{JobDefinitions, JobRequest};
 use crate::commands::service::{DeploymentRequest, ServiceDefinitions};
 
@@ -44,8 +44,7 @@ impl From<Vec<DeploymentRequest>> for Application {
 
 impl FileFlags {
     pub(super) fn read(&self) -> anyhow::Result<Application> {
-        // With this advice, `report` refuses unknown fields; without it, it only warns.
-        let advice = (!self.ignore_unknown_fields).then_some("add --ignore-unknown-fields");
+        let policy = UnknownFieldPolicy::refuse_unless(self.ignore_unknown_fields);
         let mut services = ServiceDefinitions::default();
         let mut jobs = JobDefinitions::default();
         for (file, documents) in self.definition_files()? {
@@ -63,7 +62,7 @@ impl FileFlags {
                     services.add(document, &mut warnings)?;
                 }
             }
-            definitions::report(&file, &warnings, advice)?;
+            definitions::report_warnings(&file, &warnings, policy)?;
         }
         services.refuse_overlaps()?;
         Ok(Application {
@@ -86,13 +85,16 @@ impl FileFlags {
             }
         }
         let mut canonical_paths = BTreeSet::new();
-        files.retain(|file| canonical_paths.insert(canonical(file)));
 
         // A config file in a folder may look like a definition. So errors of parsing are returned only at the end, for the
         // files that remain.
         let mut config_files = BTreeSet::new();
         let mut results = Vec::new();
         for file in files {
+            let is_first_mention = canonical_paths.insert(canonical(&file));
+            if !is_first_mention {
+                continue;
+            }
             let documents = definitions::parse(&file);
             let sources = documents
                 .iter()

@@ -27,10 +27,12 @@ impl Application {
                 Err(error) => (None, Err(error)),
             };
             let error = result.err().map(|it| clusters::suggest(format!("{it:#}")));
-            match (&plans, &error) {
-                _ if common.json => print(json!({"cluster": name, "plan": plans, "error": error}))?,
-                (Some(plans), _) => print(plan::text(plans))?,
-                (None, error) => print(printable(error.as_deref().unwrap_or_default()))?,
+            if common.json {
+                print(json!({"cluster": name, "plan": plans, "error": error}))?;
+            } else if let Some(plans) = &plans {
+                print(plan::text(plans))?;
+            } else {
+                print(printable(error.as_deref().unwrap_or_default()))?;
             }
             if error.is_some() {
                 failed.push(name.as_str());
@@ -44,7 +46,7 @@ impl Application {
         Ok(())
     }
 
-    /// Changes nothing unless every cluster would take it, and stops at the first that does not finish.
+    /// Changes nothing unless every cluster accepts the application. Stops at the first cluster that does not finish.
     pub(crate) async fn apply_in_turn(
         &self,
         flags: &DeployFlags,
@@ -111,9 +113,10 @@ impl Application {
 /// Prints the heading of a step in one cluster, to which suggested commands then refer.
 fn begin_step(common: &QueryFlags, step: &str, name: &str) -> anyhow::Result<()> {
     clusters::set_current(name);
-    match common.json {
-        true => Ok(()),
-        false => print(format!("--- {step} {name}")),
+    if common.json {
+        Ok(())
+    } else {
+        print(format!("--- {step} {name}"))
     }
 }
 

@@ -31,8 +31,9 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
 use super::agent_proxies::AgentProxies;
+use super::disks::Disks;
 use super::networks::Networks;
-use super::programs::Programs;
+use super::programs::{ProgramVersion, Programs};
 use crate::LogFlags;
 use crate::clock;
 
@@ -79,7 +80,7 @@ pub(super) struct LocalDriver {
     /// This release and, for upgrades, an old one, with the members that run the old one.
     programs: Programs,
     /// Processes that exited unexpectedly and were not reported yet.
-    ended: Vec<ProcessExit>,
+    unreported_exits: Vec<ProcessExit>,
 }
 
 impl LocalDriver {
@@ -157,7 +158,7 @@ impl LocalDriver {
                 .collect(),
             ledger_dir: plan.scratch.clone(),
             programs,
-            ended: Vec::new(),
+            unreported_exits: Vec::new(),
         };
         if let Err(error) = ready {
             driver.stop().await?;
@@ -202,7 +203,7 @@ impl LocalDriver {
     /// Records unexpected exits, before a start or kill hides them.
     fn record_exits(&mut self) -> anyhow::Result<()> {
         while let Some(exit) = self.cluster.next_exit()? {
-            self.ended.push(process_exit(&exit));
+            self.unreported_exits.push(process_exit(&exit));
         }
         Ok(())
     }
@@ -233,9 +234,11 @@ impl LocalDriver {
                 .or_else(|| master.grpc.clone())
                 .context("master without an agent port")?,
         };
-        let is_old = false;
-        self.programs
-            .assign(&mut self.cluster, Member::master(u64::from(id)), is_old)?;
+        self.programs.assign(
+            &mut self.cluster,
+            Member::master(u64::from(id)),
+            ProgramVersion::New,
+        )?;
         self.disks.add(u64::from(id), &dir)?;
         self.slots.insert(u64::from(id), slot);
         self.next_id += 1;
@@ -288,44 +291,6 @@ fn process_exit(exit: &MemberExit) -> ProcessExit {
             // A fatal error is the last line of the log.
             exit.last_lines.lines().last().unwrap_or_default()
         ),
-    }
-}
-
-/// The disks of masters, if the scenario has disk faults.
-#[derive(Debug, Default)]
-struct Disks {
-    /// Directory of the backing files; `None` without faulty disks.
-    files: Option<PathBuf>,
-    /// By the ids of masters.
-    mounted: BTreeMap<u64, FaultyDisk>,
-    /// The reason why faulty disks are unavailable although the scenario needs them.
-    unavailable_reason: Option<String>,
-}
-
-impl Disks {
-    /// Mounts a faulty disk at the data directory of each master, before the masters start.
-    fn mount_all(plan: &Plan, cluster: &Cluster) -> anyhow::Result<Self> {
-        let mut disks = Self::default();
-        if !plan.scenario.needs_disks() {
-            return Ok(disks);
-        }
-        disks.unavailable_reason = FaultyDisk::unavailable(&plan.scratch);
-        if disks.unavailable_reason.is_none() {
-            disks.files = Some(plan.scratch.join("disks"));
-        }
-        for master in &cluster.masters {
-            disks.add(u64::from(master.id), &master.dir)?;
-        }
-        Ok(disks)
-    }
-
-    /// Mounts a faulty disk for one master.
-    fn add(&mut self, id: u64, data_dir: &Path) -> anyhow::Result<()> {
-        if let Some(files) = &self.files {
-            let disk = FaultyDisk::mount(&files.join(id.to_string()), data_dir)?;
-            self.mounted.insert(id, disk);
-        }
-        Ok(())
     }
 }
 
@@ -422,7 +387,7 @@ impl Driver for LocalDriver {
         let was_running = process.send_kill().is_some();
         // It may have exited between the check and the signal.
         let crash = process.wait_killed().await?;
-        self.ended.extend(crash.iter().map(process_exit));
+        self.unreported_exits.extend(crash.iter().map(process_exit));
         Ok(was_running && crash.is_none())
     }
 
@@ -433,7 +398,12 @@ impl Driver for LocalDriver {
     async fn change_program(&mut self, member: Member, to_old: bool) -> anyhow::Result<()> {
         self.record_exits()?;
         let ended = self.find_member_mut(member)?.stop(STOP_TIMEOUT).await?;
-        self.programs.assign(&mut self.cluster, member, to_old)?;
+        let version = if to_old {
+            ProgramVersion::Old
+        } else {
+            ProgramVersion::New
+        };
+        self.programs.assign(&mut self.cluster, member, version)?;
         self.start(member).await?;
         // A process that was just started has no signal handler yet, and dies of the signal.
         let died_of_sigterm = |status: &ExitStatus| status.signal() == Some(Signal::SIGTERM as i32);
@@ -457,7 +427,7 @@ impl Driver for LocalDriver {
 
     fn crashes(&mut self) -> anyhow::Result<Vec<ProcessExit>> {
         self.record_exits()?;
-        Ok(std::mem::take(&mut self.ended))
+        Ok(std::mem::take(&mut self.unreported_exits))
     }
 
     fn links(&self) -> Option<&Arc<Links>> {
@@ -536,7 +506,7 @@ impl Driver for LocalDriver {
         let ended = self.observe(member).await? == ProcessState::Gone;
         self.kill(member).await?;
         // Its exit with status 0 is expected, and must not be reported as a crash.
-        self.ended
+        self.unreported_exits
             .retain(|exit| exit.member != member || exit.code != Some(0));
         let all = &mut self.cluster.masters;
         all.retain(|process| u64::from(process.id) != member.id);
@@ -572,7 +542,7 @@ mod tests {
             slot_addresses: Vec::new(),
             ledger_dir: dir.path().to_owned(),
             programs: Programs::default(),
-            ended: Vec::new(),
+            unreported_exits: Vec::new(),
         };
         let process = Member::master(1);
         // Each start hides the exit of the previous process, unless it is recorded before.

@@ -7,6 +7,7 @@
 //! processes, or with the commands in the file of `--cluster`.
 
 mod agent_proxies;
+mod disks;
 mod local_driver;
 mod networks;
 mod programs;
@@ -199,9 +200,10 @@ pub(crate) fn run(command: ChaosCommand, logs: &LogFlags) -> anyhow::Result<Exit
                 text::read_file(file).with_context(|| format!("cannot read {}", file.display()))?;
             let report = Report::parse(&text)
                 .with_context(|| format!("{} is not a report", file.display()))?;
-            let master_flags = match flags.common.master_flag.is_empty() {
-                true => report.master_flags,
-                false => flags.common.master_flag.clone(),
+            let master_flags = if flags.common.master_flag.is_empty() {
+                report.master_flags
+            } else {
+                flags.common.master_flag.clone()
             };
             let old = flags.common.old(report.scenario.masters)?.or(report.old);
             start(flags.common, logs, |program, scratch, driver| Plan {
@@ -385,11 +387,14 @@ fn print_summary(report: &Report) -> anyhow::Result<()> {
     }
     writeln!(out)?;
     for verdict in &report.verdicts {
-        let outcome = match (&verdict.undecided, verdict.n_violations, verdict.checked) {
-            (Some(reason), ..) => format!("UNDECIDED: {reason}"),
-            (None, 0, 0) => "not tested".to_owned(),
-            (None, 0, n) => format!("held ({n} checks)"),
-            (None, n, _) => format!("VIOLATED {n} times"),
+        let outcome = if let Some(reason) = &verdict.undecided {
+            format!("UNDECIDED: {reason}")
+        } else if verdict.n_violations > 0 {
+            format!("VIOLATED {} times", verdict.n_violations)
+        } else if verdict.checked == 0 {
+            "not tested".to_owned()
+        } else {
+            format!("held ({} checks)", verdict.checked)
         };
         writeln!(out, "{:16} {outcome}", verdict.id)?;
         for violation in &verdict.violations {

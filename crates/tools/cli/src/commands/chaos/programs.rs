@@ -8,6 +8,12 @@ use regency_chaos::driver::{Kind, Member};
 use regency_chaos::run::Plan;
 use regency_local::{Cluster, MemberKind};
 
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ProgramVersion {
+    Old,
+    New,
+}
+
 /// The two binaries, and the members that run the earlier release.
 #[derive(Debug, Default)]
 pub(super) struct Programs {
@@ -31,9 +37,8 @@ impl Programs {
         programs.old = Some(old.program.clone());
         let masters = (1..=old.masters).map(|id| Member::master(u64::from(id)));
         let agents = (1..=plan.scenario.agents).map(|id| Member::agent(u64::from(id)));
-        let is_old = true;
         for member in masters.chain(agents) {
-            programs.assign(cluster, member, is_old)?;
+            programs.assign(cluster, member, ProgramVersion::Old)?;
         }
         Ok(programs)
     }
@@ -43,20 +48,20 @@ impl Programs {
         &mut self,
         cluster: &mut Cluster,
         member: Member,
-        old: bool,
+        version: ProgramVersion,
     ) -> anyhow::Result<()> {
-        let program = match old {
-            true => self.old.as_deref().context("no old program")?,
-            false => &self.new,
+        let program = match version {
+            ProgramVersion::Old => self.old.as_deref().context("no old program")?,
+            ProgramVersion::New => &self.new,
         };
         let kind = match member.kind {
             Kind::Master => MemberKind::Master,
             Kind::Agent => MemberKind::Agent,
         };
         cluster.set_program(kind, u16::try_from(member.id)?, program)?;
-        match old {
-            true => self.old_members.insert(member),
-            false => self.old_members.remove(&member),
+        match version {
+            ProgramVersion::Old => self.old_members.insert(member),
+            ProgramVersion::New => self.old_members.remove(&member),
         };
         Ok(())
     }

@@ -33,9 +33,10 @@ pub(super) async fn fetch(client: &OperatorClient) -> anyhow::Result<Parsed<Clus
 
 pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
     let list = fetch(&common.masters.client()?).await?;
-    match common.json {
-        true => print(list.json),
-        false => print(lines(HEADER, list.body.clusters.iter().map(row))),
+    if common.json {
+        print(list.json)
+    } else {
+        print(lines(HEADER, list.body.clusters.iter().map(row)))
     }
 }
 
@@ -47,9 +48,10 @@ pub(super) fn label(cluster: &ClusterEntry) -> String {
 /// The description of a cluster that does not answer.
 pub(super) fn silence(cluster: &ClusterEntry) -> Option<String> {
     let error = cluster.error.as_ref()?;
-    Some(match cluster.is_home {
-        true => format!("unavailable: {error}"),
-        false => format!("unreachable, {}: {error}", age(cluster)),
+    Some(if cluster.is_home {
+        format!("unavailable: {error}")
+    } else {
+        format!("unreachable, {}: {error}", age(cluster))
     })
 }
 

@@ -65,7 +65,7 @@ pub(crate) struct ClusterSelection {
 }
 
 impl ClusterSelection {
-    /// `None` without the flag, and where it has another meaning.
+    /// `None` without `--cluster`, and for commands such as `chaos run`, whose `--cluster` selects no peer.
     pub(crate) fn from_matches(matches: &ArgMatches) -> Result<Option<Self>, clap::Error> {
         let (command, matches) = crate::input::subcommand(matches);
         if !matches.ids().any(|id| id == "cluster_names") {
@@ -136,18 +136,18 @@ impl ClusterSelection {
         command: impl FnOnce() -> anyhow::Result<ExitCode>,
     ) -> anyhow::Result<ExitCode> {
         let clusters = runtime()?.block_on(self.resolve())?;
-        match (scope(&self.command), &clusters[..]) {
-            (CommandScope::All, _) if self.is_all() || self.flags.has_several() => {
-                block_on(fan_out::show(self, arguments, clusters))
-            }
-            (scope, [peer]) if !peer.is_home => {
-                ensure!(scope != CommandScope::Home, self.not_passed_on());
-                // So that the commands which the output suggests name this cluster too.
-                set_current(&peer.name);
-                command().with_context(|| format!("--cluster {}", peer.name))
-            }
-            _ => command(),
+        let scope = scope(&self.command);
+        if scope == CommandScope::All && (self.is_all() || self.flags.has_several()) {
+            return block_on(fan_out::show(self, arguments, clusters));
         }
+        if let [peer] = &clusters[..]
+            && !peer.is_home
+        {
+            ensure!(scope != CommandScope::Home, self.not_passed_on());
+            set_current(&peer.name);
+            return command().with_context(|| format!("--cluster {}", peer.name));
+        }
+        command()
     }
 
     async fn resolve(&self) -> anyhow::Result<Vec<ClusterEntry>> {

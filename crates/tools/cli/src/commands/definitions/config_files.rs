@@ -48,9 +48,10 @@ impl Document {
             let mut bytes_left = TEXT_BYTES_MAX;
             for entry in list {
                 let line = entry.line_of(["from"].into_iter());
-                if let Node::Object(fields) = entry
-                    && let Err(error) = embed(&self.file, fields, &mut bytes_left)
-                {
+                let Node::Object(fields) = entry else {
+                    continue;
+                };
+                if let Err(error) = embed(&self.file, fields, &mut bytes_left) {
                     let suffix = line.map(|it| format!(":{it}")).unwrap_or_default();
                     return Err(anyhow::Error::from(error)
                         .context(format!("{}{suffix}", self.file.display())));

@@ -38,15 +38,39 @@ pub(crate) fn parse(file: &Path) -> anyhow::Result<Vec<Document>> {
         .with_context(|| file.display().to_string())
 }
 
-/// Prints the remarks on a file. With `refusal_advice`, unknown fields are errors, and it says how to accept them.
-pub(crate) fn report(
+/// The treatment of unknown fields in a definition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum UnknownFieldPolicy {
+    Warn,
+    /// `advice` tells the user how to have the fields accepted.
+    Refuse {
+        advice: &'static str,
+    },
+}
+
+impl UnknownFieldPolicy {
+    pub(crate) fn refuse_unless(ignore_unknown_fields: bool) -> Self {
+        if ignore_unknown_fields {
+            Self::Warn
+        } else {
+            Self::Refuse {
+                advice: "add --ignore-unknown-fields",
+            }
+        }
+    }
+}
+
+/// Prints the warnings about a file. Fails if the file has unknown fields and `policy` refuses them.
+pub(crate) fn report_warnings(
     file: &Path,
     warnings: &[FieldWarning],
-    refusal_advice: Option<&str>,
+    policy: UnknownFieldPolicy,
 ) -> anyhow::Result<()> {
     let name = file.display();
     let mut stderr = std::io::stderr();
-    let is_error = |it: &FieldWarning| it.is_unknown_field && refusal_advice.is_some();
+    let is_error = |it: &FieldWarning| {
+        it.is_unknown_field && matches!(policy, UnknownFieldPolicy::Refuse { .. })
+    };
     for warning in warnings.iter().take(WARNINGS_MAX) {
         let line = if warning.line == 0 {
             String::new()
@@ -67,10 +91,11 @@ pub(crate) fn report(
     if warnings.len() > WARNINGS_MAX {
         writeln!(stderr, "and {} more", warnings.len() - WARNINGS_MAX)?;
     }
-    ensure!(
-        !warnings.iter().any(is_error),
-        "{name} has unknown fields, and nothing was changed; correct them, or {}",
-        refusal_advice.unwrap_or_default()
-    );
+    if let UnknownFieldPolicy::Refuse { advice } = policy {
+        ensure!(
+            !warnings.iter().any(is_error),
+            "{name} has unknown fields, and nothing was changed; correct them, or {advice}"
+        );
+    }
     Ok(())
 }

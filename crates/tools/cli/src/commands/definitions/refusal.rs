@@ -118,9 +118,10 @@ pub(crate) enum RequestSource {
 impl RequestSource {
     /// Adds file and line to the fields in an error of [`readable_error`].
     pub(crate) fn locate(&self, mut error: anyhow::Error) -> anyhow::Error {
-        let refusal = error.downcast_mut::<ApiRefusal>();
-        for field in refusal.into_iter().flat_map(|it| &mut it.details) {
-            field.location = self.location(&field.path);
+        if let Some(refusal) = error.downcast_mut::<ApiRefusal>() {
+            for field in &mut refusal.details {
+                field.location = self.location(&field.path);
+            }
         }
         error
     }

@@ -10,7 +10,8 @@ use regency_operator::{CallError, OperatorClient, RequestKind};
 use regency_services::view::bodies::{DeploymentStatus, DeploymentStep};
 use serde::Deserialize;
 
-use super::{Event, Flags, RECONNECT_PAUSE, now};
+use super::event::{ClusterEvent, now};
+use super::{Flags, RECONNECT_PAUSE};
 use crate::commands::execute::note;
 
 /// `event_stream_attached` is requested only for its id: it comes first, and gives a position from which another master
@@ -39,23 +40,26 @@ struct DeploymentEvent {
     timestamp: String,
     reason: Option<String>,
     current_step: DeploymentStep<'static>,
-    /// Without its progress.
+    /// The steps of the deployment, without their progress.
     plan: DeploymentStatus<'static>,
 }
 
-fn app_event(app: &str, time: &str, state: &str, message: String) -> Event {
+fn app_event(app: &str, time: &str, state: &str, message: String) -> ClusterEvent {
     let time = humantime::parse_rfc3339(time)
         .ok()
         .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-    Event {
+    ClusterEvent {
         time: time.map_or_else(now, |it| it.as_secs_f64()),
         message,
-        ..Event::new("app", app.to_owned(), app.to_owned(), state)
+        ..ClusterEvent::new("app", app.to_owned(), app.to_owned(), state)
     }
 }
 
 /// The versions of the apps that changed last, and the last change of the others.
-pub(super) async fn latest(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Vec<Event>> {
+pub(super) async fn latest(
+    client: &OperatorClient,
+    flags: &Flags,
+) -> anyhow::Result<Vec<ClusterEvent>> {
     let mut apps = AppList::deserialize(client.get("/v2/apps").await?)?.apps;
     apps.retain(|it| it.id.contains(flags.filter.trim_matches('/')));
     apps.sort_by(|a, b| a.version.cmp(&b.version));
@@ -64,7 +68,7 @@ pub(super) async fn latest(client: &OperatorClient, flags: &Flags) -> anyhow::Re
         let mut history = VersionList::default();
         if n < HISTORIES_MAX.min(flags.limit) {
             match client.get(&format!("{VERSIONS}{}", app.id)).await {
-                // It was removed in the meantime, or the masters are of an earlier release.
+                // The app was removed in the meantime, or the masters are of an earlier release.
                 Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {}
                 response => history = serde_json::from_value(response?)?,
             }
@@ -77,7 +81,7 @@ pub(super) async fn latest(client: &OperatorClient, flags: &Flags) -> anyhow::Re
     Ok(events)
 }
 
-fn version_event(app: &str, version: &AppVersion) -> Event {
+fn version_event(app: &str, version: &AppVersion) -> ClusterEvent {
     let fields: Vec<_> = version
         .fields
         .iter()
@@ -98,7 +102,7 @@ fn version_event(app: &str, version: &AppVersion) -> Event {
     )
 }
 
-fn deployment_events(record: DeploymentEvent) -> Vec<Event> {
+fn deployment_events(record: DeploymentEvent) -> Vec<ClusterEvent> {
     let (state, steps) = match record.event_type.as_str() {
         "deployment_info" => ("deploying", vec![record.current_step]),
         "deployment_success" => ("deployed", record.plan.steps),
@@ -167,7 +171,8 @@ async fn print_stream(
         return Ok(());
     };
     let status = response.status();
-    if refusals.record(status) {
+    let is_new_refusal = refusals.record(status);
+    if is_new_refusal {
         note(format!(
             "regency: {master} refused the stream of deployments with {status}; retrying"
         ))?;

@@ -187,11 +187,12 @@ impl JobClient {
                 None,
             )
             .await;
-        removed.map_err(
-            |error| match error.to_string().contains("stopCurrentJobRuns") {
-                true => anyhow!("{job} has unfinished runs; wait for them, or add --stop-runs"),
-                false => error,
-            },
-        )
+        removed.map_err(|error| {
+            if error.to_string().contains("stopCurrentJobRuns") {
+                anyhow!("{job} has unfinished runs; wait for them, or add --stop-runs")
+            } else {
+                error
+            }
+        })
     }
 }

@@ -58,9 +58,10 @@ fn report(job: &str, result: &Backfilled, is_dry_run: bool) -> String {
         "{job}: {verb} {} due time(s) from {} to {}",
         result.due_times, result.first.local, result.last.local
     )];
-    lines.push(match result.sequential {
-        true => "they run one after the other".to_owned(),
-        false => "they start in order and may overlap, since concurrencyPolicy is ALLOW".to_owned(),
+    lines.push(if result.sequential {
+        "they run one after the other".to_owned()
+    } else {
+        "they start in order and may overlap, since concurrencyPolicy is ALLOW".to_owned()
     });
     if result.skipped > 0 {
         lines.push(format!(

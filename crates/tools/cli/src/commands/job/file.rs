@@ -8,7 +8,9 @@ use regency_definitions::syntax::{Member, Node};
 use regency_jobs::spec::schema::JOB;
 
 use super::request::JobRequest;
-use crate::commands::definitions::{self, DefinitionList, Document, RequestSource};
+use crate::commands::definitions::{
+    self, DefinitionList, Document, RequestSource, UnknownFieldPolicy,
+};
 
 /// The file of `apply` and `plan`.
 #[derive(Debug, Clone, clap::Args)]
@@ -27,8 +29,8 @@ pub(super) fn read(flags: &JobFileFlags) -> anyhow::Result<JobRequest> {
     for document in definitions::read(&flags.file)? {
         jobs.add(document, &mut warnings);
     }
-    let advice = (!flags.ignore_unknown_fields).then_some("add --ignore-unknown-fields");
-    definitions::report(&flags.file, &warnings, advice)?;
+    let policy = UnknownFieldPolicy::refuse_unless(flags.ignore_unknown_fields);
+    definitions::report_warnings(&flags.file, &warnings, policy)?;
     jobs.into_request().with_context(|| {
         format!(
             "{} defines no job; expected a job with \"id\" and \"run\", or a list of them",

@@ -81,7 +81,8 @@ pub(super) async fn until_end(
     Ok(failed.exit_status.unwrap_or(1).into())
 }
 
-/// A skipped run is no failure: it follows one, or handles one that did not happen.
+/// The run that failed first. A skipped run does not count: either a run before it has failed, or it handles a failure
+/// that did not happen.
 fn first_failure(workflow: &Workflow) -> Option<&Run> {
     let failed = workflow
         .runs
@@ -95,9 +96,12 @@ fn note(text: &str) -> std::io::Result<()> {
 }
 
 /// The copy of one attempt's output.
-struct OutputCopy {
-    ended: watch::Sender<bool>,
-    task: JoinHandle<Result<(), CopyError>>,
+enum OutputCopy {
+    Running {
+        ended: watch::Sender<bool>,
+        task: JoinHandle<Result<(), CopyError>>,
+    },
+    Complete,
 }
 
 /// The last line about a run.
@@ -111,8 +115,8 @@ struct Follower<'a> {
     api: &'a JobClient,
     shows_output: bool,
     last_lines: BTreeMap<String, DisplayedLine>,
-    /// By task id; `None` once it is complete.
-    copies: BTreeMap<String, Option<OutputCopy>>,
+    /// By task id.
+    copies: BTreeMap<String, OutputCopy>,
 }
 
 impl<'a> Follower<'a> {
@@ -126,7 +130,9 @@ impl<'a> Follower<'a> {
             api,
             shows_output: output != FollowOutput::Json,
             last_lines: BTreeMap::new(),
-            copies: earlier.map(|it| (it.task_id.clone(), None)).collect(),
+            copies: earlier
+                .map(|it| (it.task_id.clone(), OutputCopy::Complete))
+                .collect(),
         }
     }
 
@@ -237,13 +243,16 @@ impl<'a> Follower<'a> {
             let task =
                 tokio::spawn(async move { copy_output(&operator, sandbox, None, has_ended).await });
             self.copies
-                .insert(attempt.task_id.clone(), Some(OutputCopy { ended, task }));
+                .insert(attempt.task_id.clone(), OutputCopy::Running { ended, task });
         }
         if !attempt.state.has_ended() {
             return Ok(());
         }
-        let copy = self.copies.get_mut(&attempt.task_id);
-        if let Some(OutputCopy { ended, task }) = copy.and_then(Option::take) {
+        let Some(entry) = self.copies.get_mut(&attempt.task_id) else {
+            return Ok(());
+        };
+        let copy = std::mem::replace(entry, OutputCopy::Complete);
+        if let OutputCopy::Running { ended, task } = copy {
             ended.send_replace(true);
             if attempt.state == RunState::Lost {
                 task.abort();

@@ -282,9 +282,10 @@ async fn wait(
         show(&flags.common, &json!(workflow), || id)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let output = match flags.common.json {
-        true => FollowOutput::Json,
-        false => FollowOutput::NewAttempts,
+    let output = if flags.common.json {
+        FollowOutput::Json
+    } else {
+        FollowOutput::NewAttempts
     };
     let timeout = flags.timeout.unwrap_or(Duration::MAX);
     let result = tokio::time::timeout(timeout, follow::until_end(api, job, workflow, output)).await;

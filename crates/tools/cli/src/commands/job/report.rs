@@ -2,8 +2,6 @@
 //!
 //! A *run* is one execution of a job. The run of an *array* has several *indexes*, and each index has *attempts*, one task
 //! each. A *backfill* is a run for a due time in the past.
-//!
-//! `suggest` adds the user's `--cluster`, if any, to the commands that a message names.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -41,11 +39,12 @@ fn details(run: &Run) -> Vec<String> {
         parts.push(format!("backfill of {}", time(due)));
     }
     if counts.total > 1 && run.launches > 0 {
-        let others = [(counts.running, "running"), (counts.failed, "failed")];
-        let others = others
-            .iter()
-            .filter(|(n, _)| *n > 0 && !run.state.has_ended());
-        let others: String = others.map(|(n, state)| format!(", {n} {state}")).collect();
+        let mut others = String::new();
+        for (n, state) in [(counts.running, "running"), (counts.failed, "failed")] {
+            if n > 0 && !run.state.has_ended() {
+                others += &format!(", {n} {state}");
+            }
+        }
         parts.push(format!(
             "{} of {} succeeded{others}",
             counts.succeeded,
@@ -70,7 +69,7 @@ fn details(run: &Run) -> Vec<String> {
             last.number, last.cause
         ));
     }
-    if let Some((pool, price)) = run.pool.as_ref().zip(run.price) {
+    if let (Some(pool), Some(price)) = (&run.pool, run.price) {
         parts.push(format!("price {price} in pool '{pool}', paid {}", run.paid));
     }
     let lines = run
@@ -112,12 +111,13 @@ pub(super) fn pause(job: &AppliedJob) -> String {
         (false, true) => "was not paused",
         (false, false) => "resumed",
     };
-    match job.next.is_none() && !job.paused {
-        true => format!(
+    if job.next.is_none() && !job.paused {
+        format!(
             "{}: {change}; its schedules are disabled or have no due time",
             job.id
-        ),
-        false => format!("{}: {change}{}", job.id, next_due_suffix(job)),
+        )
+    } else {
+        format!("{}: {change}{}", job.id, next_due_suffix(job))
     }
 }
 
@@ -229,6 +229,21 @@ pub(super) fn status(status: &JobStatus) -> String {
         lines.push(format!("followed by {}", dependents.join(", ")));
     }
     let scheduled = status.scheduled_by.as_ref().unwrap_or(job);
+    lines.extend(schedule_lines(job, scheduled));
+    if !status.runs.is_empty() {
+        lines.push(format!("\n{}", runs(&status.runs)));
+    }
+    if let Some(last) = status.runs.last()
+        && last.state != RunState::Succeeded
+    {
+        lines.extend(kept_stderr(last));
+    }
+    lines.join("\n")
+}
+
+/// The schedules that start `job`. They belong to `scheduled`, which may be another job of its workflow.
+fn schedule_lines(job: &JobSummary, scheduled: &JobSummary) -> Vec<String> {
+    let mut lines = Vec::new();
     if let Some(since) = scheduled.paused_ms {
         lines.push(suggest(format!(
             "paused since {}; continue with 'regency job resume {}'",
@@ -253,26 +268,14 @@ pub(super) fn status(status: &JobStatus) -> String {
                 .iter()
                 .map(|due| format!("  due {}", due.local)),
         );
-        if let Some((due, reason)) = schedule
-            .last_missed
-            .as_ref()
-            .zip(schedule.last_missed_reason.as_ref())
-        {
+        if let (Some(due), Some(reason)) = (&schedule.last_missed, &schedule.last_missed_reason) {
             lines.push(format!(
                 "  {} missed; the last, {}: {reason}",
                 schedule.missed, due.local
             ));
         }
     }
-    if !status.runs.is_empty() {
-        lines.push(format!("\n{}", runs(&status.runs)));
-    }
-    if let Some(last) = status.runs.last()
-        && last.state != RunState::Succeeded
-    {
-        lines.extend(kept_stderr(last));
-    }
-    lines.join("\n")
+    lines
 }
 
 /// The reason why each unfinished run of a job waits.
@@ -355,10 +358,11 @@ fn attempts_table(run: &Run) -> String {
 
 /// The recorded end of stderr of the first attempt that has one.
 fn kept_stderr(run: &Run) -> Option<String> {
-    let attempt = run
-        .attempts
-        .iter()
-        .find(|it| it.stderr.as_ref().is_some_and(|it| !it.trim().is_empty()))?;
+    let attempt = run.attempts.iter().find(|it| {
+        it.stderr
+            .as_ref()
+            .is_some_and(|text| !text.trim().is_empty())
+    })?;
     let text: String = attempt
         .stderr
         .as_ref()?

@@ -32,7 +32,7 @@ impl JobRequest {
         response.map_err(|error| self.source.locate(error))
     }
 
-    /// Returns what it would change, and [explains](Self::explain) it.
+    /// Returns what the request would change, and prints its schedules and warnings.
     pub(crate) async fn plan(&self, masters: &ClusterFlags) -> anyhow::Result<Vec<ChangePlan>> {
         let response = JobClient::connect(masters).await?.plan(&self.body).await;
         let applied = response.map_err(|error| self.source.locate(error))?;

@@ -8,23 +8,23 @@ const DEFAULT: &str = "127.0.0.1:5050";
 /// Command lines for another terminal.
 pub(super) fn next_steps(cluster: &ClusterInfo, has_peers: bool) -> Vec<String> {
     let ClusterInfo { masters, dir, .. } = cluster;
-    // As it was typed, since it need not be installed.
+    // The program's name as the user typed it, since `regency` may not be on the `PATH`.
     let program = std::env::args()
         .next()
         .unwrap_or_else(|| "regency".to_owned());
     let first = masters
         .first()
         .map_or(DEFAULT, |master| master.http.as_str());
-    let masters = match first {
+    let masters_flag = match first {
         DEFAULT => String::new(),
         other => format!(" --masters {other}"),
     };
     let mut steps = vec![
-        format!("{program} run{masters} -- echo hello"),
-        format!("{program} status{masters}"),
+        format!("{program} run{masters_flag} -- echo hello"),
+        format!("{program} status{masters_flag}"),
     ];
     if has_peers {
-        steps.push(format!("{program} cluster list{masters}"));
+        steps.push(format!("{program} cluster list{masters_flag}"));
     }
     if cluster.uses_tls() {
         steps.insert(0, format!(". {}", quoted_tls_file(dir, "admin.env")));

@@ -96,7 +96,12 @@ impl Reporter for StdoutReporter {
             Format::Lines => {
                 let seconds = at_ms as f64 / 1000.0;
                 match event {
-                    Event::Progress(_) if !self.take_progress_turn(at_ms) => {}
+                    Event::Progress(_) => {
+                        let is_due = self.take_progress_turn(at_ms);
+                        if is_due {
+                            self.print(&format!("{seconds:8.3} {event}"));
+                        }
+                    }
                     Event::Summary(_) => self.print(&event.to_string()),
                     _ => self.print(&format!("{seconds:8.3} {event}")),
                 }
@@ -167,11 +172,10 @@ impl StdoutReporter {
 
     fn write(&self, text: &str) {
         let mut stdout = std::io::stdout().lock();
-        if stdout
+        let result = stdout
             .write_all(text.as_bytes())
-            .and_then(|()| stdout.flush())
-            .is_err()
-        {
+            .and_then(|()| stdout.flush());
+        if result.is_err() {
             self.closed.send_replace(true);
         }
     }

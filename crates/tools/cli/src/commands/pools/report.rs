@@ -17,15 +17,12 @@ use crate::commands::table::table;
 const APPS_MAX: usize = 3;
 
 pub(super) fn list(list: &PoolList) -> String {
-    match &list.pools[..] {
-        [] => suggest("no pools; 'regency pool set NAME' creates one"),
-        pools => [
-            vec![capacity(pools)],
-            pools.iter().flat_map(notes).collect(),
-        ]
-        .concat()
-        .join("\n"),
+    if list.pools.is_empty() {
+        return suggest("no pools; 'regency pool set NAME' creates one");
     }
+    let mut lines = vec![capacity(&list.pools)];
+    lines.extend(list.pools.iter().flat_map(notes));
+    lines.join("\n")
 }
 
 /// The table with one row for each resource of each pool. Every pool has at least a row for `cpus`.
@@ -86,63 +83,65 @@ fn text(amounts: &Amounts) -> String {
 /// runs and apps. An empty app id or owner stands for one that the caller may not see.
 fn notes(pool: &Pool) -> Vec<String> {
     let name = &pool.name;
-    let price = pool.price.iter().map(|price| {
+    let mut lines = Vec::new();
+    if let Some(price) = &pool.price {
         let cap = price
             .cap
             .map(|it| format!(", cap {it}"))
             .unwrap_or_default();
-        format!(
+        lines.push(format!(
             "{name}: price {} for a cpu and an hour; floor {}{cap}",
             price.current, price.floor
-        )
-    });
-    let unmet = (!pool.unmet.is_empty()).then(|| {
+        ));
+    }
+    if !pool.unmet.is_empty() {
         let cause = pool
             .unmet_cause
             .as_ref()
             .map(|it| format!("; {}", printable(it)));
-        suggest(format!(
+        lines.push(suggest(format!(
             "{name}: waits for {} of its guarantee{}",
             text(&pool.unmet),
             cause.unwrap_or_default()
-        ))
-    });
-    let apps = (!pool.waiting_apps.is_empty()).then(|| {
+        )));
+    }
+    if !pool.waiting_apps.is_empty() {
         let ids = pool.waiting_apps.iter().take(APPS_MAX);
         let ids: Vec<&str> = ids
             .map(|it| if it.is_empty() { "another user's" } else { it })
             .collect();
-        suggest(format!(
+        lines.push(suggest(format!(
             "{name}: {} app(s) wait, such as {}; see 'regency explain service APP'",
             pool.waiting_apps.len(),
             ids.join(", ")
-        ))
-    });
-    let claims = pool.claims.iter().map(|claim| {
+        )));
+    }
+    for claim in &pool.claims {
         let owner = if claim.owner.is_empty() {
             "another user"
         } else {
             &claim.owner
         };
-        format!(
+        lines.push(format!(
             "{name}: {} claimed on {} agent(s) for {owner}",
             text(&claim.resources),
             claim.agents.len()
-        )
-    });
-    price.chain(unmet).chain(apps).chain(claims).collect()
+        ));
+    }
+    lines
 }
 
 pub(super) fn pool(pool: &Pool) -> String {
     let duration = |seconds| {
         humantime::format_duration(Duration::try_from_secs_f64(seconds).unwrap_or_default())
     };
-    let lending = match pool.lend {
-        true => format!(
+    let lending = if pool.lend {
+        format!(
             "lends after {} without frameworks that want offers",
             duration(pool.lend_after_seconds)
-        ),
-        false => "does not lend".to_owned(),
+        )
+    } else {
+        "does not lend".to_owned()
     };
     let mut lines = vec![
         capacity(std::slice::from_ref(pool)),

@@ -100,14 +100,14 @@ pub(super) async fn run(operator: OperatorClient, request: RunRequest) -> anyhow
         launches: Launches::new(request.spec, &run, request.instances),
         detach: request.detach,
         stdin: request.stdin.map(|pipe| (pipe, operator.clone())),
-        input: JoinSet::new(),
+        stdin_copy: JoinSet::new(),
         framework,
         operator,
         leader: None,
         framework_id: FrameworkId::default(),
         calls: JoinSet::new(),
         copies: JoinSet::new(),
-        ended: BTreeMap::new(),
+        end_signals: BTreeMap::new(),
         waiting_since: Instant::now(),
         reported_reason: None,
         signal: None,
@@ -121,7 +121,7 @@ struct Driver {
     /// The pipe and client for `--stdin`. They are taken when the task runs and the copy begins.
     stdin: Option<(InputPipe, OperatorClient)>,
     /// The copy of standard input to the task.
-    input: JoinSet<anyhow::Result<()>>,
+    stdin_copy: JoinSet<anyhow::Result<()>>,
     framework: Framework,
     operator: OperatorClient,
     /// The master at which the framework is subscribed.
@@ -132,7 +132,7 @@ struct Driver {
     /// The copies of each task's stdout and stderr to those of this process.
     copies: JoinSet<Result<(), CopyError>>,
     /// By task id: notifies the copies of a task's output that the task has ended.
-    ended: BTreeMap<String, watch::Sender<bool>>,
+    end_signals: BTreeMap<String, watch::Sender<bool>>,
     /// The time of the last launch, start of a task, or change of the connection.
     waiting_since: Instant,
     /// The last reason for waiting that was printed.
@@ -184,7 +184,7 @@ impl Driver {
                 }
                 Some(call) = self.calls.join_next() => call.context("a call panicked")??,
                 Some(copy) = self.copies.join_next() => self.handle_copy_result(copy.context("a copy panicked")?),
-                Some(input) = self.input.join_next() => input?.context("cannot send standard input; the task is killed")?,
+                Some(input) = self.stdin_copy.join_next() => input?.context("cannot send standard input; the task is killed")?,
                 _ = poll_timer.tick() => self.report_wait_reason().await,
             }
         }
@@ -268,10 +268,12 @@ impl Driver {
                     }
                 }
                 InstanceEvent::Ended { task_id, reason } => {
-                    if let Some(reason) = reason.filter(|_| self.signal.is_none()) {
+                    if let Some(reason) = reason
+                        && self.signal.is_none()
+                    {
                         print_notice(&reason);
                     }
-                    if let Some(ended) = self.ended.get(&task_id) {
+                    if let Some(ended) = self.end_signals.get(&task_id) {
                         ended.send_replace(true);
                     }
                 }
@@ -298,7 +300,7 @@ impl Driver {
             return;
         };
         let framework = self.framework_id.value.clone();
-        self.input.spawn(async move {
+        self.stdin_copy.spawn(async move {
             let result = pipe.fill(&client, &framework, &task_id).await;
             if result.is_err() {
                 tokio::time::sleep(END_TIMEOUT).await;
@@ -315,7 +317,7 @@ impl Driver {
         let stderr = reader("stderr").copy(has_ended, tokio::io::stderr());
         self.copies.spawn(stdout);
         self.copies.spawn(stderr);
-        self.ended.insert(task_id, ended);
+        self.end_signals.insert(task_id, ended);
     }
 
     fn handle_copy_result(&mut self, result: Result<(), CopyError>) {

@@ -201,20 +201,20 @@ impl Launches {
     /// Stops launching, and ends the instances that wait for an offer. Returns the tasks to kill.
     pub(super) fn stop(&mut self) -> Vec<String> {
         self.stopped = true;
-        let waiting = self
-            .instances
-            .iter_mut()
-            .filter(|it| it.phase == Phase::Waiting);
-        waiting.for_each(|it| it.phase = Phase::Ended);
+        for instance in &mut self.instances {
+            if instance.phase == Phase::Waiting {
+                instance.phase = Phase::Ended;
+            }
+        }
         let alive = self.instances.iter().filter(|it| it.phase != Phase::Ended);
         alive.map(|it| it.task_id.clone()).collect()
     }
 
     /// Waits for no task any more.
     pub(super) fn give_up(&mut self) {
-        self.instances
-            .iter_mut()
-            .for_each(|it| it.phase = Phase::Ended);
+        for instance in &mut self.instances {
+            instance.phase = Phase::Ended;
+        }
     }
 
     /// Whether an offer could be used.

@@ -71,13 +71,12 @@ impl RemainingResources {
         // Fixed ports are taken first, so that a demand for any port cannot take them. The positions restore the order.
         let mut demand: Vec<_> = demand.enumerate().collect();
         demand.sort_by_key(|(_, port)| port.is_none());
-        let allocation: Option<std::collections::BTreeMap<_, _>> = demand
-            .into_iter()
-            .map(|(n, port)| Some((n, remaining.take_port(port.map(u64::from))?)))
-            .collect();
-        let allocation = allocation?.into_values().collect();
+        let mut by_position = std::collections::BTreeMap::new();
+        for (position, port) in demand {
+            by_position.insert(position, remaining.take_port(port.map(u64::from))?);
+        }
         *self = remaining;
-        Some(allocation)
+        Some(by_position.into_values().collect())
     }
 
     fn take_port(&mut self, demand: Option<u64>) -> Option<(u16, Resource)> {

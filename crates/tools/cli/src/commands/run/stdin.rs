@@ -10,6 +10,9 @@ use regency_operator::OperatorClient;
 
 use crate::commands::tasks::session::{self, InputMode};
 
+/// The exit status of a writer whose task has closed its input.
+const SIGPIPE_STATUS: u8 = 141;
+
 /// The pipes of one task.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct InputPipe {
@@ -56,9 +59,8 @@ impl InputPipe {
             (r#"echo >"$pipe-end""#, InputMode::Empty),
         ] {
             let status = session::run(client, framework, task, self.shell(script), mode).await?;
-            // 141 is SIGPIPE: the task has closed its input.
             ensure!(
-                matches!(status, 0 | 141),
+                matches!(status, 0 | SIGPIPE_STATUS),
                 "the copy ended with status {status}"
             );
         }

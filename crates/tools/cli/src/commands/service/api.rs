@@ -6,139 +6,28 @@
 //! deployment and rolls it back. *Kept fields* are fields of an app whose stored values the masters keep if a request
 //! leaves them out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use regency_api::names::{self, NameMatch};
 use regency_api::plan::{AppVersion, ChangePlan};
 use regency_api::{routes, short_id};
 use regency_operator::{CallError, OperatorClient};
-use regency_services::Version;
-use regency_services::app::KEPT_FIELDS;
 use regency_services::view::bodies::{
-    AppCondition, AppTask, DeploymentAction, DeploymentId, DeploymentResult, DeploymentStatus,
-    DeploymentStep, TaskFailure,
+    DeploymentAction, DeploymentResult, DeploymentStatus, DeploymentStep,
 };
 use regency_state::{FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_DISCOVERY};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::task_stats::TaskStats;
-use crate::commands::definitions::{ApiRefusal, RequestSource, readable_error};
-use crate::commands::terminal::shows_short_ids;
+use super::app::App;
+use super::deployment_request::DeploymentRequest;
+use crate::commands::definitions::{ApiRefusal, readable_error};
 use crate::commands::{ClusterFlags, request};
 
 const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
-
-/// A request that starts a deployment.
-#[derive(Debug, PartialEq)]
-pub(crate) struct DeploymentRequest {
-    pub(super) method: Method,
-    path: String,
-    body: Value,
-    /// The file that it was read from, by which errors are located.
-    pub(super) source: Option<RequestSource>,
-    /// The number that the app's newest version must have.
-    pub(super) if_version: Option<u32>,
-    /// Whether its purpose is to end a deployment in progress, so that it needs no `--force`.
-    pub(super) replaces_deployment: bool,
-    /// The [`KEPT_FIELDS`] that its apps set.
-    kept_fields: BTreeSet<&'static str>,
-}
-
-impl DeploymentRequest {
-    pub(super) fn new(method: Method, path: String, body: Value) -> Self {
-        Self {
-            method,
-            path,
-            body,
-            source: None,
-            if_version: None,
-            replaces_deployment: false,
-            kept_fields: BTreeSet::new(),
-        }
-    }
-
-    /// Sets the [`KEPT_FIELDS`] that its apps leave out to null. Otherwise the masters would keep their stored values.
-    pub(super) fn replace_kept_fields(&mut self) {
-        // The JSON values still to visit, each with whether it holds groups rather than apps.
-        let mut pending = vec![(&mut self.body, self.path.starts_with("/v2/groups"))];
-        while let Some(node) = pending.pop() {
-            match node {
-                (Value::Array(items), is_group) => {
-                    pending.extend(items.iter_mut().map(|item| (item, is_group)))
-                }
-                (Value::Object(group), true) => {
-                    let members = group
-                        .iter_mut()
-                        .filter(|(key, _)| ["apps", "groups"].contains(&key.as_str()));
-                    pending.extend(members.map(|(key, list)| (list, key == "groups")));
-                }
-                (Value::Object(app), false) => {
-                    // A definition with `versionInfo` was copied from `/v2/apps`, which omits these fields.
-                    let is_whole = !app.contains_key("versionInfo");
-                    for field in KEPT_FIELDS {
-                        if app.get(field).is_some_and(is_set) {
-                            self.kept_fields.insert(field);
-                        } else if is_whole {
-                            app.entry(field).or_insert(Value::Null);
-                        }
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn is_undo(&self) -> bool {
-        self.path.starts_with("/v2/deployments/")
-    }
-
-    /// The query parameter `force`, given `--force`. It is never true for an undo, because the masters would then end
-    /// the deployment without rolling it back.
-    fn force_parameter(&self, force: bool) -> String {
-        format!(
-            "force={}",
-            (force || self.replaces_deployment) && !self.is_undo()
-        )
-    }
-
-    pub(super) fn is_for_one_app(&self) -> bool {
-        self.path.starts_with("/v2/apps/")
-    }
-
-    /// Whether it is a removal or a rollback, or replaces a group, which deletes the apps that it leaves out.
-    pub(super) fn may_delete(&self) -> bool {
-        self.method == Method::DELETE || self.path.starts_with("/v2/groups")
-    }
-
-    /// Whether it changes only a count.
-    pub(super) fn is_scaling(&self) -> bool {
-        self.body
-            .as_object()
-            .is_some_and(|fields| fields.keys().eq(["instances"]))
-    }
-
-    /// Whether it names this app, or a group around it.
-    pub(super) fn covers_app(&self, app: &str) -> bool {
-        let ids: Vec<&str> = match self.body.as_array() {
-            Some(apps) => apps.iter().filter_map(|it| it["id"].as_str()).collect(),
-            None => ["/v2/apps/", "/v2/groups/"]
-                .into_iter()
-                .filter_map(|kind| self.path.strip_prefix(kind))
-                .collect(),
-        };
-        ids.into_iter().any(|id| is_within(app, id))
-    }
-}
-
-fn is_set(field: &Value) -> bool {
-    !matches!(field, Value::Null | Value::Bool(false))
-        && !field.as_array().is_some_and(Vec::is_empty)
-}
 
 /// The feature level from which on masters know this field.
 fn feature_level(kept_field: &str) -> u32 {
@@ -154,42 +43,6 @@ pub(crate) fn is_within(app: &str, id: &str) -> bool {
     id.split('/')
         .filter(|part| !part.is_empty())
         .all(|part| parts.next() == Some(part))
-}
-
-/// The part of `AppStatus` that commands read. The whole definition of a newer master may not be valid for this release.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct App {
-    pub(super) id: String,
-    pub(super) version: Version,
-    pub(super) instances: usize,
-    #[serde(default)]
-    pub(super) labels: BTreeMap<String, String>,
-    pub(super) canary: Option<CanaryPolicy>,
-    #[serde(default)]
-    pub(super) every_agent: bool,
-    #[serde(default)]
-    pub(super) tasks_staged: u32,
-    pub(super) tasks_running: u32,
-    pub(super) tasks_healthy: u32,
-    #[serde(default)]
-    pub(super) health_checks: Vec<IgnoredAny>,
-    pub(super) autoscale: Option<IgnoredAny>,
-    pub(super) deployments: Vec<DeploymentId<'static>>,
-    #[serde(default)]
-    pub(super) task_stats: TaskStats,
-    #[serde(default)]
-    pub(super) tasks: Vec<AppTask<'static>>,
-    pub(super) last_task_failure: Option<TaskFailure<'static>>,
-    /// Empty from masters of earlier releases.
-    #[serde(default)]
-    pub(super) condition: AppCondition<'static>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct CanaryPolicy {
-    pub(super) promote_after_seconds: Option<u32>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -216,63 +69,6 @@ struct WaitReason {
 struct DryRun {
     steps: Vec<DeploymentStep<'static>>,
     plan: Option<Vec<ChangePlan>>,
-}
-
-impl App {
-    pub(super) fn version_name(&self) -> String {
-        let number = self.condition.version_number.filter(|_| shows_short_ids());
-        number.map_or_else(|| self.version.to_string(), |it| format!("v{it}"))
-    }
-
-    pub(super) fn is_failing(&self) -> bool {
-        self.condition.status == "failing"
-    }
-
-    /// The id of the task that failed last if the newest version fails to start, or else of the one that started last.
-    pub(super) fn task_to_read(&self) -> Option<&str> {
-        let failed = self
-            .condition
-            .failures
-            .first()
-            .or(self.last_task_failure.as_ref());
-        let is_broken = !self.condition.failures.is_empty()
-            && (self.is_failing() || self.condition.up_to_date == 0);
-        let newest = if is_broken {
-            None
-        } else {
-            let unfinished = self.tasks.iter().filter(|it| it.state != "TASK_FINISHED");
-            unfinished.max_by_key(|it| &it.started_at).map(|it| &it.id)
-        };
-        newest.or(failed.map(|it| &it.task_id)).map(AsRef::as_ref)
-    }
-
-    /// The init step or sidecar that made this task fail.
-    pub(super) fn failed_member(&self, task: &str) -> Option<&str> {
-        let mut failures = self
-            .condition
-            .failures
-            .iter()
-            .chain(&self.last_task_failure);
-        failures.find(|it| it.task_id == task)?.member()
-    }
-
-    /// The task whose id, or the beginning of whose UUID, this is.
-    pub(super) fn task(&self, name: &str) -> anyhow::Result<&AppTask<'static>> {
-        // A bare prefix of a UUID needs four digits. Qualified by the app's id, it may be shorter.
-        let qualified = format!("{}.{name}", self.id);
-        let tasks = names::resolve(&self.tasks, |it| {
-            let id_match = names::match_task(name, &it.id).filter(|it| *it != NameMatch::Name);
-            id_match.or_else(|| names::match_task(&qualified, &it.id))
-        });
-        match tasks[..] {
-            // A final dot means that no digits were given.
-            [task] if !qualified.ends_with('.') => Ok(task),
-            _ => Err(anyhow!(
-                "'{name}' is not one instance of {0}; see 'regency service status {0}'",
-                self.id
-            )),
-        }
-    }
 }
 
 pub(super) fn app_path(id: &str) -> String {
@@ -422,24 +218,37 @@ impl MarathonClient {
                 None => response,
             };
         };
+        let caveat = response.as_ref().err().map_or("", CallError::caveat);
+        Err(anyhow::Error::msg(
+            self.describe_lock(&id, change, caveat).await?,
+        ))
+    }
+
+    /// The message for a `change` that the deployment `id` blocks.
+    async fn describe_lock(
+        &self,
+        id: &str,
+        change: &DeploymentRequest,
+        caveat: &str,
+    ) -> anyhow::Result<String> {
         let running = self.deployments().await?.into_iter().find(|it| it.id == id);
         let apps = running.map(|it| it.affected_apps).unwrap_or_default();
         let app = apps.first().map_or("APP", |it| it.as_ref());
-        let id = short_id::deployment(&id);
-        let flags = match change.is_undo() {
-            true => "--to VERSION --force",
-            false => "--force",
+        let id = short_id::deployment(id);
+        let flags = if change.is_undo() {
+            "--to VERSION --force"
+        } else {
+            "--force"
         };
-        let caveat = response.as_ref().err().map_or("", CallError::caveat);
         if apps.len() > 1 {
-            bail!(
+            return Ok(format!(
                 "deployment {id} of {} apps is in progress ('regency service list' shows them); wait for it, or add {flags}{caveat}",
                 apps.len()
-            );
+            ));
         }
-        bail!(
+        Ok(format!(
             "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add {flags}{caveat}"
-        )
+        ))
     }
 
     /// The part of a response that a JSON pointer names.
@@ -498,11 +307,12 @@ impl MarathonClient {
     pub(super) async fn remark(&self, deployment: &str) -> Option<&'static str> {
         let steps = self.deployment(deployment).await.ok()?.steps;
         let mut actions = steps.iter().flat_map(|it| &it.actions);
-        match steps.is_empty() {
-            true => Some("no app has changed, so each keeps its earlier version"),
-            false => actions
+        if steps.is_empty() {
+            Some("no app has changed, so each keeps its earlier version")
+        } else {
+            actions
                 .all(DeploymentAction::is_stop)
-                .then_some("this has only removed apps"),
+                .then_some("this has only removed apps")
         }
     }
 
@@ -558,21 +368,4 @@ impl MarathonClient {
 fn locking_deployment(failure: &CallError) -> Option<String> {
     let body: ApiRefusal = serde_json::from_str(&failure.to_string()).ok()?;
     body.deployments.first().map(|it| it.id.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn only_a_whole_definition_loses_the_kept_fields_that_it_lacks() {
-        let apps = json!([{"init": []}, {"versionInfo": {}, "canary": {}}]);
-        let mut request = DeploymentRequest::new(Method::PUT, "/v2/apps".to_owned(), apps.clone());
-        request.replace_kept_fields();
-        assert_eq!(request.body[0].get("files"), Some(&Value::Null));
-        assert_eq!(request.body[1], apps[1]);
-        assert_eq!(request.kept_fields, BTreeSet::from(["canary"]));
-    }
 }

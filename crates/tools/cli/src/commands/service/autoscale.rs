@@ -22,7 +22,7 @@ pub(super) fn report(status: &AutoscaleStatus) -> String {
         .fold(1.0, f64::max);
 
     let mut rows = Vec::new();
-    if let Some((first, last)) = samples.first().zip(samples.last()) {
+    if let (Some(first), Some(last)) = (samples.first(), samples.last()) {
         let load = last.load.map_or("unknown".to_owned(), |it| {
             format!("{it:.3}, for {:.2} instances", it / status.target)
         });

@@ -4,8 +4,9 @@ use std::io::Write as _;
 
 use regency_api::plan::ChangePlan;
 
-use super::api::{DeploymentRequest, MarathonClient};
+use super::api::MarathonClient;
 use super::deploy::DeployFlags;
+use super::deployment_request::DeploymentRequest;
 use crate::commands::confirmation::ConfirmationFlags;
 use crate::commands::plan::volume_effects;
 

@@ -1,8 +1,7 @@
-//! Deployments of `regency service`: starting them, waiting for their end, and undoing them.
+//! Deployments of `regency service`: starting them, and waiting for their end.
 //!
 //! A *change* is a request that starts a deployment. A deployment can wait at a *gate*: a dependency of an app, its
-//! `beforeDeploy` job, or its *canary*, the first instances of a new version. An app's *rollback version* is the earlier
-//! version that the masters name as the one to return to.
+//! `beforeDeploy` job, or its *canary*, the first instances of a new version.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -10,12 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use http::Method;
-use regency_api::plan::{AppVersion, VersionOutcome};
-use regency_services::view::bodies::{DeploymentResult, DeploymentStatus};
+use regency_services::view::bodies::DeploymentResult;
 use regency_telemetry::printable;
 use serde_json::{Value, json};
 
-use super::api::{App, DeploymentRequest, MarathonClient, app_path};
+use super::api::{MarathonClient, app_path};
+use super::app::App;
+use super::deployment_request::DeploymentRequest;
 use super::gate::GateFailure;
 use super::progress::{self, FailingVersion};
 use super::standstill::Standstill;
@@ -54,123 +54,6 @@ impl DeployFlags {
     }
 }
 
-/// Builds the request that rolls an app back to the version `to`. Without one:
-///
-/// - An app at a gate, or alone in its deployment while only old instances serve, returns to its rollback version.
-/// - Any other deployment in progress is undone as a whole.
-/// - Without a deployment, the app returns to its rollback version, or else to the previous one.
-pub(super) async fn rollback(
-    api: &MarathonClient,
-    app: &str,
-    mut to: Option<String>,
-) -> anyhow::Result<DeploymentRequest> {
-    // The id is not read from the app, which is gone while its removal is in progress.
-    let id = format!("/{}", app.trim_matches('/'));
-    let running = api
-        .deployments()
-        .await?
-        .into_iter()
-        .find(|it| it.affected_apps.contains(&id.as_str().into()));
-    let is_target_guessed = to.is_none() && running.is_none();
-    let replaces_deployment = to.is_none() && running.is_some();
-    if let Some(running) = &running
-        && replaces_deployment
-        && !stops_app(running, &id)
-    {
-        // At a gate only this app returns, and the rest of its deployment goes on.
-        let condition = api.app(app).await?.condition;
-        if condition.gate.is_some() {
-            to = condition.rollback_version.map(String::from);
-            ensure!(
-                to.is_some(),
-                "{app} has no earlier version; apply it again, or remove it"
-            );
-        }
-    }
-    let version = match (to, running) {
-        (Some(version), _) => version,
-        (None, Some(running)) => {
-            // A version that still serves is preferred. Undoing the deployment, by DELETE, returns to the version just
-            // before it, which may be broken too.
-            let Some(version) = version_still_serving(api, app, &running).await? else {
-                return Ok(DeploymentRequest::new(
-                    Method::DELETE,
-                    format!("/v2/deployments/{}", running.id),
-                    Value::Null,
-                ));
-            };
-            version
-        }
-        (None, None) => {
-            // Masters of earlier releases name no rollback version.
-            let previous = api.versions(app).await?.into_iter().nth(1);
-            let named = api.app(app).await?.condition.rollback_version;
-            named
-                .map(String::from)
-                .or(previous)
-                .with_context(|| format!("{app} has no earlier version"))?
-        }
-    };
-    let history = match api.app(app).await {
-        Ok(app) => api.history(&app).await?,
-        // It may have been removed. Any other cause fails the request too.
-        Err(_) => Vec::new(),
-    };
-    ensure!(
-        version.parse::<u32>().is_err(),
-        "--to takes a time, or a number such as v{version}; see 'regency service versions {app} --diff'"
-    );
-    let number = version.strip_prefix('v').and_then(|it| it.parse().ok());
-    let target = history
-        .iter()
-        .find(|it| it.version == version || Some(it.number) == number);
-    ensure!(
-        target.is_some() || number.is_none(),
-        "{app} has no version {version}; see 'regency service versions {app} --diff'"
-    );
-    let name = target.map_or_else(|| version.clone(), AppVersion::name);
-    let has_failed = target.is_some_and(|it| it.outcome == Some(VersionOutcome::Failed));
-    ensure!(
-        !(is_target_guessed && has_failed),
-        "no other version of {app} was stable; to return to {name} anyway, use --to"
-    );
-    let version = target.map_or(&version, |it| &it.version);
-    writeln!(std::io::stderr(), "returning to version {name}")?;
-    let mut change =
-        DeploymentRequest::new(Method::PUT, app_path(app), json!({"version": version}));
-    change.replaces_deployment = replaces_deployment;
-    Ok(change)
-}
-
-fn stops_app(deployment: &DeploymentStatus<'_>, id: &str) -> bool {
-    let mut actions = deployment.steps.iter().flat_map(|step| &step.actions);
-    actions.any(|action| action.app == id && action.is_stop())
-}
-
-/// The rollback version of an app that is alone in its deployment, while only old instances serve. Fails if such a
-/// deployment is itself a rollback.
-async fn version_still_serving(
-    api: &MarathonClient,
-    app: &str,
-    running: &DeploymentStatus<'_>,
-) -> anyhow::Result<Option<String>> {
-    if running.affected_apps.len() != 1 {
-        return Ok(None);
-    }
-    let Ok(App { condition, .. }) = api.app(app).await else {
-        return Ok(None);
-    };
-    ensure!(
-        condition.rollback_reason.is_none(),
-        "{app} is being rolled back already; for another version, use --to with --force"
-    );
-    let only_old_serve = condition.serving > 0 && condition.up_to_date == 0;
-    if !only_old_serve {
-        return Ok(None);
-    }
-    Ok(condition.rollback_version.map(String::from))
-}
-
 /// Starts the changes, and waits for them. `outcome` is the word for their success.
 pub(super) async fn deploy(
     changes: &[DeploymentRequest],
@@ -192,12 +75,13 @@ pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()>
     );
     api.promote(&app, flags.force).await?;
     let Some(deployment) = app.deployments.first() else {
-        return print(match flags.common.json {
-            true => json!({"version": app.version}).to_string(),
-            false => suggest(format!(
+        return print(if flags.common.json {
+            json!({"version": app.version}).to_string()
+        } else {
+            suggest(format!(
                 "promoted; its deployment was canceled, so see 'regency service status {}'",
                 app.id
-            )),
+            ))
         });
     };
     let result = DeploymentResult {
@@ -205,7 +89,7 @@ pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()>
         version: app.version,
         warnings: None,
     };
-    // It is not sent, and only selects the deployments to wait for.
+    // This request is not sent, and only selects the deployments to wait for.
     let scope = DeploymentRequest::new(Method::GET, app_path(id), Value::Null);
     let started = StartedDeployments {
         api,
@@ -229,7 +113,6 @@ pub(crate) async fn check_all(
 ) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&flags.common.masters).await?;
     for change in changes {
-        // A dry run. Its result, the apps that would be deleted, is not needed.
         api.deletions(change, flags.force).await?;
     }
     Ok(())
@@ -252,7 +135,8 @@ pub(crate) async fn start_all<'a>(
                         changes.len()
                     )),
                 })?;
-        result.warnings.take_if(|warnings| warnings.is_empty());
+        // `--json` prints no empty list of warnings.
+        result.warnings = result.warnings.filter(|warnings| !warnings.is_empty());
         for warning in result.warnings.iter().flatten() {
             print_warning(warning)?;
         }
@@ -261,7 +145,7 @@ pub(crate) async fn start_all<'a>(
     Ok(StartedDeployments { api, started })
 }
 
-/// Prints the outcome of each; with `--json`, it calls `report` instead. Returns the apps that are paused at a canary.
+/// Prints the outcome of each deployment; with `--json`, it calls `report` instead. Returns the apps that are paused at a canary.
 pub(crate) async fn await_all(
     StartedDeployments { api, started }: &StartedDeployments<'_>,
     flags: &DeployFlags,
@@ -292,30 +176,43 @@ pub(crate) async fn await_all(
                 writeln!(std::io::stderr(), "{remark}")?;
             }
         }
-        let id = deployment_name(&deployment.deployment_id);
-        let version = match shows_short_ids() {
-            true => api.short_version(deployment).await,
-            false => Some(deployment.version.to_string()),
-        };
-        let version = version
-            .map(|it| format!(", version {it}"))
-            .unwrap_or_default();
-        if flags.common.json {
-            let mut result = json!(deployment);
-            if !paused.is_empty() {
-                result["paused"] = json!(paused);
-            }
-            report(result)?;
-        } else if !paused.is_empty() {
-            paused.iter().try_for_each(|app| print_pause(app))?;
-        } else if flags.detach {
-            print(format!("deployment {id} started{version}"))?;
-        } else {
-            print(format!("{outcome}{version}"))?;
-        }
+        print_outcome(api, deployment, flags, outcome, &paused, &mut report).await?;
         all_paused.extend(paused);
     }
     Ok(all_paused)
+}
+
+async fn print_outcome(
+    api: &MarathonClient,
+    deployment: &DeploymentResult<'_>,
+    flags: &DeployFlags,
+    outcome: &str,
+    paused: &BTreeSet<String>,
+    report: &mut impl FnMut(Value) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let id = deployment_name(&deployment.deployment_id);
+    let version = if shows_short_ids() {
+        api.short_version(deployment).await
+    } else {
+        Some(deployment.version.to_string())
+    };
+    let version_suffix = version
+        .map(|it| format!(", version {it}"))
+        .unwrap_or_default();
+    if flags.common.json {
+        let mut result = json!(deployment);
+        if !paused.is_empty() {
+            result["paused"] = json!(paused);
+        }
+        report(result)?;
+    } else if !paused.is_empty() {
+        paused.iter().try_for_each(|app| print_pause(app))?;
+    } else if flags.detach {
+        print(format!("deployment {id} started{version_suffix}"))?;
+    } else {
+        print(format!("{outcome}{version_suffix}"))?;
+    }
+    Ok(())
 }
 
 /// Waits until one deployment ends or stops at a gate. If a task made it fail, the end of its stderr is shown.

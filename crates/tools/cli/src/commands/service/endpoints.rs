@@ -23,12 +23,13 @@ pub(super) async fn show(common: &QueryFlags, app: &str) -> anyhow::Result<()> {
 }
 
 fn report(list: &EndpointList) -> String {
-    let instances = match list.endpoints.is_empty() {
-        true => "it has no instance".to_owned(),
-        false => lines(
+    let instances = if list.endpoints.is_empty() {
+        "it has no instance".to_owned()
+    } else {
+        lines(
             ["PORT", "ADDRESS", "SERVING", "INSTANCE"],
             list.endpoints.iter().map(endpoint_row),
-        ),
+        )
     };
     let names = list.apps.iter().flat_map(|app| &app.dns_names);
     let names = names.map(|name| ["name".to_owned(), format!("{name}.marathon.mesos")]);

@@ -3,7 +3,8 @@
 use regency_telemetry::printable;
 use serde_json::json;
 
-use super::api::{App, MarathonClient, app_path};
+use super::api::{MarathonClient, app_path};
+use super::app::App;
 use crate::commands::QueryFlags;
 use crate::commands::clusters::suggest;
 use crate::commands::execute::print;

@@ -10,8 +10,11 @@ use regency_definitions::syntax::Node;
 use regency_services::app::schema::{APP, GROUP};
 use serde_json::Value;
 
-use super::api::{DeploymentRequest, is_within, path};
-use crate::commands::definitions::{self, DefinitionList, Document, RequestSource};
+use super::api::{is_within, path};
+use super::deployment_request::DeploymentRequest;
+use crate::commands::definitions::{
+    self, DefinitionList, Document, RequestSource, UnknownFieldPolicy,
+};
 
 const MISSING_ID: &str = "\"id\" is missing; expected an app, a list of apps, or a group";
 /// The fields of a group beside its members.
@@ -38,11 +41,14 @@ pub(super) fn read(flags: &ServiceFileFlags) -> anyhow::Result<Vec<DeploymentReq
     for document in definitions::read(&flags.file)? {
         services.add(document, &mut warnings)?;
     }
-    definitions::report(
-        &flags.file,
-        &warnings,
-        flags.strict.then_some("leave out --strict"),
-    )?;
+    let policy = if flags.strict {
+        UnknownFieldPolicy::Refuse {
+            advice: "leave out --strict",
+        }
+    } else {
+        UnknownFieldPolicy::Warn
+    };
+    definitions::report_warnings(&flags.file, &warnings, policy)?;
     let requests = services.into_requests()?;
     ensure!(
         !requests.is_empty(),
@@ -119,7 +125,6 @@ impl ServiceDefinitions {
         let parts = self.into_parts()?.into_iter();
         let requests = parts.map(|(path, body, source)| {
             let mut request = DeploymentRequest::new(Method::PUT, path, body);
-            // The masters keep some stored fields that a request omits. This sets the omitted ones to null.
             request.replace_kept_fields();
             request.source = Some(source);
             request

@@ -11,7 +11,8 @@ use regency_services::app::ROLLBACK_AFTER_LABEL;
 use regency_services::view::bodies::RolloutGate;
 use regency_telemetry::printable;
 
-use super::api::{App, MarathonClient};
+use super::api::MarathonClient;
+use super::app::App;
 use crate::commands::tasks::logs;
 use crate::commands::{ClusterFlags, request};
 

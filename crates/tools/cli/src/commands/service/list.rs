@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use anyhow::ensure;
 use serde_json::{Value, json};
 
-use super::api::{App, MarathonClient, is_within};
+use super::api::{MarathonClient, is_within};
+use super::app::App;
 use crate::commands::QueryFlags;
 use crate::commands::clusters::suggest;
 use crate::commands::execute::print;
@@ -40,21 +41,15 @@ pub(super) async fn show(
     let awaited = awaited_apps(&apps);
     let rows = apps.iter().map(|app| {
         let wait_reason = reasons.get(&app.id).or(app.condition.obstacle.as_ref());
-        // Masters of earlier releases report no status.
-        let mut status = match is_wide && !app.condition.status.is_empty() {
-            true => status(app, wait_reason),
-            false => status_for_scripts(app, wait_reason),
+        let status = if is_wide {
+            wide_status(app, wait_reason, awaited.get(app.id.as_str()).copied())
+        } else {
+            status_for_scripts(app, wait_reason)
         };
-        if is_wide
-            && status.starts_with("deploying")
-            && cause(app, wait_reason).is_none()
-            && let Some(other) = awaited.get(app.id.as_str())
-        {
-            status = format!("deploying: its deployment waits for {other}");
-        }
-        let healthy = match app.health_checks.is_empty() {
-            true => "-".to_owned(),
-            false => app.tasks_healthy.to_string(),
+        let healthy = if app.health_checks.is_empty() {
+            "-".to_owned()
+        } else {
+            app.tasks_healthy.to_string()
         };
         let running = format!("{}/{}", app.tasks_running, app.instances);
         [
@@ -91,8 +86,25 @@ fn awaited_apps(apps: &[App]) -> BTreeMap<&str, &str> {
     pairs.collect()
 }
 
-/// The word that `service status` and the pages have, with its cause.
-fn status(app: &App, wait_reason: Option<&String>) -> String {
+/// The status for a terminal or `--wide`. `awaited_app` is another app that keeps the deployment of `app` from ending.
+fn wide_status(app: &App, wait_reason: Option<&String>, awaited_app: Option<&str>) -> String {
+    // Masters of earlier releases report no status.
+    let status = if app.condition.status.is_empty() {
+        status_for_scripts(app, wait_reason)
+    } else {
+        reported_status(app, wait_reason)
+    };
+    if status.starts_with("deploying")
+        && cause(app, wait_reason).is_none()
+        && let Some(other) = awaited_app
+    {
+        return format!("deploying: its deployment waits for {other}");
+    }
+    status
+}
+
+/// The status that the masters report, with its cause.
+fn reported_status(app: &App, wait_reason: Option<&String>) -> String {
     let status = &app.condition.status;
     match cause(app, wait_reason) {
         Some(cause) if cause.starts_with(&**status) => cause,

@@ -13,11 +13,12 @@ use regency_api::{names, short_id};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::api::{App, MarathonClient, is_within};
+use super::api::{MarathonClient, is_within};
+use super::app::App;
 use crate::commands::execute::note;
 use crate::commands::tasks::logs::{self, OutputFlags};
 use crate::commands::tasks::prefixed_output::PrefixedOutput;
-use crate::commands::tasks::sandbox::CopyError;
+use crate::commands::tasks::sandbox::{CopyError, already_ended};
 use crate::commands::tasks::{Task, all_tasks};
 
 /// Interval between searches for new and ended instances.
@@ -69,9 +70,10 @@ pub(crate) async fn show_all(id: &str, flags: &OutputFlags) -> anyhow::Result<()
         apps,
         flags,
     };
-    let result = match flags.follow {
-        true => logs.follow().await,
-        false => logs.print().await,
+    let result = if flags.follow {
+        logs.follow().await
+    } else {
+        logs.print().await
     };
     match result {
         // The reader closed the pipe.
@@ -132,10 +134,9 @@ impl InstanceLogs<'_> {
         ensure!(!instances.is_empty(), no_instance(self.id));
         let mut n_unreadable = 0;
         for task in instances.values() {
-            // The copy is told that the task has ended, so that it does not wait for more output.
             let is_complete = self
                 .output(task, self.flags.tail)
-                .copy(watch::channel(true).1)
+                .copy(already_ended())
                 .await?;
             n_unreadable += usize::from(!is_complete);
             if !is_complete
@@ -217,8 +218,11 @@ fn signal_ends(
 ) -> std::io::Result<()> {
     for (id, end_signal) in end_signals.iter() {
         let task = instances.get(id);
-        // `send_replace` returns the previous value, so each end is reported once.
-        if task.is_none_or(Task::has_ended) && !end_signal.send_replace(true) {
+        if task.is_some_and(|task| !task.has_ended()) {
+            continue;
+        }
+        let was_signaled = end_signal.send_replace(true);
+        if !was_signaled {
             let state = task.map_or_else(|| "unknown".to_owned(), Task::state_name);
             note(format!("--- {} has ended ({state})", short_id::task(id)))?;
         }

@@ -1,9 +1,11 @@
 //! The `regency service` commands, which manage long-running apps through Marathon's API.
 
 mod api;
+mod app;
 mod autoscale;
 pub(super) mod deletions;
 pub(super) mod deploy;
+mod deployment_request;
 mod endpoints;
 mod explain;
 mod file;
@@ -12,6 +14,7 @@ mod list;
 pub(super) mod logs;
 mod parts;
 mod progress;
+mod rollback;
 mod standstill;
 mod status;
 mod task_stats;
@@ -25,11 +28,13 @@ use http::Method;
 use regency_api::plan::ChangePlan;
 use serde_json::{Value, json};
 
-pub(super) use self::api::{DeploymentRequest, is_within};
+pub(super) use self::api::is_within;
 use self::api::{MarathonClient, app_path};
-use self::deploy::{DeployFlags, deploy, rollback};
+use self::deploy::{DeployFlags, deploy};
+pub(super) use self::deployment_request::DeploymentRequest;
 pub(super) use self::explain::explain;
 pub(super) use self::file::ServiceDefinitions;
+use self::rollback::rollback_request;
 use super::application::Application;
 use super::confirmation::ConfirmationFlags;
 use super::definitions::ApiRefusal;
@@ -245,10 +250,13 @@ async fn execute(command: &ServiceCommand) -> anyhow::Result<()> {
             dry_run,
             confirmation,
             flags,
-        } => match dry_run {
-            true => show_plan(file::read(file)?, &flags.common).await,
-            false => apply(file::read(file)?, *if_version, *confirmation, flags).await,
-        },
+        } => {
+            if *dry_run {
+                show_plan(file::read(file)?, &flags.common).await
+            } else {
+                apply(file::read(file)?, *if_version, *confirmation, flags).await
+            }
+        }
         ServiceCommand::Scale {
             app,
             instances,
@@ -283,7 +291,7 @@ async fn execute(command: &ServiceCommand) -> anyhow::Result<()> {
             flags,
         } => {
             let api = MarathonClient::connect(&flags.common.masters).await?;
-            let changes = [rollback(&api, app, to.clone()).await?];
+            let changes = [rollback_request(&api, app, to.clone()).await?];
             deletions::confirm(&changes, Some(app), flags, *confirmation).await?;
             deploy(&changes, flags, "deployed").await
         }
@@ -329,11 +337,12 @@ async fn wipe(
         super::terminal::task_name(&task)
     ))?;
     api.wipe(app, &task).await?;
-    print(match common.json {
-        true => json!({"taskId": task}).to_string(),
-        false => suggest(format!(
+    print(if common.json {
+        json!({"taskId": task}).to_string()
+    } else {
+        suggest(format!(
             "the volumes of {task} are being destroyed; 'regency service status {app}' lists them until then"
-        )),
+        ))
     })
 }
 
@@ -348,9 +357,10 @@ async fn show_versions(app: &str, diff: bool, common: &QueryFlags) -> anyhow::Re
     }
     let api = MarathonClient::connect(&common.masters).await?;
     let versions = api.versions(app).await?;
-    match common.json {
-        true => print(json!(versions)),
-        false => print(versions.join("\n")),
+    if common.json {
+        print(json!(versions))
+    } else {
+        print(versions.join("\n"))
     }
 }
 

@@ -12,7 +12,9 @@ use regency_services::Action;
 use regency_services::app::ROLLBACK_AFTER_LABEL;
 use regency_services::view::bodies::{DeploymentAction, DeploymentResult, DeploymentStatus};
 
-use super::api::{App, DeploymentRequest, MarathonClient};
+use super::api::MarathonClient;
+use super::app::App;
+use super::deployment_request::DeploymentRequest;
 use super::standstill::{AppStates, Standstill};
 use super::task_stats::counts;
 use crate::commands::clusters::suggest;
@@ -162,21 +164,10 @@ async fn follow(
         let with_tasks = was_at_standstill;
         let states = read_states(api, &deployment.current_actions, with_tasks).await?;
 
-        let is_scaled = |app: &App| change.is_scaling() && change.covers_app(&app.id);
-        for action in &deployment.current_actions {
-            let Some(app) = states.apps.get(&*action.app) else {
-                continue;
-            };
-            // A change with the method GET was never sent: it only selects existing deployments to wait for.
-            let is_own = id == own_deployment.deployment_id && change.method != http::Method::GET;
-            // A failed gate holds up neither a suspension (scaling to zero), nor the scaling of a version that already serves.
-            let is_suspension = app.instances == 0 && action.action == Action::Scale.to_string();
-            let skips_gate = is_suspension || (is_scaled(app) && app.condition.serving > 0);
-            let is_requested = is_own || change.covers_app(&app.id);
-            if is_requested && !skips_gate {
-                states.gate_owner(app).check_gate()?;
-            }
-        }
+        let is_scaled = |app: &App| change.scales_app(&app.id);
+        // A change with the method GET was never sent: it only selects existing deployments to wait for.
+        let is_own = id == own_deployment.deployment_id && change.method != http::Method::GET;
+        check_requested_gates(&deployment, &states, change, is_own)?;
         // A standstill must hold in two polls, since an app that has just finished may have unblocked another.
         match states.standstill(&deployment.current_actions, is_scaled) {
             Some(standstill) if was_at_standstill => return Ok(standstill),
@@ -185,6 +176,29 @@ async fn follow(
         printer.print_step(deployment, &states, own_deployment)?;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Fails if a failed gate holds up an app that the user asked to change. `is_own` says whether `change` started
+/// `deployment`; then all its apps count.
+fn check_requested_gates(
+    deployment: &DeploymentStatus<'_>,
+    states: &AppStates,
+    change: &DeploymentRequest,
+    is_own: bool,
+) -> anyhow::Result<()> {
+    for action in &deployment.current_actions {
+        let Some(app) = states.apps.get(&*action.app) else {
+            continue;
+        };
+        // A failed gate holds up neither a suspension (scaling to zero), nor the scaling of a version that already serves.
+        let is_suspension = app.instances == 0 && action.action == Action::Scale.to_string();
+        let skips_gate = is_suspension || (change.scales_app(&app.id) && app.condition.serving > 0);
+        let is_requested = is_own || change.covers_app(&app.id);
+        if is_requested && !skips_gate {
+            states.gate_owner(app).check_gate()?;
+        }
+    }
+    Ok(())
 }
 
 /// Prints the lines of progress that have changed since the last poll.

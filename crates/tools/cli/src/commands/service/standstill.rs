@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_services::view::bodies::DeploymentAction;
 
-use super::api::App;
+use super::app::App;
 
 /// The gates that block a deployment.
 #[derive(Default)]

@@ -9,7 +9,8 @@ use regency_services::view::bodies::{AppTask, DeploymentStatus};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api::{App, MarathonClient, app_path, path};
+use super::api::{MarathonClient, app_path, path};
+use super::app::App;
 use crate::commands::QueryFlags;
 use crate::commands::clusters::suggest;
 use crate::commands::definitions::ApiRefusal;
@@ -93,20 +94,19 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
         Vec::new()
     };
     let versions: Vec<VersionSummary> = serde_json::from_value(versions.into())?;
-    let sections = [
-        Some(summary(&app, &json, waiting)),
-        (!app.tasks.is_empty()).then(|| instances(&app, &numbered)),
-        autoscale.as_ref().map(super::autoscale::report),
-        (!app.condition.warnings.is_empty()).then(|| {
-            table(
-                ["WARNINGS"],
-                app.condition.warnings.iter().map(|it| [suggest(it)]),
-            )
-        }),
-        failures(&app),
-        Some(history(&versions, &numbered)),
-    ];
-    let sections: Vec<String> = sections.into_iter().flatten().collect();
+    let mut sections = vec![summary(&app, &json, waiting)];
+    if !app.tasks.is_empty() {
+        sections.push(instances(&app, &numbered));
+    }
+    if let Some(autoscale) = &autoscale {
+        sections.push(super::autoscale::report(autoscale));
+    }
+    if !app.condition.warnings.is_empty() {
+        let rows = app.condition.warnings.iter().map(|text| [suggest(text)]);
+        sections.push(table(["WARNINGS"], rows));
+    }
+    sections.extend(failures(&app));
+    sections.push(history(&versions, &numbered));
     print(sections.join("\n\n"))
 }
 
@@ -181,9 +181,10 @@ fn instances(app: &App, numbered: &[AppVersion]) -> String {
         [
             task.short_id().to_owned(),
             state(task),
-            match shows_short_ids() {
-                true => format!("{} ({})", task.host, agent_name(&task.slave_id)),
-                false => task.host.to_string(),
+            if shows_short_ids() {
+                format!("{} ({})", task.host, agent_name(&task.slave_id))
+            } else {
+                task.host.to_string()
             },
             ports.join(","),
             numbered

@@ -3,7 +3,7 @@
 use regency_services::view::bodies::RolloutGate;
 use serde::Deserialize;
 
-use super::api::App;
+use super::app::App;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -33,9 +33,10 @@ struct TaskCounts {
 pub(super) fn counts(app: &App) -> String {
     let latest = &app.task_stats.with_latest_config.stats.counts;
     let n_old = app.task_stats.with_outdated_config.stats.counts.running;
-    let new = match app.health_checks.is_empty() {
-        true => format!("{} of {} running", latest.running, app.instances),
-        false => format!("{} of {} healthy", latest.healthy, app.instances),
+    let new = if app.health_checks.is_empty() {
+        format!("{} of {} running", latest.running, app.instances)
+    } else {
+        format!("{} of {} healthy", latest.healthy, app.instances)
     };
     if app.condition.gate == Some(RolloutGate::CanaryStarting) {
         return format!("its canary starts beside {n_old} old instance(s)");

@@ -59,9 +59,12 @@ pub(super) fn run(flags: &Flags, file: &Path) -> anyhow::Result<String> {
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let dir = &flags.data_dir;
-    let owner = flags.owner.map_or_else(|| DataOwner::from_dir(dir), Ok)?;
+    let owner = match flags.owner {
+        Some(owner) => owner,
+        None => DataOwner::from_dir(dir)?,
+    };
     let restored = restore_snapshot(&request, &RandomIds)?;
-    // Only after a success: a directory that was refused is in use.
+    // The owner changes only after a success, because a directory that the restore refuses may be in use.
     owner
         .take_over(dir, &["lost+found".into()])
         .context("the snapshot was restored")?;

@@ -85,9 +85,10 @@ pub(super) async fn run(flags: Flags) -> anyhow::Result<()> {
             regency_telemetry::printable(&format!("{error:#}"))
         )?;
     }
-    flags
-        .keep
-        .map_or(Ok(()), |n| retention::prune(&dir, &cluster, n.get()))
+    if let Some(n_kept) = flags.keep {
+        retention::prune(&dir, &cluster, n_kept.get())?;
+    }
+    Ok(())
 }
 
 /// Tries the masters until one returns a valid snapshot, which is stored in a temporary file in `dir`.
@@ -127,9 +128,10 @@ async fn download(
             Err(error) if error.is::<Denied>() || error.is::<WriteError>() => return Err(error),
             Err(error) => {
                 if !error.is::<NoResponse>() {
-                    advice = match consistent {
-                        true => "see 'regency status'; without a majority, leave out --consistent",
-                        false => "see 'regency status'",
+                    advice = if consistent {
+                        "see 'regency status'; without a majority, leave out --consistent"
+                    } else {
+                        "see 'regency status'"
                     };
                 }
                 failures.push(format!("{master}: {error:#}"));

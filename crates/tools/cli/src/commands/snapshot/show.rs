@@ -23,13 +23,13 @@ impl Backup {
     }
 
     fn counts(&self) -> [(&'static str, usize); 5] {
-        let it = &self.contents;
+        let contents = &self.contents;
         [
-            ("apps", it.apps),
-            ("jobs", it.jobs),
-            ("volumes", it.volumes),
-            ("secrets", it.secrets),
-            ("tokens", it.tokens),
+            ("apps", contents.apps),
+            ("jobs", contents.jobs),
+            ("volumes", contents.volumes),
+            ("secrets", contents.secrets),
+            ("tokens", contents.tokens),
         ]
     }
 

@@ -48,9 +48,12 @@ async fn kill(flags: Flags) -> anyhow::Result<()> {
         let id = &task.task_id.value;
         let framework = &task.framework_id.value;
         let name = task_name(id);
-        let report = |outcome: &str, state: &str| match flags.common.json {
-            true => print(json!({"taskId": id, "frameworkId": framework, "state": state})),
-            false => print(format_args!("{name} {outcome} ({state})")),
+        let report = |outcome: &str, state: &str| {
+            if flags.common.json {
+                print(json!({"taskId": id, "frameworkId": framework, "state": state}))
+            } else {
+                print(format_args!("{name} {outcome} ({state})"))
+            }
         };
         if task.has_ended() {
             report("has ended already", &task.state)?;

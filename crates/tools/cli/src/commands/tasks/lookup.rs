@@ -106,7 +106,7 @@ async fn exists(
     }
 }
 
-/// The one of these [`candidates`] that is meant.
+/// The only active task among `tasks`, or else the only ended task. Fails if `id` is ambiguous or unknown.
 pub(super) fn choose(mut tasks: Vec<Task>, id: &str) -> anyhow::Result<Task> {
     if tasks.iter().any(|task| !task.has_ended()) {
         tasks.retain(|task| !task.has_ended());

@@ -95,16 +95,17 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         .unwrap_or_default();
     let rows = tasks.iter().map(|task| row(task, &hostnames, now));
     let header = ["task", "state", "for", "host", "framework"];
-    print(match std::io::stdout().is_terminal() {
-        true => table(
+    print(if std::io::stdout().is_terminal() {
+        table(
             header,
             rows.zip(&tasks)
                 .map(|([id, state, age, host, framework], task)| {
                     let host = format!("{host} ({})", short_id::agent(&task.agent_id.value));
                     [short_id::task(&id), state, age, host, framework]
                 }),
-        ),
-        false => lines(header, rows),
+        )
+    } else {
+        lines(header, rows)
     })
 }
 

@@ -69,6 +69,12 @@ pub(crate) enum CopyError {
     Unreadable { file: String, reason: String },
 }
 
+/// An end signal that is already set, with which a copy stops at the end of the present output.
+pub(crate) fn already_ended() -> watch::Receiver<bool> {
+    let (_, has_ended) = watch::channel(true);
+    has_ended
+}
+
 /// A file in a sandbox and how much of it was read.
 #[derive(Debug)]
 pub(crate) struct SandboxReader {
@@ -76,7 +82,7 @@ pub(crate) struct SandboxReader {
     /// The route at which masters forward file requests to the agent.
     files_route: String,
     /// The query parameter that names the file.
-    path: String,
+    path_parameter: String,
     file: String,
     offset: u64,
     filter: Option<TerminalFilter>,
@@ -102,7 +108,7 @@ impl SandboxReader {
         Self {
             client: client.clone(),
             files_route: routes::agent_files(&agent),
-            path: format!("path={path}"),
+            path_parameter: format!("path={path}"),
             file: file.to_owned(),
             offset: 0,
             filter: None,
@@ -165,12 +171,10 @@ impl SandboxReader {
                     }
                 }
             }
-            // The end of the task cuts the pause short. If it had ended before, or the sender of `ended` is gone, no such
-            // signal will come, and the pause is a plain sleep.
-            let needs_sleep =
-                had_ended || matches!(timeout(pause, ended.changed()).await, Ok(Err(_)));
-            if needs_sleep {
+            if had_ended {
                 sleep(pause).await;
+            } else {
+                sleep_unless_task_ends(pause, &mut ended).await;
             }
             pause = (pause * 2).min(PAUSE_MAX);
         }
@@ -180,8 +184,7 @@ impl SandboxReader {
     pub(super) async fn tail(mut self, n_bytes: u64) -> Result<Vec<u8>, CopyError> {
         self.skip_to_last_bytes(n_bytes).await;
         let mut end = Vec::new();
-        let (_, already_ended) = watch::channel(true);
-        self.copy(already_ended, &mut end).await?;
+        self.copy(already_ended(), &mut end).await?;
         Ok(end)
     }
 
@@ -222,7 +225,7 @@ impl SandboxReader {
     /// Moves the offset to `n_bytes` before the end. It stays if the size cannot be read.
     async fn skip_to_last_bytes(&mut self, n_bytes: u64) {
         // Without an offset, `/files/read` of Mesos returns the size.
-        let url = format!("{}/read?{}", self.files_route, self.path);
+        let url = format!("{}/read?{}", self.files_route, self.path_parameter);
         if let Ok((_, response)) = self.get(&url, &[]).await
             && let Some(size) = file_offset(&response)
         {
@@ -270,7 +273,7 @@ impl SandboxReader {
     async fn read_chunk(&mut self) -> ReadOutcome {
         let range = format!("bytes={}-{}", self.offset, self.offset + CHUNK_BYTES - 1);
         let headers = [("range", range.as_str())];
-        let url = format!("{}/download?{}", self.files_route, self.path);
+        let url = format!("{}/download?{}", self.files_route, self.path_parameter);
         let (master, response) = match self.get(&url, &headers).await {
             Ok(response) => response,
             Err(outcome) => return outcome,
@@ -299,7 +302,7 @@ impl SandboxReader {
     async fn skip_to_retained(&mut self) -> ReadOutcome {
         let url = format!(
             "{}/read?{}&offset={}&length=1",
-            self.files_route, self.path, self.offset
+            self.files_route, self.path_parameter, self.offset
         );
         let response = match self.get(&url, &[]).await {
             Ok((_, response)) if response.status.is_success() => response,
@@ -314,6 +317,14 @@ impl SandboxReader {
         let note = format!("[{n} bytes of {file} are not kept any more]\n");
         self.offset = first;
         ReadOutcome::Data(note.into())
+    }
+}
+
+async fn sleep_unless_task_ends(pause: Duration, ended: &mut watch::Receiver<bool>) {
+    let result = timeout(pause, ended.changed()).await;
+    let is_sender_gone = matches!(result, Ok(Err(_)));
+    if is_sender_gone {
+        sleep(pause).await;
     }
 }
 

@@ -121,7 +121,8 @@ fn read_on_thread(
                 Ok(bytes) => bytes.is_empty(),
                 Err(_) => true,
             };
-            if sender.blocking_send(piece).is_err() || is_last {
+            let is_receiver_gone = sender.blocking_send(piece).is_err();
+            if is_receiver_gone || is_last {
                 return;
             }
         }

@@ -33,17 +33,31 @@ impl TerminalFilter {
                         .count();
                     match sequence.get(n_parameter_bytes) {
                         None => break,
-                        // The three other bytes are `ESC`, `[` and `m`.
-                        Some(b'm') => copy(&rest[..n_parameter_bytes + 3], &mut output),
-                        Some(_) => escape(ESC, &mut output),
+                        Some(b'm') => {
+                            // The three other bytes are `ESC`, `[` and `m`.
+                            let n_bytes = n_parameter_bytes + 3;
+                            output.extend(&rest[..n_bytes]);
+                            n_bytes
+                        }
+                        Some(_) => {
+                            push_escaped(ESC, &mut output);
+                            1
+                        }
                     }
                 }
                 (ESC | C1_LEAD, []) => break,
-                (C1_LEAD, [control @ 0x80..=0x9f, ..]) => 1 + escape(*control, &mut output),
-                (byte, _) if byte.is_ascii_control() && !b"\n\r\t".contains(&byte) => {
-                    escape(byte, &mut output)
+                (C1_LEAD, [control @ 0x80..=0x9f, ..]) => {
+                    push_escaped(*control, &mut output);
+                    2
                 }
-                _ => copy(&rest[..1], &mut output),
+                (byte, _) if byte.is_ascii_control() && !b"\n\r\t".contains(&byte) => {
+                    push_escaped(byte, &mut output);
+                    1
+                }
+                _ => {
+                    output.push(*first);
+                    1
+                }
             };
             rest = &rest[n_taken..];
         }
@@ -52,15 +66,8 @@ impl TerminalFilter {
     }
 }
 
-/// Returns the number of input bytes that are consumed, as [`escape`] does.
-fn copy(bytes: &[u8], output: &mut Vec<u8>) -> usize {
-    output.extend(bytes);
-    bytes.len()
-}
-
-fn escape(control: u8, output: &mut Vec<u8>) -> usize {
+fn push_escaped(control: u8, output: &mut Vec<u8>) {
     output.extend(format!("\\u{control:04x}").bytes());
-    1
 }
 
 #[cfg(test)]

@@ -10,11 +10,10 @@ use std::io::Write as _;
 use anyhow::{bail, ensure};
 use regency_api::jobs::Run;
 use regency_telemetry::printable_lines;
-use tokio::sync::watch;
 
 use super::api::JobClient;
 use crate::commands::tasks::logs::copy_output;
-use crate::commands::tasks::sandbox::CopyError;
+use crate::commands::tasks::sandbox::{CopyError, already_ended};
 
 /// The part of a run's output to print.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
@@ -89,8 +88,7 @@ pub(super) async fn show(
         } else if n_sandboxes > 1 {
             writeln!(stderr, "--- task {}", task.id)?;
         }
-        // The copy is told that the task has ended, so that it does not wait for more output.
-        match copy_output(&client, task.sandbox, tail, watch::channel(true).1).await {
+        match copy_output(&client, task.sandbox, tail, already_ended()).await {
             Ok(()) => {}
             Err(CopyError::Closed(_)) => return Ok(()),
             Err(error) => {

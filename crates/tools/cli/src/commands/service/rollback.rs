@@ -1,0 +1,144 @@
+//! The `regency service rollback` command: the choice of the version that an app returns to.
+//!
+//! An app's *rollback version* is the earlier version that the masters recommend. A *gate* is a point at which a rollout
+//! waits: a dependency, the `beforeDeploy` job, or the canary.
+
+use std::io::Write as _;
+
+use anyhow::{Context as _, ensure};
+use http::Method;
+use regency_api::plan::{AppVersion, VersionOutcome};
+use regency_services::view::bodies::DeploymentStatus;
+use serde_json::{Value, json};
+
+use super::api::{MarathonClient, app_path};
+use super::app::App;
+use super::deployment_request::DeploymentRequest;
+
+/// Builds the request that rolls an app back to the version `to`. Without one:
+///
+/// - An app at a gate, or alone in its deployment while only old instances serve, returns to its rollback version.
+/// - Any other deployment in progress is undone as a whole.
+/// - Without a deployment, the app returns to its rollback version, or else to the previous one.
+pub(super) async fn rollback_request(
+    api: &MarathonClient,
+    app: &str,
+    mut to: Option<String>,
+) -> anyhow::Result<DeploymentRequest> {
+    // The id is not read from the app, which is gone while its removal is in progress.
+    let id = format!("/{}", app.trim_matches('/'));
+    let running = api
+        .deployments()
+        .await?
+        .into_iter()
+        .find(|it| it.affected_apps.contains(&id.as_str().into()));
+    let is_target_guessed = to.is_none() && running.is_none();
+    let replaces_deployment = to.is_none() && running.is_some();
+    if let Some(running) = &running
+        && replaces_deployment
+        && !stops_app(running, &id)
+    {
+        // At a gate only this app returns, and the rest of its deployment goes on.
+        let condition = api.app(app).await?.condition;
+        if condition.gate.is_some() {
+            to = condition.rollback_version.map(String::from);
+            ensure!(
+                to.is_some(),
+                "{app} has no earlier version; apply it again, or remove it"
+            );
+        }
+    }
+    let version = match (to, running) {
+        (Some(version), _) => version,
+        (None, Some(running)) => {
+            // A version that still serves is preferred. Undoing the deployment, by DELETE, returns to the version just
+            // before it, which may be broken too.
+            let Some(version) = version_still_serving(api, app, &running).await? else {
+                return Ok(DeploymentRequest::new(
+                    Method::DELETE,
+                    format!("/v2/deployments/{}", running.id),
+                    Value::Null,
+                ));
+            };
+            version
+        }
+        (None, None) => {
+            // Masters of earlier releases name no rollback version.
+            let previous = api.versions(app).await?.into_iter().nth(1);
+            let named = api.app(app).await?.condition.rollback_version;
+            named
+                .map(String::from)
+                .or(previous)
+                .with_context(|| format!("{app} has no earlier version"))?
+        }
+    };
+    let timestamp = resolve_and_announce_version(api, app, version, is_target_guessed).await?;
+    let mut change =
+        DeploymentRequest::new(Method::PUT, app_path(app), json!({"version": timestamp}));
+    change.replaces_deployment = replaces_deployment;
+    Ok(change)
+}
+
+/// Returns the timestamp of `version`, which is a timestamp or a number such as `v3`. A version that has failed is
+/// refused if the user did not name it.
+async fn resolve_and_announce_version(
+    api: &MarathonClient,
+    app: &str,
+    version: String,
+    is_target_guessed: bool,
+) -> anyhow::Result<String> {
+    let history = match api.app(app).await {
+        Ok(app) => api.history(&app).await?,
+        // The app may have been removed. Any other cause fails the request too.
+        Err(_) => Vec::new(),
+    };
+    ensure!(
+        version.parse::<u32>().is_err(),
+        "--to takes a time, or a number such as v{version}; see 'regency service versions {app} --diff'"
+    );
+    let number = version.strip_prefix('v').and_then(|it| it.parse().ok());
+    let target = history
+        .iter()
+        .find(|it| it.version == version || Some(it.number) == number);
+    ensure!(
+        target.is_some() || number.is_none(),
+        "{app} has no version {version}; see 'regency service versions {app} --diff'"
+    );
+    let name = target.map_or_else(|| version.clone(), AppVersion::name);
+    let has_failed = target.is_some_and(|it| it.outcome == Some(VersionOutcome::Failed));
+    ensure!(
+        !(is_target_guessed && has_failed),
+        "no other version of {app} was stable; to return to {name} anyway, use --to"
+    );
+    writeln!(std::io::stderr(), "returning to version {name}")?;
+    Ok(target.map_or(version, |entry| entry.version.clone()))
+}
+
+fn stops_app(deployment: &DeploymentStatus<'_>, id: &str) -> bool {
+    let mut actions = deployment.steps.iter().flat_map(|step| &step.actions);
+    actions.any(|action| action.app == id && action.is_stop())
+}
+
+/// The rollback version of an app that is alone in its deployment, while only old instances serve. Fails if such a
+/// deployment is itself a rollback.
+async fn version_still_serving(
+    api: &MarathonClient,
+    app: &str,
+    running: &DeploymentStatus<'_>,
+) -> anyhow::Result<Option<String>> {
+    if running.affected_apps.len() != 1 {
+        return Ok(None);
+    }
+    let Ok(App { condition, .. }) = api.app(app).await else {
+        return Ok(None);
+    };
+    ensure!(
+        condition.rollback_reason.is_none(),
+        "{app} is being rolled back already; for another version, use --to with --force"
+    );
+    let only_old_serve = condition.serving > 0 && condition.up_to_date == 0;
+    if !only_old_serve {
+        return Ok(None);
+    }
+    Ok(condition.rollback_version.map(String::from))
+}
