@@ -24,7 +24,9 @@ const SHORT_FLAGS: [(&str, char); 7] = [
 ];
 
 fn split(line: &str) -> Vec<OsString> {
-    line.split(' ').map(|it| input::clean(it).into()).collect()
+    line.split(' ')
+        .map(|it| input::trim_and_unquote(it).into())
+        .collect()
 }
 
 /// The full name of the command that a valid line runs.
@@ -34,7 +36,7 @@ fn resolve(program: &mut Command, line: &str) -> String {
     let matches = program
         .try_get_matches_from_mut(words)
         .unwrap_or_else(|error| panic!("{line}: {error}"));
-    input::subcommand(&matches).0
+    input::innermost_subcommand(&matches).0
 }
 
 fn flag<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {

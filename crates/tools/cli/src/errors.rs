@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::LOGGING_COMMANDS;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 
 /// Exit status of a command that failed.
 const FAILED: u8 = 1;
@@ -120,7 +120,7 @@ pub(crate) fn report_failure(error: &anyhow::Error, format: ErrorFormat) -> Exit
     let text = format!("error: {error:#}")
         .replace("\n  ", "\n")
         .replace('\n', "\n  ");
-    format.report(&suggest(text), FAILED)
+    format.report(&with_cluster_flag(text), FAILED)
 }
 
 /// The lines of a clap error before its usage section, joined into one.

@@ -12,7 +12,7 @@ use std::ffi::OsString;
 use clap::{Arg, ArgMatches, Command};
 
 /// The arguments, cleaned up.
-pub(crate) fn arguments(
+pub(crate) fn normalize_arguments(
     raw_arguments: impl Iterator<Item = OsString>,
 ) -> impl Iterator<Item = OsString> {
     raw_arguments.filter_map(|argument| match argument.to_str() {
@@ -26,7 +26,7 @@ pub(crate) fn arguments(
 }
 
 /// The name of the innermost subcommand, such as `service list`, and its arguments.
-pub(crate) fn subcommand(mut matches: &ArgMatches) -> (String, &ArgMatches) {
+pub(crate) fn innermost_subcommand(mut matches: &ArgMatches) -> (String, &ArgMatches) {
     let mut words = Vec::new();
     while let Some((word, inner)) = matches.subcommand() {
         words.push(word);
@@ -36,7 +36,7 @@ pub(crate) fn subcommand(mut matches: &ArgMatches) -> (String, &ArgMatches) {
 }
 
 /// Normalizes the values of the environment variables of a command and its subcommands.
-pub(crate) fn clean_variables(command: Command) -> Command {
+pub(crate) fn with_normalized_variables(command: Command) -> Command {
     let command = command.mut_args(|arg| {
         let variable = arg.get_env().and_then(std::env::var_os);
         match variable {
@@ -44,7 +44,7 @@ pub(crate) fn clean_variables(command: Command) -> Command {
             None => arg,
         }
     });
-    command.mut_subcommands(clean_variables)
+    command.mut_subcommands(with_normalized_variables)
 }
 
 /// Applies the normalized value of a flag's environment variable. clap would use the raw value, so if the two differ,
@@ -54,7 +54,7 @@ fn with_value(arg: Arg, value: OsString) -> Arg {
     let Some(text) = value.to_str() else {
         return arg;
     };
-    match clean(text) {
+    match trim_and_unquote(text) {
         "" => arg.env(None::<&'static str>),
         same if same == text => arg,
         clean => {
@@ -68,7 +68,7 @@ fn with_value(arg: Arg, value: OsString) -> Arg {
 }
 
 /// Removes white space, byte-order marks and one pair of quotes from around a value.
-pub(crate) fn clean(text: &str) -> &str {
+pub(crate) fn trim_and_unquote(text: &str) -> &str {
     let is_padding = |c: char| c.is_whitespace() || c == '\u{feff}';
     let text = text.trim_matches(is_padding);
     let quoted = ['"', '\''].into_iter().find_map(|quote| {
@@ -85,7 +85,8 @@ mod tests {
     #[test]
     fn carriage_returns_and_byte_order_marks_are_removed_from_arguments() {
         let raw_arguments = ["a", "--b=\u{feff}1=h", "c d", "", "8\r", "\r"];
-        let arguments: Vec<_> = arguments(raw_arguments.map(OsString::from).into_iter()).collect();
+        let arguments: Vec<_> =
+            normalize_arguments(raw_arguments.map(OsString::from).into_iter()).collect();
         assert_eq!(arguments, ["a", "--b=1=h", "c d", "", "8"]);
     }
 
@@ -98,13 +99,13 @@ mod tests {
             " a:1,b:2 ",
             "\u{feff}a:1,b:2",
         ] {
-            assert_eq!(clean(text), "a:1,b:2", "{text:?}");
+            assert_eq!(trim_and_unquote(text), "a:1,b:2", "{text:?}");
         }
         for empty in ["", " ", "\"\"", "''", "\r"] {
-            assert_eq!(clean(empty), "", "{empty:?}");
+            assert_eq!(trim_and_unquote(empty), "", "{empty:?}");
         }
         for whole in ["\"a\",\"b\"", "\"", "[{\"name\": \"cpus\"}]"] {
-            assert_eq!(clean(whole), whole);
+            assert_eq!(trim_and_unquote(whole), whole);
         }
     }
 

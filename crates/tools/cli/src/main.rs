@@ -217,8 +217,8 @@ fn main() -> ExitCode {
         // One small process per task: no flags, no logging, no runtime of many threads.
         return regency_agent::shim::main(args);
     }
-    let command = help::with_short_help(input::clean_variables(command_line()));
-    let mut arguments: Vec<_> = input::arguments(std::env::args_os()).collect();
+    let command = help::with_short_help(input::with_normalized_variables(command_line()));
+    let mut arguments: Vec<_> = input::normalize_arguments(std::env::args_os()).collect();
     synonyms::resolve_process_noun(&command, &mut arguments);
     // `MESOS_*` variables become further flags. An error in them is reported below, after errors of usage.
     let variables = MesosVariables::from_environment(&command, &arguments, std::env::vars_os());

@@ -10,13 +10,13 @@ use anyhow::{anyhow, bail};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
-use crate::input::clean;
+use crate::input::trim_and_unquote;
 
 const PREFIX: &str = "MESOS_";
 
 /// The variables that are applied, in lower case and without the prefix. Each sets the flag of the same name, if the
 /// command has one.
-const READ: [&str; 15] = [
+const APPLIED_VARIABLES: [&str; 15] = [
     "acls",
     "credentials",
     "authenticate_agents",
@@ -48,27 +48,27 @@ struct UnsupportedSetting {
     /// The commands that have it in Mesos.
     commands: &'static [&'static str],
     /// The value with which it restricts nothing.
-    harmless: &'static str,
+    harmless_value: &'static str,
     advice: &'static str,
 }
 
 const fn unsupported(
     name: &'static str,
     commands: &'static [&'static str],
-    harmless: &'static str,
+    harmless_value: &'static str,
     advice: &'static str,
 ) -> UnsupportedSetting {
     UnsupportedSetting {
         name,
         commands,
-        harmless,
+        harmless_value,
         advice,
     }
 }
 
 const MASTER: &[&str] = &["master"];
 const AGENT: &[&str] = &["agent"];
-const BOTH: &[&str] = &["master", "agent"];
+const MASTER_AND_AGENT: &[&str] = &["master", "agent"];
 const NO_MODULES: &str =
     "there are no modules; use --acls, --credentials, --tokens or client certificates";
 const UNSUPPORTED: [UnsupportedSetting; 18] = [
@@ -95,11 +95,11 @@ const UNSUPPORTED: [UnsupportedSetting; 18] = [
     unsupported("authorizers", MASTER, "local", NO_MODULES),
     unsupported("authenticators", MASTER, "crammd5", NO_MODULES),
     unsupported("authorizer", AGENT, "local", NO_MODULES),
-    unsupported("http_authenticators", BOTH, "basic", NO_MODULES),
-    unsupported("hooks", BOTH, "", NO_MODULES),
+    unsupported("http_authenticators", MASTER_AND_AGENT, "basic", NO_MODULES),
+    unsupported("hooks", MASTER_AND_AGENT, "", NO_MODULES),
     unsupported(
         "firewall_rules",
-        BOTH,
+        MASTER_AND_AGENT,
         "",
         "use the --authenticate-http flags and ACLs",
     ),
@@ -182,12 +182,13 @@ impl MesosVariables {
             .ignore_errors(true)
             .try_get_matches_from(arguments);
         if let Ok(matches) = &matches
-            && let Some((name, flags)) =
-                matches.subcommand().filter(|(name, _)| BOTH.contains(name))
+            && let Some((name, flags)) = matches
+                .subcommand()
+                .filter(|(name, _)| MASTER_AND_AGENT.contains(name))
             && let Some(command) = program.find_subcommand(name)
         {
             for (variable, value) in &environment {
-                variables.add(command, flags, variable, clean(value))?;
+                variables.add(command, flags, variable, trim_and_unquote(value))?;
             }
         }
         Ok(variables)
@@ -215,7 +216,7 @@ impl MesosVariables {
         let applies =
             |it: &&UnsupportedSetting| it.name == name && it.commands.contains(&command.get_name());
         if let Some(setting) = UNSUPPORTED.iter().find(applies) {
-            return if value.is_empty() || switch == setting.harmless {
+            return if value.is_empty() || switch == setting.harmless_value {
                 Ok(())
             } else {
                 Err(anyhow!(
@@ -245,7 +246,7 @@ impl MesosVariables {
             (true, _) => switch,
             (false, _) => value,
         };
-        if !READ.contains(&name) {
+        if !APPLIED_VARIABLES.contains(&name) {
             self.ignored.push(variable.to_owned());
         } else if is_switch && !["true", "false"].contains(&value) {
             bail!("{variable} is '{value}'; set it to true or false");
@@ -346,12 +347,14 @@ mod tests {
     #[test]
     fn every_variable_that_is_read_has_its_flag() {
         let program = crate::Program::command();
-        let commands = BOTH.iter().filter_map(|name| program.find_subcommand(name));
+        let commands = MASTER_AND_AGENT
+            .iter()
+            .filter_map(|name| program.find_subcommand(name));
         let flags: Vec<_> = commands
             .flat_map(Command::get_arguments)
             .map(Arg::get_id)
             .collect();
-        for name in READ {
+        for name in APPLIED_VARIABLES {
             assert!(flags.iter().any(|flag| *flag == name), "{name}");
         }
     }

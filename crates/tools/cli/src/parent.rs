@@ -22,7 +22,10 @@ pub(crate) struct ParentFlags {
 impl ParentFlags {
     /// If the flag is set, waits in a thread for the end of standard input; then calls `cleanup` and kills the
     /// process.
-    pub(crate) fn watch(&self, cleanup: impl FnOnce() + Send + 'static) -> anyhow::Result<()> {
+    pub(crate) fn exit_with_parent(
+        &self,
+        cleanup: impl FnOnce() + Send + 'static,
+    ) -> anyhow::Result<()> {
         if !self.stop_with_stdin {
             return Ok(());
         }

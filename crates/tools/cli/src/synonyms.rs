@@ -31,7 +31,7 @@ const PLURALS: [&str; 19] = [
 const PROCESS_NOUNS: [(&str, &str); 2] = [("agent", "agents"), ("master", "members")];
 
 /// The plural of a singular noun, and the singular of a plural one.
-fn other_number(name: &str) -> Option<&'static str> {
+fn singular_or_plural(name: &str) -> Option<&'static str> {
     PLURALS.into_iter().find_map(|plural| {
         let singular = plural.strip_suffix('s')?;
         if name == singular {
@@ -44,7 +44,7 @@ fn other_number(name: &str) -> Option<&'static str> {
     })
 }
 
-fn other_words(name: &str) -> &'static [&'static str] {
+fn hidden_aliases(name: &str) -> &'static [&'static str] {
     match name {
         "service" => &["app", "apps"],
         "members" => &["masters"],
@@ -59,11 +59,11 @@ fn other_words(name: &str) -> &'static [&'static str] {
 
 /// Adds the synonyms to a command and to all below it.
 pub(crate) fn with_synonyms(mut command: Command) -> Command {
-    if let Some(alias) = other_number(command.get_name()) {
+    if let Some(alias) = singular_or_plural(command.get_name()) {
         // Shells complete only behind visible aliases.
         command = command.visible_alias(alias);
     }
-    let aliases = other_words(command.get_name());
+    let aliases = hidden_aliases(command.get_name());
     with_wait_flag(command.aliases(aliases)).mut_subcommands(with_synonyms)
 }
 

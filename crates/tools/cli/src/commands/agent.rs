@@ -27,7 +27,7 @@ pub(crate) fn run(
     let work_dir = flags.agent.work_dir.clone();
     flags
         .parent
-        .watch(move || regency_local::destroy_tasks(&work_dir))?;
+        .exit_with_parent(move || regency_local::destroy_tasks(&work_dir))?;
     super::run_component("agent", logs, variables, regency_agent::run(flags.agent))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::QueryFlags;
 use super::execute::{block_on, print};
-use super::table::lines;
+use super::table::unwrapped_table;
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -30,16 +30,16 @@ pub(crate) struct Flags {
 /// The audit logs of all masters, merged; also the form of `--json`.
 #[derive(Debug, Default, Serialize)]
 struct MergedAudit {
-    records: Vec<Record>,
+    records: Vec<CommittedChange>,
     refusals: Vec<Refusal>,
 }
 
 #[derive(Debug, Serialize)]
-struct Record {
+struct CommittedChange {
     index: u64,
     time_ms: u64,
     #[serde(flatten)]
-    request: Request,
+    request: AuditedRequest,
 }
 
 #[derive(Debug, Serialize)]
@@ -47,14 +47,14 @@ struct Refusal {
     /// The master that counted it.
     master: String,
     #[serde(flatten)]
-    request: Request,
+    request: AuditedRequest,
     count: u64,
     /// False if the requests were carried out anyway, because of `--authorization=report`.
     enforced: bool,
 }
 
 #[derive(Debug, Serialize)]
-struct Request {
+struct AuditedRequest {
     principal: Option<String>,
     action: String,
     object: String,
@@ -82,7 +82,7 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
             "warning: of a peer cluster, only the refusals of one master are shown"
         )?;
         return Ok(MergedAudit {
-            records: records.into_iter().map(Record::from).collect(),
+            records: records.into_iter().map(CommittedChange::from).collect(),
             refusals: refusals
                 .into_iter()
                 .map(|it| Refusal::new(peer, it))
@@ -108,11 +108,11 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
     });
     let mut merged_audit = MergedAudit::default();
     let mut failures = Vec::new();
-    let last_index = |records: &[Record]| records.iter().map(|record| record.index).max();
+    let last_index = |records: &[CommittedChange]| records.iter().map(|record| record.index).max();
     for (master, response) in masters.iter().zip(join_all(requests).await) {
         match response {
             Ok(AuditLog { records, refusals }) => {
-                let records: Vec<_> = records.into_iter().map(Record::from).collect();
+                let records: Vec<_> = records.into_iter().map(CommittedChange::from).collect();
                 if last_index(&records) > last_index(&merged_audit.records) {
                     merged_audit.records = records;
                 }
@@ -163,7 +163,7 @@ fn text(audit: &MergedAudit) -> String {
             object,
         ]
     });
-    let records = lines(["index", "time", "principal", "action", "object"], records);
+    let records = unwrapped_table(["index", "time", "principal", "action", "object"], records);
     if audit.refusals.is_empty() {
         return records;
     }
@@ -191,15 +191,15 @@ fn text(audit: &MergedAudit) -> String {
         "action",
         "object",
     ];
-    format!("{records}\n\n{}", lines(header, refusals))
+    format!("{records}\n\n{}", unwrapped_table(header, refusals))
 }
 
-impl From<AuditRecord> for Record {
+impl From<AuditRecord> for CommittedChange {
     fn from(record: AuditRecord) -> Self {
         Self {
             index: record.index,
             time_ms: record.time_ms,
-            request: Request {
+            request: AuditedRequest {
                 principal: record.principal,
                 action: record.action,
                 object: record.object,
@@ -212,7 +212,7 @@ impl Refusal {
     fn new(master: &str, refusal: audit::Refusal) -> Self {
         Self {
             master: master.to_owned(),
-            request: Request {
+            request: AuditedRequest {
                 principal: refusal.principal,
                 action: refusal.action,
                 object: refusal.object,
@@ -223,7 +223,7 @@ impl Refusal {
     }
 }
 
-impl Request {
+impl AuditedRequest {
     /// The principal, action and object as table cells. Clients choose these texts, so control characters are escaped:
     /// they could forge lines or steer the terminal.
     fn cells(&self) -> [String; 3] {
@@ -250,7 +250,11 @@ mod tests {
             [{"index": 7, "time_ms": 1000, "principal": null, "action": "kill", "object": "a\n8 \u001b[2J"}]}"#;
         let audit: AuditLog = serde_json::from_str(audit).unwrap();
         let text = text(&MergedAudit {
-            records: audit.records.into_iter().map(Record::from).collect(),
+            records: audit
+                .records
+                .into_iter()
+                .map(CommittedChange::from)
+                .collect(),
             refusals: Vec::new(),
         });
         assert_eq!(text.lines().count(), 2, "{text}");

@@ -69,7 +69,7 @@ impl ConnectionFlags {
         let credentials = match (&self.token_file, &self.credential) {
             (None, None) => return Ok(http),
             (Some(file), None) => {
-                token(file).with_context(|| format!("--token-file {}", file.display()))?
+                read_token(file).with_context(|| format!("--token-file {}", file.display()))?
             }
             (None, Some(file)) => {
                 ensure!(
@@ -77,7 +77,7 @@ impl ConnectionFlags {
                     "--credential takes a file, not the JSON itself"
                 );
                 let path = Path::new(file.strip_prefix("file://").unwrap_or(file));
-                credential(path).with_context(|| format!("--credential {file}"))?
+                read_credential(path).with_context(|| format!("--credential {file}"))?
             }
             (Some(_), Some(_)) => anyhow::bail!(
                 "both --token-file and --credential are given (or their variables); choose one"
@@ -104,11 +104,11 @@ impl ConnectionFlags {
     }
 }
 
-fn token(file: &Path) -> anyhow::Result<Credentials> {
+fn read_token(file: &Path) -> anyhow::Result<Credentials> {
     Ok(Credentials::bearer(text::read_file(file)?.trim())?)
 }
 
-fn credential(file: &Path) -> anyhow::Result<Credentials> {
+fn read_credential(file: &Path) -> anyhow::Result<Credentials> {
     const EXPECTED: &str = r#"expected {"principal": "…", "secret": "…"}"#;
     // It is not parsed into a struct, because serde's type errors repeat the value, which may be the secret.
     let json: Value = serde_json::from_str(&text::read_file(file)?)

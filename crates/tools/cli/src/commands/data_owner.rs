@@ -75,7 +75,7 @@ impl DataOwner {
     }
 
     /// Makes a change in a data directory. Root then gives its files there to this owner, also after a failure.
-    pub(super) fn change<T, E: Into<anyhow::Error>>(
+    pub(super) fn change_then_chown<T, E: Into<anyhow::Error>>(
         self,
         dir: &Path,
         change: impl FnOnce() -> Result<T, E>,
@@ -83,7 +83,7 @@ impl DataOwner {
         let foreign =
             foreign_entries(dir).with_context(|| format!("cannot list {}", dir.display()))?;
         let result = change().map_err(Into::<anyhow::Error>::into);
-        match (result, self.take_over(dir, &foreign)) {
+        match (result, self.chown_if_root_except(dir, &foreign)) {
             (result, Ok(())) => result,
             (Ok(_), Err(error)) => Err(error.context("the change was made")),
             (Err(first), Err(second)) => Err(second.context(format!("{first:#}"))),
@@ -91,7 +91,11 @@ impl DataOwner {
     }
 
     /// If the caller is root, gives a data directory to this owner, except for the `foreign` entries.
-    pub(super) fn take_over(self, dir: &Path, foreign: &[OsString]) -> anyhow::Result<()> {
+    pub(super) fn chown_if_root_except(
+        self,
+        dir: &Path,
+        foreign: &[OsString],
+    ) -> anyhow::Result<()> {
         if !Uid::effective().is_root() || self.uid == 0 || !dir.join(IDENTITY).exists() {
             return Ok(());
         }
@@ -175,7 +179,7 @@ mod tests {
         let owner = DataOwner::from_dir(&dir).unwrap();
         fs::create_dir(&dir).unwrap();
         fs::write(dir.join("agent.key"), "").unwrap();
-        let result = owner.change(&dir, || {
+        let result = owner.change_then_chown(&dir, || {
             fs::create_dir_all(dir.join("log.new"))?;
             for name in ["identity", "log.new/db", "marker"] {
                 fs::write(dir.join(name), "")?;

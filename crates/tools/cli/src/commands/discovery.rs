@@ -19,7 +19,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Flags {
     /// Addresses of all masters, as comma-separated `HOST:HTTP_PORT`. Only these are followed.
-    #[arg(long, required = true, value_name = "LIST", value_delimiter = ',', value_parser = super::master, env = "REGENCY_MASTERS")]
+    #[arg(long, required = true, value_name = "LIST", value_delimiter = ',', value_parser = super::parse_master_address, env = "REGENCY_MASTERS")]
     masters: Vec<String>,
     #[command(flatten)]
     discovery: DiscoveryFlags,
@@ -33,7 +33,7 @@ pub(crate) struct Flags {
 pub(crate) fn run(flags: Flags, logs: &LogFlags) -> anyhow::Result<ExitCode> {
     regency_telemetry::init_tracing(logs.log_format, &logs.log_filter)?;
     let inherited = InheritedSockets::take();
-    flags.parent.watch(|| {})?;
+    flags.parent.exit_with_parent(|| {})?;
     regency_telemetry::install_metrics()?;
     super::version::BUILD.export("discovery");
     let addresses = flags.connection.addresses(&flags.masters)?;

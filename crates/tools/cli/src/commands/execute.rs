@@ -28,7 +28,7 @@ pub(super) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
 }
 
 /// Prints one line of progress or a warning to standard error.
-pub(super) fn note(text: impl AsRef<str>) -> std::io::Result<()> {
+pub(super) fn print_to_stderr(text: impl AsRef<str>) -> std::io::Result<()> {
     writeln!(std::io::stderr(), "{}", printable(text.as_ref()))
 }
 

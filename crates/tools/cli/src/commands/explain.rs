@@ -10,7 +10,7 @@ use regency_api::explain::{ExplainQuery, Explanation};
 use regency_telemetry::printable;
 
 use super::QueryFlags;
-use super::clusters::suggest;
+use super::clusters::with_cluster_flag;
 use super::execute::{block_on, print};
 use super::table::table;
 
@@ -26,7 +26,7 @@ enum Subject {
     /// Explain why the runs of a job wait: for a pool, a claim, a price, a budget or agents.
     Job {
         /// Id of the job.
-        #[arg(value_parser = super::job::job_id)]
+        #[arg(value_parser = super::job::parse_job_id)]
         job: String,
         #[command(flatten)]
         common: QueryFlags,
@@ -89,7 +89,7 @@ async fn explain(subject: Subject) -> anyhow::Result<()> {
     if common.json {
         return print(explanation.json);
     }
-    print(suggest(render(&explanation.body).trim_end()))
+    print(with_cluster_flag(render(&explanation.body).trim_end()))
 }
 
 /// Appends a line with the summary, and one with the advice if there is any.

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::QueryFlags;
 use super::execute::{block_on, print};
-use super::table::lines;
+use super::table::unwrapped_table;
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -36,7 +36,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             return print("no frameworks");
         }
         let header = ["name", "state", "running", "cpus", "mem", "id"];
-        print(lines(header, frameworks.into_iter().map(row)))
+        print(unwrapped_table(header, frameworks.into_iter().map(row)))
     })
 }
 

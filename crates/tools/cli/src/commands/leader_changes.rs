@@ -6,7 +6,7 @@ use regency_api::leader_history::{LeaderChange, LeaderHistory, MasterName};
 
 use super::QueryFlags;
 use super::execute::print;
-use super::table::lines;
+use super::table::unwrapped_table;
 
 /// Prints all changes that the masters remember; any master knows them.
 pub(super) async fn list(common: &QueryFlags) -> anyhow::Result<()> {
@@ -45,7 +45,7 @@ fn table(changes: &[LeaderChange]) -> String {
             None => format!("{returned} of {expected}"),
         };
         [
-            time(change.since_ms),
+            format_time(change.since_ms),
             change.term.to_string(),
             change
                 .from
@@ -60,7 +60,7 @@ fn table(changes: &[LeaderChange]) -> String {
             agents,
         ]
     });
-    lines(header, rows)
+    unwrapped_table(header, rows)
 }
 
 fn master_label(master: &MasterName) -> String {
@@ -72,10 +72,10 @@ fn master_label(master: &MasterName) -> String {
 }
 
 /// A suffix for the leader's row: since when the leader of `term` leads, and how it took over.
-pub(super) fn current_leader(history: &LeaderHistory, term: u64) -> String {
+pub(super) fn takeover_suffix(history: &LeaderHistory, term: u64) -> String {
     let since = history
         .leader_since_ms
-        .map(|ms| format!(", since {}", time(ms)));
+        .map(|ms| format!(", since {}", format_time(ms)));
     let newest = history.leader_changes.first();
     // A change is recorded after the wait for the agents, so the newest may be of an earlier term.
     let change = newest.filter(|change| change.term == term);
@@ -125,7 +125,7 @@ fn describe(change: &LeaderChange) -> String {
 }
 
 /// A time on the masters' clocks, in UTC.
-fn time(since_1970_ms: u64) -> String {
+fn format_time(since_1970_ms: u64) -> String {
     let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(since_1970_ms));
     time.map_or_else(
         || since_1970_ms.to_string(),
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_summary_has_start_reason_and_duration() {
-        let text = current_leader(&history(&change()), 7);
+        let text = takeover_suffix(&history(&change()), 7);
         assert_eq!(
             text,
             ", since 2026-11-20T06:28:51Z; took over from master 1 (connection lost): back to writes \
@@ -163,11 +163,11 @@ mod tests {
         );
         // The present leader has not written its own yet.
         assert_eq!(
-            current_leader(&history(&change()), 8),
+            takeover_suffix(&history(&change()), 8),
             ", since 2026-11-20T06:28:51Z"
         );
         assert_eq!(
-            current_leader(&LeaderHistory::default(), 0),
+            takeover_suffix(&LeaderHistory::default(), 0),
             "",
             "an older master"
         );
@@ -179,13 +179,13 @@ mod tests {
         missing["stages"] = json!({"first_commit_ms": 3});
         missing["agents_returned"] = json!(1);
         missing["reason"] = json!("something_newer");
-        let text = current_leader(&history(&missing), 7);
+        let text = takeover_suffix(&history(&missing), 7);
         let expect = "took over from master 1 (something newer): 1 of 2 agents came back";
         assert!(text.ends_with(expect), "{text}");
         missing["from"] = Value::Null;
         missing["agents_expected"] = json!(0);
         missing["agents_returned"] = json!(0);
-        let text = current_leader(&history(&missing), 7);
+        let text = takeover_suffix(&history(&missing), 7);
         assert!(text.ends_with("; something newer"), "{text}");
     }
 

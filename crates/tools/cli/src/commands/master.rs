@@ -23,7 +23,7 @@ pub(crate) fn run(
     logs: &LogFlags,
     variables: &MesosVariables,
 ) -> anyhow::Result<ExitCode> {
-    flags.parent.watch(|| {})?;
+    flags.parent.exit_with_parent(|| {})?;
     #[cfg(debug_assertions)]
     if regency_master::failpoint::BUILT {
         regency_master::failpoint::enable(&flags.master.data_dir);

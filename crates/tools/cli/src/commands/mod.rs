@@ -67,7 +67,7 @@ pub(crate) struct ClusterFlags {
         long,
         value_name = "LIST",
         value_delimiter = ',',
-        value_parser = master,
+        value_parser = parse_master_address,
         default_value = DEFAULT_MASTER,
         env = "REGENCY_MASTERS"
     )]
@@ -94,7 +94,7 @@ impl ClusterFlags {
         }
     }
 
-    fn has_several(&self) -> bool {
+    fn names_several_clusters(&self) -> bool {
         self.cluster_names.len() > 1
     }
 
@@ -130,7 +130,7 @@ pub(crate) struct QueryFlags {
 }
 
 /// A time in whole seconds, rounded up.
-fn seconds(text: &str) -> anyhow::Result<u32> {
+fn parse_seconds(text: &str) -> anyhow::Result<u32> {
     humantime::parse_duration(text)?
         .as_millis()
         .div_ceil(1000)
@@ -139,7 +139,7 @@ fn seconds(text: &str) -> anyhow::Result<u32> {
 }
 
 /// One master of a list, which may have empty entries from extra commas.
-fn master(text: &str) -> anyhow::Result<String> {
+fn parse_master_address(text: &str) -> anyhow::Result<String> {
     // An address is accepted with or without TLS, because whether its scheme fits is known only with all flags.
     let without_tls = address::for_client(text, false);
     let with_tls = || address::for_client(text, true);

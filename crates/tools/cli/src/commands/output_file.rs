@@ -91,7 +91,7 @@ impl OutputFile {
     }
 
     /// Prints a summary where it does not mix with the content.
-    pub(super) fn report(&self, text: &str) -> anyhow::Result<()> {
+    pub(super) fn print_summary(&self, text: &str) -> anyhow::Result<()> {
         match self {
             Self::New(_) => print(text),
             Self::Pipe(_) | Self::Stdout => Ok(writeln!(

@@ -10,7 +10,7 @@ use regency_workload::preview::text_diff;
 use serde_json::{Value, json};
 
 use super::QueryFlags;
-use super::clusters::suggest;
+use super::clusters::with_cluster_flag;
 use super::execute::print;
 
 /// Prints a plan. It is an error if a part of it does not fit.
@@ -60,16 +60,19 @@ fn describe(plan: &ChangePlan) -> String {
     let was_room_checked =
         plan.action != "remove" && !plan.warnings.iter().any(|it| it == UNTRIED_WARNING);
     if let Some(obstacle) = &plan.obstacle {
-        effects.push(format!("DOES NOT FIT: {}", printable(&suggest(obstacle))));
+        effects.push(format!(
+            "DOES NOT FIT: {}",
+            printable(&with_cluster_flag(obstacle))
+        ));
     } else if was_room_checked {
         effects.push("fits".to_owned());
     }
     let warnings = plan
         .warnings
         .iter()
-        .map(|it| format!("warning: {}", printable(&suggest(it))));
+        .map(|it| format!("warning: {}", printable(&with_cluster_flag(it))));
     // Gates are what the deployment would wait for: a `beforeDeploy` job, or the pause at a canary.
-    let gates = plan.gates.iter().map(|it| suggest(printable(it)));
+    let gates = plan.gates.iter().map(|it| with_cluster_flag(printable(it)));
     let remarks: String = gates
         .chain(volume_effects(plan))
         .chain(warnings)
@@ -79,7 +82,7 @@ fn describe(plan: &ChangePlan) -> String {
         "{} {}{}\n  {}{remarks}",
         plan.action,
         plan.id,
-        fields(&plan.fields),
+        describe_field_changes(&plan.fields),
         effects.join("; ")
     )
 }
@@ -98,11 +101,11 @@ pub(super) fn volume_effects(plan: &ChangePlan) -> impl Iterator<Item = String> 
     })
 }
 
-fn fields(changes: &[FieldChange]) -> String {
-    changes.iter().map(field).collect()
+fn describe_field_changes(changes: &[FieldChange]) -> String {
+    changes.iter().map(describe_field_change).collect()
 }
 
-fn field(change: &FieldChange) -> String {
+fn describe_field_change(change: &FieldChange) -> String {
     let path = printable(&change.path);
     let (sign, values) = match (&change.before, &change.after) {
         (Value::Null, after) => ('+', after.to_string()),
@@ -146,7 +149,7 @@ pub(super) fn history(list: &VersionList) -> String {
             version.name(),
             version.version,
             printable(version.author.as_deref().unwrap_or("anonymous")),
-            fields(version.fields.as_deref().unwrap_or_default())
+            describe_field_changes(version.fields.as_deref().unwrap_or_default())
         )
     });
     versions.collect::<Vec<_>>().join("\n")

@@ -80,22 +80,22 @@ pub(crate) fn run(command: RaftCommand) -> anyhow::Result<ExitCode> {
                 if log_entry.index < flags.from {
                     return Ok(());
                 }
-                writeln!(out, "{}", entry(&log_entry, flags.details))
+                writeln!(out, "{}", entry_json(&log_entry, flags.details))
             })
         }
         RaftCommand::State(flags) => {
             let data = DataDir::open(&flags.data_dir)?;
             let snapshots = data.snapshots()?;
             let members = data.members(&snapshots)?;
-            let mut object = state(data.facts());
-            object["membership"] = members.as_ref().map(membership).into();
-            object["snapshots"] = snapshots.iter().map(snapshot).collect();
+            let mut object = state_json(data.facts());
+            object["membership"] = members.as_ref().map(membership_json).into();
+            object["snapshots"] = snapshots.iter().map(snapshot_json).collect();
             writeln!(out, "{object}")
         }
         RaftCommand::Convert(flags) => {
             let dir = &flags.data_dir;
             let change = DataOwner::from_dir(dir)?
-                .change(dir, || change_engine(dir, flags.to, flags.keep_old))?;
+                .change_then_chown(dir, || change_engine(dir, flags.to, flags.keep_old))?;
             if flags.json {
                 writeln!(out, "{}", conversion_json(&change))
             } else {
@@ -111,7 +111,7 @@ pub(crate) fn run(command: RaftCommand) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn entry(entry: &LogEntry, detailed: bool) -> Value {
+fn entry_json(entry: &LogEntry, detailed: bool) -> Value {
     let mut object = match &entry.content {
         LogContent::Blank => json!({"kind": "blank"}),
         LogContent::Membership { voters } => json!({"kind": "membership", "voters": voters}),
@@ -143,7 +143,7 @@ fn entry(entry: &LogEntry, detailed: bool) -> Value {
     object
 }
 
-fn state(summary: &DataDirSummary) -> Value {
+fn state_json(summary: &DataDirSummary) -> Value {
     let position = |position: Option<(u64, u64)>| {
         position.map(|(term, index)| json!({"term": term, "index": index}))
     };
@@ -165,7 +165,7 @@ fn state(summary: &DataDirSummary) -> Value {
     })
 }
 
-fn membership(membership: &KnownMembers) -> Value {
+fn membership_json(membership: &KnownMembers) -> Value {
     json!({
         "index": membership.index,
         "joint": membership.joint,
@@ -173,7 +173,7 @@ fn membership(membership: &KnownMembers) -> Value {
     })
 }
 
-fn snapshot(snapshot: &StoredSnapshot) -> Value {
+fn snapshot_json(snapshot: &StoredSnapshot) -> Value {
     let mut object = match &snapshot.facts {
         Ok(summary) => show::json(summary),
         Err(error) => json!({"unreadable": error.to_string()}),
@@ -265,13 +265,13 @@ mod tests {
                 wall_ms: 6,
             },
         };
-        let object = entry(&of, false);
+        let object = entry_json(&of, false);
         let expected = json!({
             "index": 7, "term": 2, "bytes": 30, "kind": "proposal",
             "command": "register_agent", "proposed_at_ms": 5, "wall_ms": 6,
         });
         assert_eq!(object, expected);
-        let object = entry(&of, true);
+        let object = entry_json(&of, true);
         assert_eq!(object["details"], "RegisterAgent(\n)");
         assert!(!object.to_string().contains('\n'));
     }

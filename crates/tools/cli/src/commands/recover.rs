@@ -57,9 +57,9 @@ pub(crate) struct Flags {
 
 /// Runs the command; nothing but its result is printed.
 pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
-    let Report { text, object } = match flags.skip_index {
+    let CommandOutput { text, object } = match flags.skip_index {
         Some(index) => skip_entry(flags, index)?,
-        None => recover_alone(flags)?,
+        None => recover_as_only_member(flags)?,
     };
     let mut out = std::io::stdout();
     if flags.json {
@@ -71,13 +71,13 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
 }
 
 /// The result of the command in both output formats.
-struct Report {
+struct CommandOutput {
     text: String,
     object: Value,
 }
 
 /// Previews or carries out the recovery that makes this master the only member of a new cluster.
-fn recover_alone(flags: &Flags) -> anyhow::Result<Report> {
+fn recover_as_only_member(flags: &Flags) -> anyhow::Result<CommandOutput> {
     let dir = &flags.data_dir;
     let recovery = match Recovery::plan(dir) {
         // The directory is marked with an interrupted recovery, which can only be finished.
@@ -91,7 +91,9 @@ fn recover_alone(flags: &Flags) -> anyhow::Result<Report> {
                     dir.display()
                 );
             }
-            return match DataOwner::from_dir(dir)?.change(dir, || recover::finish(dir))? {
+            return match DataOwner::from_dir(dir)?
+                .change_then_chown(dir, || recover::finish(dir))?
+            {
                 Some(recovered) => Ok(recovery_result(dir, &recovered, json!({}))),
                 None => bail!("{} has no interrupted recovery", dir.display()),
             };
@@ -101,7 +103,7 @@ fn recover_alone(flags: &Flags) -> anyhow::Result<Report> {
     let plan = recovery.facts().clone();
     let object = plan_json(&plan);
     if flags.drop.is_empty() {
-        return Ok(Report {
+        return Ok(CommandOutput {
             text: plan_text(dir, &plan),
             object,
         });
@@ -112,16 +114,16 @@ fn recover_alone(flags: &Flags) -> anyhow::Result<Report> {
         bail!(
             "--drop {} does not match the members to drop: {}; run the command without --drop \
              first",
-            ids(&confirmation),
-            ids(&members)
+            join_ids(&confirmation),
+            join_ids(&members)
         );
     }
     let recovered = DataOwner::from_dir(dir)?
-        .change(dir, || recovery.run(&RandomIds, env!("CARGO_PKG_VERSION")))?;
+        .change_then_chown(dir, || recovery.run(&RandomIds, env!("CARGO_PKG_VERSION")))?;
     Ok(recovery_result(dir, &recovered, object))
 }
 
-fn recovery_result(dir: &Path, recovered: &RecoveryOutcome, mut object: Value) -> Report {
+fn recovery_result(dir: &Path, recovered: &RecoveryOutcome, mut object: Value) -> CommandOutput {
     object["done"] = true.into();
     object["new_cluster_id"] = recovered.cluster.to_string().into();
     object["kept"] = recovered.kept.display().to_string().into();
@@ -134,10 +136,10 @@ fn recovery_result(dir: &Path, recovered: &RecoveryOutcome, mut object: Value) -
         recovered.cluster,
         recovered.kept.display(),
     );
-    Report { text, object }
+    CommandOutput { text, object }
 }
 
-fn ids(ids: &BTreeSet<u64>) -> String {
+fn join_ids(ids: &BTreeSet<u64>) -> String {
     let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
     ids.join(",")
 }
@@ -213,17 +215,17 @@ fn plan_text(dir: &Path, plan: &RecoveryPlan) -> String {
          The dropped masters must never run again: together they would still be the old cluster.\n\
          To recover: regency recover --data-dir {} --drop {}",
         dir.display(),
-        ids(&dropped)
+        join_ids(&dropped)
     );
     text
 }
 
-fn skip_entry(flags: &Flags, index: u64) -> anyhow::Result<Report> {
+fn skip_entry(flags: &Flags, index: u64) -> anyhow::Result<CommandOutput> {
     let plan = skip::plan(&flags.data_dir, index)?;
     let digest = format!("{:032x}", plan.digest);
     let Some(confirmation) = &flags.confirm else {
         let is_done = false;
-        return Ok(Report {
+        return Ok(CommandOutput {
             text: skip_text(&flags.data_dir, &plan),
             object: skip_json(&plan, is_done),
         });
@@ -236,14 +238,15 @@ fn skip_entry(flags: &Flags, index: u64) -> anyhow::Result<Report> {
         );
     }
     let dir = &flags.data_dir;
-    let plan = DataOwner::from_dir(dir)?.change(dir, || skip::run(dir, index, plan.digest))?;
+    let plan =
+        DataOwner::from_dir(dir)?.change_then_chown(dir, || skip::run(dir, index, plan.digest))?;
     let text = format!(
         "This master skips entry {index} from its next start on.\n\
          Run the same command on all masters before any of them starts, with --confirm {}.",
         &digest[..CONFIRM_DIGITS]
     );
     let is_done = true;
-    Ok(Report {
+    Ok(CommandOutput {
         text,
         object: skip_json(&plan, is_done),
     })

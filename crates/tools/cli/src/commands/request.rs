@@ -16,7 +16,7 @@ use super::definitions::readable_error;
 use super::execute::print;
 
 /// The path of one thing below a route.
-pub(super) fn below(route: &str, name: &str) -> anyhow::Result<String> {
+pub(super) fn path_below(route: &str, name: &str) -> anyhow::Result<String> {
     ensure!(!name.is_empty(), "the name is empty");
     Ok(format!(
         "{route}/{}",
@@ -52,7 +52,7 @@ pub(super) async fn get_frameworks(client: &OperatorClient) -> anyhow::Result<Ge
 }
 
 /// Sends a request, and prints its response.
-pub(super) async fn show<T: Serialize + DeserializeOwned>(
+pub(super) async fn send_and_print<T: Serialize + DeserializeOwned>(
     common: &QueryFlags,
     method: Method,
     path: &str,

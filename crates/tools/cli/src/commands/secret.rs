@@ -13,8 +13,8 @@ use serde_json::json;
 use super::QueryFlags;
 use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on, print};
-use super::job::time;
-use super::request::{below, show};
+use super::job::format_time;
+use super::request::{path_below, send_and_print};
 use super::table::table;
 use super::terminal::TerminalMode;
 
@@ -60,7 +60,7 @@ pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
         match command {
             SecretCommand::Set { name, raw, common } => {
                 let input = if io::stdin().is_terminal() {
-                    prompt().await?
+                    prompt_without_echo().await?
                 } else {
                     read_input()?
                 };
@@ -82,16 +82,18 @@ pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
                 let body = json!(SecretValue {
                     data: BASE64_STANDARD.encode(value)
                 });
-                show(
+                send_and_print(
                     &common,
                     Method::PUT,
-                    &below(SECRETS, &name)?,
+                    &path_below(SECRETS, &name)?,
                     Some(body),
-                    |list| confirmation(list, value.len()),
+                    |list| describe_stored(list, value.len()),
                 )
                 .await
             }
-            SecretCommand::List(common) => show(&common, Method::GET, SECRETS, None, report).await,
+            SecretCommand::List(common) => {
+                send_and_print(&common, Method::GET, SECRETS, None, report).await
+            }
             SecretCommand::Remove {
                 name,
                 force,
@@ -99,10 +101,10 @@ pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
                 common,
             } => {
                 confirmation.confirm(&format!("Remove the secret {name}, with its value?"))?;
-                show(
+                send_and_print(
                     &common,
                     Method::DELETE,
-                    &format!("{}?force={force}", below(SECRETS, &name)?),
+                    &format!("{}?force={force}", path_below(SECRETS, &name)?),
                     None,
                     |_: &SecretList| format!("removed secret {name}"),
                 )
@@ -110,7 +112,7 @@ pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
             }
             SecretCommand::Keygen => print(BASE64_STANDARD.encode(rand::random::<[u8; 32]>())),
             SecretCommand::Reencrypt(common) => {
-                show(&common, Method::POST, REENCRYPT_SECRETS, None, report).await
+                send_and_print(&common, Method::POST, REENCRYPT_SECRETS, None, report).await
             }
         }
     })
@@ -129,7 +131,7 @@ fn read_input() -> anyhow::Result<Vec<u8>> {
     Ok(input)
 }
 
-async fn prompt() -> anyhow::Result<Vec<u8>> {
+async fn prompt_without_echo() -> anyhow::Result<Vec<u8>> {
     let _hidden = TerminalMode::without_echo()?;
     let (sender, line) = tokio::sync::oneshot::channel();
     write!(io::stderr(), "value (one line, not shown): ")?;
@@ -174,7 +176,7 @@ fn without_line_end(input: &[u8]) -> &[u8] {
         .map_or(input, str::as_bytes)
 }
 
-fn confirmation(list: &SecretList, n_bytes: usize) -> String {
+fn describe_stored(list: &SecretList, n_bytes: usize) -> String {
     let lines = list.secrets.iter().map(|it| match it.used_by.join(", ").as_str() {
         "" => format!("stored secret {}, {n_bytes} bytes", it.name),
         users => format!("stored secret {}, {n_bytes} bytes; running tasks of {users} get it when they are restarted", it.name),
@@ -191,7 +193,7 @@ fn report(list: &SecretList) -> String {
         };
         [
             it.name.clone(),
-            time(it.updated_ms),
+            format_time(it.updated_ms),
             it.author.clone().unwrap_or_default(),
             key,
             it.used_by.join(", "),

@@ -19,7 +19,7 @@ const PEERS_LISTED_MAX: usize = 8;
 
 /// The `security` in the status of a master, if it responded.
 #[derive(Debug, Default, Deserialize, Serialize)]
-pub(super) struct Security {
+pub(super) struct MasterSecurity {
     #[serde(flatten)]
     status: status::Security<regency_tls::Status>,
     /// The error, if the master's status could not be read.
@@ -28,7 +28,7 @@ pub(super) struct Security {
 }
 
 /// The security status of each master, by node id.
-pub(super) type SecurityByMaster = BTreeMap<u64, Security>;
+pub(super) type SecurityByMaster = BTreeMap<u64, MasterSecurity>;
 
 /// Queries all members concurrently. Empty for a peer cluster (`--cluster`), whose masters cannot be called directly.
 pub(super) async fn collect(operator: &OperatorClient, members: &[Member]) -> SecurityByMaster {
@@ -36,9 +36,9 @@ pub(super) async fn collect(operator: &OperatorClient, members: &[Member]) -> Se
         return SecurityByMaster::new();
     }
     let requests = members.iter().map(async |member| {
-        let unknown = |error: anyhow::Error| Security {
+        let unknown = |error: anyhow::Error| MasterSecurity {
             unknown: Some(error.to_string()),
-            ..Security::default()
+            ..MasterSecurity::default()
         };
         let request = fetch_security(operator.http(), &member.http);
         let result = operator.unless_silent(&member.http, request).await;
@@ -48,13 +48,13 @@ pub(super) async fn collect(operator: &OperatorClient, members: &[Member]) -> Se
     join_all(requests).await.into_iter().collect()
 }
 
-async fn fetch_security(http: &Http, address: &str) -> anyhow::Result<Security> {
+async fn fetch_security(http: &Http, address: &str) -> anyhow::Result<MasterSecurity> {
     let response = retry_rate_limited(|| http.get(address, routes::STATUS, STATUS_TIMEOUT)).await?;
     if let Some(denial) = response.denial() {
         return Err(denial.into());
     }
     let status: Status<regency_tls::Status> = serde_json::from_slice(&response.body)?;
-    Ok(Security {
+    Ok(MasterSecurity {
         status: status.security,
         unknown: None,
     })
@@ -76,7 +76,7 @@ pub(super) fn rows(all: &SecurityByMaster, now_ms: u64) -> Vec<[String; 2]> {
     if uses_acls {
         add(
             "acls",
-            summary(all, |master| {
+            describe_setting(all, |master| {
                 master
                     .status
                     .authorization
@@ -97,14 +97,14 @@ pub(super) fn rows(all: &SecurityByMaster, now_ms: u64) -> Vec<[String; 2]> {
             ),
         );
     }
-    let digest = |master: &Security| {
+    let digest = |master: &MasterSecurity| {
         master
             .status
             .acls_digest
             .clone()
             .unwrap_or_else(|| "none".to_owned())
     };
-    let digests = grouped(all, |master| {
+    let digests = group_masters_by(all, |master| {
         master.unknown.is_none().then(|| digest(master))
     });
     if digests.len() > 1 {
@@ -112,15 +112,15 @@ pub(super) fn rows(all: &SecurityByMaster, now_ms: u64) -> Vec<[String; 2]> {
             "warning",
             format!(
                 "ACLs differ: {}; give all masters the same file [runbook acls-differ]",
-                summary(all, digest)
+                describe_setting(all, digest)
             ),
         );
     }
     let warnings = [
-        grouped(all, |master| certificate_warning(master, now_ms)),
-        grouped(all, reload_warning),
-        grouped(all, insecure_warning),
-        grouped(all, |master| {
+        group_masters_by(all, |master| certificate_warning(master, now_ms)),
+        group_masters_by(all, reload_warning),
+        group_masters_by(all, insecure_warning),
+        group_masters_by(all, |master| {
             let error = master.unknown.as_ref().filter(|_| uses_tls || uses_acls)?;
             Some(format!("TLS and ACLs unknown: {error}"))
         }),
@@ -140,11 +140,11 @@ fn tls_summary(all: &SecurityByMaster, now_ms: u64) -> String {
     });
     let first_expiry_ms = expiry_times.flatten().min().unwrap_or(0);
     let days_left = first_expiry_ms.saturating_sub(now_ms) / DAY_MS;
-    let modes = summary(all, |master| master.status.tls.mode.to_string());
+    let modes = describe_setting(all, |master| master.status.tls.mode.to_string());
     format!("{modes}; certificates of masters valid for {days_left} more days")
 }
 
-fn certificate_warning(master: &Security, now_ms: u64) -> Option<String> {
+fn certificate_warning(master: &MasterSecurity, now_ms: u64) -> Option<String> {
     let notices = master.status.tls.notices(now_ms);
     let (runbook, text) = notices
         .into_iter()
@@ -152,22 +152,22 @@ fn certificate_warning(master: &Security, now_ms: u64) -> Option<String> {
     Some(format!("{text} [runbook {runbook}]"))
 }
 
-fn reload_warning(master: &Security) -> Option<String> {
+fn reload_warning(master: &MasterSecurity) -> Option<String> {
     let reason = master.status.tls.files_invalid.as_ref()?;
     Some(format!(
         "TLS files not reloaded: {reason} [runbook file-invalid]"
     ))
 }
 
-fn insecure_warning(master: &Security) -> Option<String> {
+fn insecure_warning(master: &MasterSecurity) -> Option<String> {
     let reason = master.status.insecure.as_ref()?;
     Some(format!("insecure: {reason} [runbook insecure-listener]"))
 }
 
 /// Each value with the masters that have it, such as `("require", "masters 1, 2")`.
-fn grouped(
+fn group_masters_by(
     all: &SecurityByMaster,
-    value: impl Fn(&Security) -> Option<String>,
+    value: impl Fn(&MasterSecurity) -> Option<String>,
 ) -> Vec<(String, String)> {
     let mut groups = BTreeMap::<String, Vec<String>>::new();
     for (id, master) in all {
@@ -183,8 +183,8 @@ fn grouped(
 }
 
 /// The common value, or each value with its masters if they differ.
-fn summary(all: &SecurityByMaster, value: impl Fn(&Security) -> String) -> String {
-    let groups = grouped(all, |master| {
+fn describe_setting(all: &SecurityByMaster, value: impl Fn(&MasterSecurity) -> String) -> String {
+    let groups = group_masters_by(all, |master| {
         master.unknown.is_none().then(|| value(master))
     });
     match groups.as_slice() {

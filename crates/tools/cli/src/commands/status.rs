@@ -13,11 +13,11 @@ use regency_runtime::{Clock as _, SystemClock};
 use serde_json::Value;
 
 use super::QueryFlags;
-use super::clusters::suggest;
+use super::clusters::with_cluster_flag;
 use super::execute::{block_on, block_on_status, print};
 use super::leader_changes;
 use super::security;
-use super::table::{lines, table};
+use super::table::{table, unwrapped_table};
 
 /// Timeout of the search for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -94,7 +94,7 @@ async fn show(common: QueryFlags) -> anyhow::Result<ExitCode> {
 }
 
 /// The status of each member, requested concurrently.
-async fn statuses(operator: &OperatorClient, members: &[Member]) -> Vec<Option<Status>> {
+async fn fetch_statuses(operator: &OperatorClient, members: &[Member]) -> Vec<Option<Status>> {
     join_all(
         members
             .iter()
@@ -122,7 +122,7 @@ async fn print_leaderless(
     }
     let mut voters = members.body.members;
     voters.retain(|member| member.voter);
-    let statuses = statuses(operator, &voters).await;
+    let statuses = fetch_statuses(operator, &voters).await;
     let with_status = || voters.iter().zip(&statuses);
     let silent = with_status().filter(|(_, status)| status.is_none());
     let silent =
@@ -172,8 +172,8 @@ fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> 
     };
     let mut rows = vec![
         ["writes".to_owned(), writes.to_owned()],
-        ["leader".to_owned(), leader(health)],
-        ["masters".to_owned(), masters(health)],
+        ["leader".to_owned(), describe_leader(health)],
+        ["masters".to_owned(), describe_masters(health)],
     ];
     if let Some(attached) = counts.agents_attached {
         let n_disconnected = counts.agents_registered.saturating_sub(attached);
@@ -219,19 +219,19 @@ fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> 
     rows.extend(
         problems
             .into_iter()
-            .map(|text| ["problem".to_owned(), suggest(text)]),
+            .map(|text| ["problem".to_owned(), with_cluster_flag(text)]),
     );
     rows.extend(
         health
             .notes
             .iter()
-            .map(|text| ["note".to_owned(), suggest(text)]),
+            .map(|text| ["note".to_owned(), with_cluster_flag(text)]),
     );
     // In a pipe each problem stays on one line, for grep.
     if std::io::stdout().is_terminal() {
         table(["cluster", state], rows)
     } else {
-        lines(["cluster", state], rows)
+        unwrapped_table(["cluster", state], rows)
     }
 }
 
@@ -261,7 +261,7 @@ fn problem_texts(health: &Health, report: &ProblemReport, has_security_rows: boo
     texts
 }
 
-fn leader(health: &Health) -> String {
+fn describe_leader(health: &Health) -> String {
     let leader = health
         .membership
         .members
@@ -279,11 +279,11 @@ fn leader(health: &Health) -> String {
         leader.id,
         leader.http,
         since.unwrap_or_default(),
-        leader_changes::current_leader(&health.history, health.membership.term)
+        leader_changes::takeover_suffix(&health.history, health.membership.term)
     )
 }
 
-fn masters(health: &Health) -> String {
+fn describe_masters(health: &Health) -> String {
     let alive = health.voters_alive;
     let voters = health.voters;
     let may_fail = match health.failure_tolerance {

@@ -42,7 +42,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
                 it.container.clone(),
             ]
         };
-        print(table::lines(
+        print(table::unwrapped_table(
             ["pid", "task or executor", "container"],
             tasks.iter().map(row),
         ))?;

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::QueryFlags;
 use super::execute::block_on;
-use super::request::{below, show};
+use super::request::{path_below, send_and_print};
 use super::table::table;
 
 const NAMES: [&str; 3] = ["services", "jobs", "secrets"];
@@ -49,7 +49,9 @@ pub(crate) enum StoreCommand {
 pub(crate) fn run(command: StoreCommand) -> anyhow::Result<ExitCode> {
     block_on(async {
         match command {
-            StoreCommand::List(common) => show(&common, Method::GET, STORES, None, report).await,
+            StoreCommand::List(common) => {
+                send_and_print(&common, Method::GET, STORES, None, report).await
+            }
             StoreCommand::Set {
                 name,
                 mib,
@@ -58,20 +60,20 @@ pub(crate) fn run(command: StoreCommand) -> anyhow::Result<ExitCode> {
             } => {
                 let bytes = mib.map(|it| usize::from(it) * MIB);
                 let body = json!(StoreSettings { documents, bytes });
-                show(
+                send_and_print(
                     &common,
                     Method::PUT,
-                    &below(STORES, &name)?,
+                    &path_below(STORES, &name)?,
                     Some(body),
                     report,
                 )
                 .await
             }
             StoreCommand::Reset { name, common } => {
-                show(
+                send_and_print(
                     &common,
                     Method::DELETE,
-                    &below(STORES, &name)?,
+                    &path_below(STORES, &name)?,
                     None,
                     report,
                 )

@@ -41,15 +41,15 @@ pub(super) fn table_with_ids<const N: usize>(
 }
 
 /// Like [`table`], but without wrapping: one line per row, for grep and awk.
-pub(super) fn lines<const N: usize>(
+pub(super) fn unwrapped_table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
     build(ContentArrangement::Disabled, header, rows).trim_fmt()
 }
 
-/// Like [`lines`], for a number of columns that varies.
-pub(super) fn variable_lines(
+/// Like [`unwrapped_table`], for a number of columns that varies.
+pub(super) fn unwrapped_table_of_vecs(
     header: Vec<&str>,
     rows: impl IntoIterator<Item = Vec<String>>,
 ) -> String {

@@ -86,7 +86,7 @@ pub(crate) fn run(command: TlsCommand) -> anyhow::Result<ExitCode> {
                 authority.bundle().display()
             ))?;
         }
-        TlsCommand::Cert(flags) => certificate(flags)?,
+        TlsCommand::Cert(flags) => issue_certificate(flags)?,
         TlsCommand::Revoke { certificate, dir } => {
             let authority = Authority::at(&dir);
             let identity = authority.revoke(&certificate)?;
@@ -100,7 +100,7 @@ pub(crate) fn run(command: TlsCommand) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn certificate(flags: CertFlags) -> anyhow::Result<()> {
+fn issue_certificate(flags: CertFlags) -> anyhow::Result<()> {
     let identity = (flags.master.map(Identity::Master))
         .or(flags.agent.map(Identity::Agent))
         .or(flags.client.map(Identity::Client))

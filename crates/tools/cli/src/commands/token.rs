@@ -9,10 +9,10 @@ use regency_api::tokens::{CallerIdentity, CreatedToken, TokenList, TokenRequest,
 use serde_json::json;
 
 use super::execute::{block_on, print};
-use super::job::time;
-use super::request::{below, send, show};
+use super::job::format_time;
+use super::request::{path_below, send, send_and_print};
 use super::table::table;
-use super::{QueryFlags, seconds};
+use super::{QueryFlags, parse_seconds};
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum TokenCommand {
@@ -25,7 +25,7 @@ pub(crate) enum TokenCommand {
         #[arg(long)]
         join: bool,
         /// Its lifetime.
-        #[arg(long, default_value = "24h", value_name = "TIME", value_parser = seconds)]
+        #[arg(long, default_value = "24h", value_name = "TIME", value_parser = parse_seconds)]
         ttl: u32,
         /// Its purpose, for the list.
         #[arg(long, value_name = "TEXT")]
@@ -84,19 +84,21 @@ pub(crate) fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
                     std::io::stderr(),
                     "token {} expires at {}",
                     created.status.id,
-                    time(created.status.expires_ms)
+                    format_time(created.status.expires_ms)
                 )?;
                 print(created.token)
             }
-            TokenCommand::List(common) => show(&common, Method::GET, TOKENS, None, report).await,
+            TokenCommand::List(common) => {
+                send_and_print(&common, Method::GET, TOKENS, None, report).await
+            }
             TokenCommand::Identity(common) => {
-                show(&common, Method::GET, IDENTITY, None, identity).await
+                send_and_print(&common, Method::GET, IDENTITY, None, identity).await
             }
             TokenCommand::Revoke { id, common } => {
-                show(
+                send_and_print(
                     &common,
                     Method::DELETE,
-                    &below(TOKENS, &id)?,
+                    &path_below(TOKENS, &id)?,
                     None,
                     |it: &TokenStatus| format!("revoked token {}", it.id),
                 )
@@ -126,7 +128,7 @@ fn report(list: &TokenList) -> String {
             it.id,
             kind.to_owned(),
             it.principal.unwrap_or_default(),
-            time(it.expires_ms),
+            format_time(it.expires_ms),
             it.author.unwrap_or_default(),
             it.description,
         ]

@@ -10,11 +10,11 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::QueryFlags;
-use super::clusters::suggest;
+use super::clusters::with_cluster_flag;
 use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on, print};
-use super::request::{below, send, show};
-use super::table::lines;
+use super::request::{path_below, send, send_and_print};
+use super::table::unwrapped_table;
 use super::terminal::task_name;
 
 #[derive(Debug, Clone, clap::Subcommand)]
@@ -35,7 +35,9 @@ pub(crate) enum VolumeCommand {
 pub(crate) fn run(command: VolumeCommand) -> anyhow::Result<ExitCode> {
     block_on(async {
         match command {
-            VolumeCommand::List(common) => show(&common, Method::GET, VOLUMES, None, report).await,
+            VolumeCommand::List(common) => {
+                send_and_print(&common, Method::GET, VOLUMES, None, report).await
+            }
             VolumeCommand::Destroy {
                 name,
                 confirmation,
@@ -60,7 +62,7 @@ async fn destroy(
         "{name} is a volume of another framework; destroy it there, or with the operator call DESTROY_VOLUMES"
     );
     let is_lost = volume.state == VolumeState::Lost;
-    let path = below(VOLUMES, name)?;
+    let path = path_below(VOLUMES, name)?;
     if confirmation.is_interactive() && !is_lost {
         // The dry run fails if the masters would refuse, which spares the user the question.
         send::<IgnoredAny>(
@@ -82,14 +84,14 @@ async fn destroy(
     print(if is_lost {
         format!("the lost volume {name} is forgotten")
     } else {
-        suggest(format!(
+        with_cluster_flag(format!(
             "{name} is being destroyed; 'regency volume list' shows it until then"
         ))
     })
 }
 
 fn report(list: &VolumeList) -> String {
-    lines(
+    unwrapped_table(
         ["volume", "agent", "MiB", "app", "role", "state"],
         list.volumes.iter().map(row),
     )

@@ -14,9 +14,9 @@ use regency_operator::{CallError, OperatorClient};
 use regency_telemetry::printable;
 use serde_json::json;
 
-use super::{AgentArgs, POLL_INTERVAL, await_drain};
-use crate::commands::clusters::suggest;
-use crate::commands::request::{below, send};
+use super::{AgentArgs, POLL_INTERVAL, with_drain_timeout};
+use crate::commands::clusters::with_cluster_flag;
+use crate::commands::request::{path_below, send};
 
 /// The gentle drains of all agents.
 pub(super) async fn list(operator: &OperatorClient) -> anyhow::Result<Vec<DrainStatus>> {
@@ -32,7 +32,7 @@ pub(super) fn summary(drain: &DrainStatus) -> String {
     if drain.waits_for.is_empty() {
         format!("drained ({})", drain.cause)
     } else {
-        suggest(format!(
+        with_cluster_flag(format!(
             "draining ({}); waits for {}",
             drain.cause,
             drain.waits_for.join("; ")
@@ -46,11 +46,15 @@ pub(super) async fn run(
     wait: bool,
     timeout: Option<Duration>,
 ) -> anyhow::Result<()> {
-    let operator = args.resolve().await?.with_all_members().await?;
+    let operator = args
+        .connect_and_resolve_id()
+        .await?
+        .with_all_members()
+        .await?;
     let list: DrainList = send(
         &operator,
         Method::PUT,
-        &below(DRAINS, &args.agent)?,
+        &path_below(DRAINS, &args.agent)?,
         Some(json!(DrainRequest { mark_gone })),
     )
     .await?;
@@ -59,7 +63,7 @@ pub(super) async fn run(
             .print_result(&operator, "is draining; see 'regency agents list'")
             .await;
     }
-    await_drain(timeout, follow(&operator, &args, list, mark_gone)).await
+    with_drain_timeout(timeout, follow(&operator, &args, list, mark_gone)).await
 }
 
 /// Reports the work that a drain waits for, until it has ended.
@@ -78,7 +82,7 @@ async fn follow(
             writeln!(
                 std::io::stderr(),
                 "waiting for {}",
-                printable(&suggest(work))
+                printable(&with_cluster_flag(work))
             )?;
         }
         printed = drain.waits_for;
@@ -87,7 +91,7 @@ async fn follow(
     }
     // The drain is no longer listed: either its agent was removed, or the drain was canceled.
     ensure!(
-        args.fetch(operator).await?.is_none(),
+        args.fetch_agent(operator).await?.is_none(),
         "the gentle drain of agent {} was ended by another command",
         args.agent
     );

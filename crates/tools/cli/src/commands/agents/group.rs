@@ -8,12 +8,12 @@ use regency_api::routes::{AGENT_GROUPS, ORPHAN_MACHINES};
 use regency_api::scaling::{GroupList, GroupSettings};
 use serde_json::json;
 
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 use crate::commands::confirmation::ConfirmationFlags;
-use crate::commands::request::{below, show};
+use crate::commands::request::{path_below, send_and_print};
 use crate::commands::snapshot::release::send_until_complete;
 use crate::commands::table::table;
-use crate::commands::{QueryFlags, seconds};
+use crate::commands::{QueryFlags, parse_seconds};
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(super) enum GroupCommand {
@@ -37,7 +37,7 @@ pub(super) enum GroupCommand {
         #[arg(long, value_name = "N")]
         spare: Option<u32>,
         /// An agent leaves when it was less than half used for this long [default: 10m].
-        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
         idle: Option<u32>,
         #[command(flatten)]
         common: QueryFlags,
@@ -82,30 +82,32 @@ pub(super) async fn run(command: GroupCommand) -> anyhow::Result<()> {
                 spare,
                 idle_seconds: idle
             });
-            show(
+            send_and_print(
                 &common,
                 Method::PUT,
-                &below(AGENT_GROUPS, &name)?,
+                &path_below(AGENT_GROUPS, &name)?,
                 Some(body),
                 report,
             )
             .await
         }
-        GroupCommand::List(common) => show(&common, Method::GET, AGENT_GROUPS, None, report).await,
+        GroupCommand::List(common) => {
+            send_and_print(&common, Method::GET, AGENT_GROUPS, None, report).await
+        }
         GroupCommand::DestroyOrphan {
             machine,
             confirmation,
             common,
         } => {
-            let path = below(ORPHAN_MACHINES, &machine)?;
+            let path = path_below(ORPHAN_MACHINES, &machine)?;
             confirmation.confirm(&format!("Destroy machine {machine} with all its data?"))?;
             send_until_complete(&common, Method::DELETE, &path, None).await
         }
         GroupCommand::Remove { name, common } => {
-            show(
+            send_and_print(
                 &common,
                 Method::DELETE,
-                &below(AGENT_GROUPS, &name)?,
+                &path_below(AGENT_GROUPS, &name)?,
                 None,
                 |_: &GroupList| format!("removed agent group {name}"),
             )
@@ -125,7 +127,7 @@ fn report(list: &GroupList) -> String {
         ));
     }
     if !notes.is_empty() {
-        let rows = notes.into_iter().map(|note| [suggest(note)]);
+        let rows = notes.into_iter().map(|note| [with_cluster_flag(note)]);
         sections.push(table(["notes"], rows));
     }
     sections.join("\n\n")
@@ -133,7 +135,7 @@ fn report(list: &GroupList) -> String {
 
 fn group_table(list: &GroupList) -> String {
     if list.groups.is_empty() {
-        return suggest("no agent groups; create one with 'regency agents group set'");
+        return with_cluster_flag("no agent groups; create one with 'regency agents group set'");
     }
     let groups = list.groups.iter().map(|group| {
         let [wanted, min, max, spare] =

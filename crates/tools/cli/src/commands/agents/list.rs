@@ -14,11 +14,11 @@ use regency_wire::v1::master::response::get_agents::Agent;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{agent_id, gentle_drain, targets};
+use super::{agent_id, fetch_prometheus_targets, gentle_drain};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
 use crate::commands::request::get_agents;
-use crate::commands::table::{LayoutFlags, variable_lines};
+use crate::commands::table::{LayoutFlags, unwrapped_table_of_vecs};
 use crate::commands::terminal::agent_name;
 
 const UNREACHABLE: &str = "unreachable";
@@ -46,7 +46,7 @@ pub(super) async fn show(common: &QueryFlags, layout: LayoutFlags) -> anyhow::Re
     if common.json && !layout.wide {
         return print(&agents.json);
     }
-    let targets = targets(&client).await?;
+    let targets = fetch_prometheus_targets(&client).await?;
     let rows = rows(
         &agents.body,
         &targets,
@@ -139,7 +139,7 @@ fn table(rows: &[AgentRow<'_>], is_wide: bool) -> String {
         }
         cells
     });
-    variable_lines(header, lines)
+    unwrapped_table_of_vecs(header, lines)
 }
 
 /// The allocated part of a resource, such as `1 of 4`, or `-` if the agent lacks the resource.

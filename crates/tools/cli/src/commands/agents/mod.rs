@@ -28,7 +28,7 @@ use super::request::get_agents;
 use super::table::LayoutFlags;
 use super::tasks;
 use super::terminal::agent_name;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 
 /// Pause before the state of a draining agent is checked again.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -148,24 +148,33 @@ async fn run_action(mut action: Action) -> anyhow::Result<()> {
             mut args,
             ..
         } => {
-            let operator = args.resolve().await?;
+            let operator = args.connect_and_resolve_id().await?;
             args.start_drain(&operator, max_grace, mark_gone).await?;
             if wait {
-                await_drain(timeout, args.wait_until_drained(&operator)).await?;
+                with_drain_timeout(timeout, args.wait_until_drained(&operator)).await?;
                 args.print_result(&operator, "is drained").await
             } else {
                 let outcome = "is draining; see 'regency agents list'";
                 args.print_result(&operator, outcome).await
             }
         }
-        Action::Deactivate { args } => args.change("DEACTIVATE_AGENT", "is deactivated").await,
-        Action::Reactivate { args } => args.change("REACTIVATE_AGENT", "is active").await,
-        Action::Gone { args, .. } => args.change("MARK_AGENT_GONE", "is marked gone").await,
+        Action::Deactivate { args } => {
+            args.send_call_and_print("DEACTIVATE_AGENT", "is deactivated")
+                .await
+        }
+        Action::Reactivate { args } => {
+            args.send_call_and_print("REACTIVATE_AGENT", "is active")
+                .await
+        }
+        Action::Gone { args, .. } => {
+            args.send_call_and_print("MARK_AGENT_GONE", "is marked gone")
+                .await
+        }
     }
 }
 
 /// Limits the wait for a drain that has started.
-async fn await_drain(
+async fn with_drain_timeout(
     timeout: Option<Duration>,
     completion: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
@@ -181,7 +190,7 @@ async fn await_drain(
 
 /// The targets that the masters list for Prometheus. They include faults, and the unreachable agents, which GET_AGENTS
 /// omits as it does in Mesos.
-async fn targets(operator: &OperatorClient) -> Result<Vec<Target>, CallError> {
+async fn fetch_prometheus_targets(operator: &OperatorClient) -> Result<Vec<Target>, CallError> {
     match operator.targets().await {
         // A master of the first release does not list them.
         Err(CallError::UnexpectedResponse(_)) => Ok(Vec::new()),
@@ -191,10 +200,10 @@ async fn targets(operator: &OperatorClient) -> Result<Vec<Target>, CallError> {
 
 impl AgentArgs {
     /// Replaces a host name by the id of its agent. Anything else is left to the masters.
-    async fn resolve(&mut self) -> anyhow::Result<OperatorClient> {
+    async fn connect_and_resolve_id(&mut self) -> anyhow::Result<OperatorClient> {
         let operator = self.common.masters.client()?;
         // A caller who may change agents need not be allowed to list them.
-        let targets = match targets(&operator).await {
+        let targets = match fetch_prometheus_targets(&operator).await {
             Err(CallError::Denied(_) | CallError::Refused { .. }) => Vec::new(),
             other => other?,
         };
@@ -222,7 +231,7 @@ impl AgentArgs {
         &mut self,
         confirmation: ConfirmationFlags,
     ) -> anyhow::Result<()> {
-        let list = match self.resolve().await?.get(VOLUMES).await {
+        let list = match self.connect_and_resolve_id().await?.get(VOLUMES).await {
             // Masters before 0.4.0 lack the route.
             Err(CallError::UnexpectedResponse(_) | CallError::Denied(_)) => VolumeList::default(),
             response => serde_json::from_value(response?)?,
@@ -243,15 +252,15 @@ impl AgentArgs {
     }
 
     /// A call about this agent.
-    fn call(&self, name: &str) -> Value {
+    fn build_call(&self, name: &str) -> Value {
         let id = json!({"value": self.agent});
         json!({"type": name, name.to_lowercase(): {"agent_id": id}})
     }
 
     /// Sends the operator call `name` for this agent, and prints `outcome`.
-    async fn change(mut self, name: &str, outcome: &str) -> anyhow::Result<()> {
-        let operator = self.resolve().await?;
-        match operator.write_call(&self.call(name)).await {
+    async fn send_call_and_print(mut self, name: &str, outcome: &str) -> anyhow::Result<()> {
+        let operator = self.connect_and_resolve_id().await?;
+        match operator.write_call(&self.build_call(name)).await {
             // REACTIVATE_AGENT alone is refused when repeated. If the agent is active, an earlier attempt whose
             // response was lost has carried it out.
             Err(CallError::Refused {
@@ -269,7 +278,7 @@ impl AgentArgs {
         max_grace: Option<Duration>,
         mark_gone: bool,
     ) -> anyhow::Result<()> {
-        let mut call = self.call("DRAIN_AGENT");
+        let mut call = self.build_call("DRAIN_AGENT");
         call["drain_agent"]["mark_gone"] = json!(mark_gone);
         if let Some(grace) = max_grace {
             call["drain_agent"]["max_grace_period"] =
@@ -286,7 +295,10 @@ impl AgentArgs {
     }
 
     /// The agent as the master shows it; `None` if it is not listed.
-    async fn fetch(&self, operator: &OperatorClient) -> anyhow::Result<Option<Parsed<Agent>>> {
+    async fn fetch_agent(
+        &self,
+        operator: &OperatorClient,
+    ) -> anyhow::Result<Option<Parsed<Agent>>> {
         let mut response = get_agents(operator).await?;
         let index = response
             .body
@@ -300,11 +312,12 @@ impl AgentArgs {
 
     async fn is_removed(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
         let has_id = |target: &Target| target.labels.agent_id.as_ref() == Some(&self.agent);
-        Ok(self.fetch(operator).await?.is_none() && !targets(operator).await?.iter().any(has_id))
+        Ok(self.fetch_agent(operator).await?.is_none()
+            && !fetch_prometheus_targets(operator).await?.iter().any(has_id))
     }
 
     async fn is_in_use(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
-        let agent = self.fetch(operator).await?;
+        let agent = self.fetch_agent(operator).await?;
         Ok(agent.is_some_and(|agent| !agent.body.deactivated()))
     }
 
@@ -313,14 +326,15 @@ impl AgentArgs {
         let mut reported_tasks = None;
         let mut next_report = Instant::now() + REPORT_AFTER;
         loop {
-            let agent = self.fetch(operator).await?;
+            let agent = self.fetch_agent(operator).await?;
             let drain = agent.and_then(|it| it.body.drain_info);
             if drain.is_none_or(|it| it.state() != DrainState::Draining) {
                 return Ok(());
             }
             if Instant::now() >= next_report {
                 next_report = Instant::now() + REPORT_AFTER;
-                let remaining_tasks = tasks::alive_on(operator, &self.agent).await?;
+                let remaining_tasks =
+                    tasks::active_task_ids_on_agent(operator, &self.agent).await?;
                 if reported_tasks.as_ref() != Some(&remaining_tasks) {
                     writeln!(
                         std::io::stderr(),
@@ -338,12 +352,12 @@ impl AgentArgs {
     async fn print_result(&self, operator: &OperatorClient, outcome: &str) -> anyhow::Result<()> {
         if self.common.json {
             print(
-                self.fetch(operator)
+                self.fetch_agent(operator)
                     .await?
                     .map_or(Value::Null, |it| it.json),
             )
         } else {
-            print(suggest(format!(
+            print(with_cluster_flag(format!(
                 "agent {} {outcome}",
                 agent_name(&self.agent)
             )))
@@ -356,7 +370,7 @@ fn drain_progress(tasks: &[String]) -> String {
     let named = tasks.iter().take(3).map(String::as_str);
     let named = named.collect::<Vec<_>>().join(", ");
     match tasks.len() {
-        0 => suggest(
+        0 => with_cluster_flag(
             "waiting for frameworks to acknowledge the ends of tasks ('regency kill' does it for detached runs)",
         ),
         n @ 1..=3 => format!("waiting for {n} tasks to end: {named}"),

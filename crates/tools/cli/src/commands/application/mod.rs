@@ -53,12 +53,14 @@ pub(crate) fn apply(flags: &ApplyFlags) -> anyhow::Result<ExitCode> {
     }
     let application = flags.files.read()?;
     block_on(async {
-        if common.masters.has_several() {
+        if common.masters.names_several_clusters() {
             return application
-                .apply_in_turn(&flags.deploy, flags.confirmation)
+                .apply_cluster_by_cluster(&flags.deploy, flags.confirmation)
                 .await;
         }
-        application.check(&flags.deploy, flags.confirmation).await?;
+        application
+            .validate_and_confirm(&flags.deploy, flags.confirmation)
+            .await?;
         let (result, _paused) = application.deploy(&flags.deploy).await?;
         if common.json {
             print(result)?;
@@ -74,8 +76,8 @@ pub(crate) fn plan(flags: &PlanFlags) -> anyhow::Result<ExitCode> {
 fn show_plan(files: &FileFlags, common: &QueryFlags) -> anyhow::Result<ExitCode> {
     let application = files.read()?;
     block_on(async {
-        if common.masters.has_several() {
-            return application.plan_in_each(common).await;
+        if common.masters.names_several_clusters() {
+            return application.plan_in_each_cluster(common).await;
         }
         super::plan::show(common, &application.plans(&common.masters).await?)
     })
@@ -91,7 +93,7 @@ impl Application {
     }
 
     /// Lets the masters validate the jobs, and the user confirm any deletions. It changes nothing.
-    async fn check(
+    async fn validate_and_confirm(
         &self,
         flags: &DeployFlags,
         confirmation: ConfirmationFlags,
@@ -114,7 +116,7 @@ impl Application {
             let response = request.send(&common.masters, dry_run).await;
             let applied =
                 response.context("cannot store the jobs; any deployments of the apps go on")?;
-            request.explain(&applied)?;
+            request.print_schedules_and_warnings(&applied)?;
             if !common.json {
                 print(job::describe_applied(&applied, dry_run))?;
             }

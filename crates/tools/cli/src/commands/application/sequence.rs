@@ -15,7 +15,7 @@ use crate::commands::{QueryFlags, clusters, plan, service};
 
 impl Application {
     /// Prints the plan of each cluster, also after one has failed.
-    pub(crate) async fn plan_in_each(&self, common: &QueryFlags) -> anyhow::Result<()> {
+    pub(crate) async fn plan_in_each_cluster(&self, common: &QueryFlags) -> anyhow::Result<()> {
         let mut failed = Vec::new();
         for name in &common.masters.cluster_names {
             begin_step(common, "plan for", name)?;
@@ -26,7 +26,9 @@ impl Application {
                 }
                 Err(error) => (None, Err(error)),
             };
-            let error = result.err().map(|it| clusters::suggest(format!("{it:#}")));
+            let error = result
+                .err()
+                .map(|it| clusters::with_cluster_flag(format!("{it:#}")));
             if common.json {
                 print(json!({"cluster": name, "plan": plans, "error": error}))?;
             } else if let Some(plans) = &plans {
@@ -47,7 +49,7 @@ impl Application {
     }
 
     /// Changes nothing unless every cluster accepts the application. Stops at the first cluster that does not finish.
-    pub(crate) async fn apply_in_turn(
+    pub(crate) async fn apply_cluster_by_cluster(
         &self,
         flags: &DeployFlags,
         confirmation: ConfirmationFlags,
@@ -59,7 +61,9 @@ impl Application {
         let names = &flags.common.masters.cluster_names;
         for name in names {
             begin_step(&flags.common, "plan for", name)?;
-            let result = self.prepare(&flags.for_cluster(name), confirmation).await;
+            let result = self
+                .plan_and_validate(&flags.for_cluster(name), confirmation)
+                .await;
             result.with_context(|| {
                 format!("no cluster was changed, since the plan fails for {name}")
             })?;
@@ -70,8 +74,8 @@ impl Application {
             result.with_context(|| {
                 format!(
                     "done: {}; not begun: {}; stopped at --cluster {name}",
-                    list(&names[..position]),
-                    list(&names[position + 1..])
+                    names_or_none(&names[..position]),
+                    names_or_none(&names[position + 1..])
                 )
             })?;
         }
@@ -80,7 +84,7 @@ impl Application {
 
     /// Prints the plan for one cluster, and checks that the cluster would accept the application. Only apps have to
     /// fit, since storing a job starts nothing.
-    async fn prepare(
+    async fn plan_and_validate(
         &self,
         flags: &DeployFlags,
         confirmation: ConfirmationFlags,
@@ -93,7 +97,7 @@ impl Application {
             bail!("{error}; to accept that, apply to one cluster at a time");
         }
         deploy::check_all(&self.services, flags).await?;
-        self.check(flags, confirmation).await
+        self.validate_and_confirm(flags, confirmation).await
     }
 
     /// Deploys in one cluster. Fails if an upgrade pauses for a promotion, or an app does not serve.
@@ -112,7 +116,7 @@ impl Application {
 
 /// Prints the heading of a step in one cluster, to which suggested commands then refer.
 fn begin_step(common: &QueryFlags, step: &str, name: &str) -> anyhow::Result<()> {
-    clusters::set_current(name);
+    clusters::set_suggested_cluster(name);
     if common.json {
         Ok(())
     } else {
@@ -120,7 +124,7 @@ fn begin_step(common: &QueryFlags, step: &str, name: &str) -> anyhow::Result<()>
     }
 }
 
-fn list(names: &[String]) -> String {
+fn names_or_none(names: &[String]) -> String {
     match names {
         [] => "none".to_owned(),
         _ => names.join(", "),

@@ -56,7 +56,7 @@ impl AgentProxies {
 
     /// Starts to forward from each proxy to the agent port of its slot. These ports are consecutive, beginning with
     /// that of the first master.
-    pub(super) fn forward(self, cluster: &Cluster) -> anyhow::Result<Option<Arc<Links>>> {
+    pub(super) fn start_forwarding(self, cluster: &Cluster) -> anyhow::Result<Option<Arc<Links>>> {
         if self.0.is_empty() {
             return Ok(None);
         }

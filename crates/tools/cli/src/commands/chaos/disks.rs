@@ -30,13 +30,13 @@ impl Disks {
             disks.files = Some(plan.scratch.join("disks"));
         }
         for master in &cluster.masters {
-            disks.add(u64::from(master.id), &master.dir)?;
+            disks.mount_for_master(u64::from(master.id), &master.dir)?;
         }
         Ok(disks)
     }
 
     /// Mounts a faulty disk for one master.
-    pub(super) fn add(&mut self, id: u64, data_dir: &Path) -> anyhow::Result<()> {
+    pub(super) fn mount_for_master(&mut self, id: u64, data_dir: &Path) -> anyhow::Result<()> {
         if let Some(files) = &self.files {
             let disk = FaultyDisk::mount(&files.join(id.to_string()), data_dir)?;
             self.mounted.insert(id, disk);

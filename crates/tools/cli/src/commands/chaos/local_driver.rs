@@ -126,7 +126,7 @@ impl LocalDriver {
                 links.forward(listener, u64::from(master.id), target);
             }
         }
-        let agent_links = agent_proxies.forward(&cluster)?;
+        let agent_links = agent_proxies.start_forwarding(&cluster)?;
         let programs = Programs::for_plan(plan, &mut cluster)?;
         let disks = Disks::mount_all(plan, &cluster)?;
         // The proxies identify a caller by its pid, so pids must be known before the first election.
@@ -239,7 +239,7 @@ impl LocalDriver {
             Member::master(u64::from(id)),
             ProgramVersion::New,
         )?;
-        self.disks.add(u64::from(id), &dir)?;
+        self.disks.mount_for_master(u64::from(id), &dir)?;
         self.slots.insert(u64::from(id), slot);
         self.next_id += 1;
         self.next_slot = slot + 1;

@@ -73,7 +73,7 @@ pub(crate) struct RunFlags {
     kills: Option<u64>,
 
     /// Number of masters to start. Default: as in the scenario.
-    #[arg(long, value_name = "3|5", value_parser = masters, conflicts_with = "cluster")]
+    #[arg(long, value_name = "3|5", value_parser = parse_master_count, conflicts_with = "cluster")]
     masters: Option<u16>,
 
     #[command(flatten)]
@@ -135,7 +135,7 @@ pub(crate) struct CommonFlags {
 
 impl CommonFlags {
     /// The earlier release, and the number of masters that run it.
-    fn old(&self, masters: u16) -> anyhow::Result<Option<OldRelease>> {
+    fn old_release(&self, masters: u16) -> anyhow::Result<Option<OldRelease>> {
         let Some(program) = &self.old_program else {
             return Ok(None);
         };
@@ -157,7 +157,7 @@ impl CommonFlags {
     }
 }
 
-fn masters(text: &str) -> anyhow::Result<u16> {
+fn parse_master_count(text: &str) -> anyhow::Result<u16> {
     match text {
         "3" => Ok(3),
         "5" => Ok(5),
@@ -180,8 +180,8 @@ pub(crate) fn run(command: ChaosCommand, logs: &LogFlags) -> anyhow::Result<Exit
             let seed = flags.seed.unwrap_or_else(rand::random);
             let schedule = draw(&scenario, seed, flags.run_for);
             let master_flags = flags.common.master_flag.clone();
-            let old = flags.common.old(scenario.masters)?;
-            start(flags.common, logs, |program, scratch, driver| Plan {
+            let old = flags.common.old_release(scenario.masters)?;
+            run_and_report(flags.common, logs, |program, scratch, driver| Plan {
                 old,
                 scenario,
                 seed,
@@ -205,8 +205,11 @@ pub(crate) fn run(command: ChaosCommand, logs: &LogFlags) -> anyhow::Result<Exit
             } else {
                 flags.common.master_flag.clone()
             };
-            let old = flags.common.old(report.scenario.masters)?.or(report.old);
-            start(flags.common, logs, |program, scratch, driver| Plan {
+            let old = flags
+                .common
+                .old_release(report.scenario.masters)?
+                .or(report.old);
+            run_and_report(flags.common, logs, |program, scratch, driver| Plan {
                 old,
                 scenario: report.scenario,
                 seed: report.seed,
@@ -260,7 +263,7 @@ fn list() -> anyhow::Result<ExitCode> {
 
 /// Carries out a run, and reports its result. `plan` gets the path of this program, the directory of the run, and the
 /// name of the driver.
-fn start(
+fn run_and_report(
     flags: CommonFlags,
     logs: &LogFlags,
     plan: impl FnOnce(PathBuf, PathBuf, &'static str) -> Plan,
@@ -308,7 +311,7 @@ async fn run_plan(flags: &CommonFlags, plan: &Plan, logs: &LogFlags) -> anyhow::
             let report = until_interrupted(plan, &mut driver).await;
             if let Err(error) = &report {
                 // A run that completed has undone its faults itself.
-                let restored = restore(&mut driver).await;
+                let restored = undo_faults(&mut driver).await;
                 restored.with_context(|| error.to_string())?;
             }
             report
@@ -343,7 +346,7 @@ async fn interrupted() -> anyhow::Result<String> {
 }
 
 /// Restarts and resumes all members that the run killed or froze.
-async fn restore(driver: &mut CommandDriver) -> anyhow::Result<()> {
+async fn undo_faults(driver: &mut CommandDriver) -> anyhow::Result<()> {
     let errors = tokio::select! {
         errors = driver.restore() => errors,
         signal = interrupted() => {

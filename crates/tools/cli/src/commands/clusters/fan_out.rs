@@ -90,9 +90,11 @@ async fn query(
     // A peer with a known error is not asked. The home cluster always is: even without a leader it has a status.
     if cluster.is_home || cluster.error.is_none() {
         // The process writes to a pipe, and cannot see the terminal.
-        let is_wide = selection.may_widen && !selection.is_json && std::io::stdout().is_terminal();
+        let is_wide = selection.accepts_added_wide_flag
+            && !selection.is_json
+            && std::io::stdout().is_terminal();
         match run_process(arguments_for(arguments, cluster, is_wide)).await {
-            Ok(process) => output.record(&process),
+            Ok(process) => output.read_process_output(&process),
             Err(error) => output.error = Some(format!("{error:#}")),
         }
     }
@@ -106,8 +108,8 @@ async fn query(
         // process's error is shown, with the peer's age.
         let failure = output
             .error
-            .map(|it| format!("{it} ({})", list::age(&output.cluster)));
-        output.error = list::silence(&output.cluster).or(failure);
+            .map(|it| format!("{it} ({})", list::describe_last_answer(&output.cluster)));
+        output.error = list::describe_unreachable(&output.cluster).or(failure);
     }
     output
 }
@@ -155,7 +157,7 @@ fn arguments_for(arguments: &[OsString], cluster: &ClusterEntry, is_wide: bool) 
 }
 
 impl ClusterOutput {
-    fn record(&mut self, process: &Output) {
+    fn read_process_output(&mut self, process: &Output) {
         self.stdout = String::from_utf8_lossy(&process.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&process.stderr);
         let json_error = stderr

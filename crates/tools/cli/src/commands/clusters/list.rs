@@ -9,7 +9,7 @@ use regency_operator::{CallError, OperatorClient, Parsed};
 
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
-use crate::commands::table::lines;
+use crate::commands::table::unwrapped_table;
 
 const HEADER: [&str; 8] = [
     "cluster",
@@ -36,7 +36,7 @@ pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
     if common.json {
         print(list.json)
     } else {
-        print(lines(HEADER, list.body.clusters.iter().map(row)))
+        print(unwrapped_table(HEADER, list.body.clusters.iter().map(row)))
     }
 }
 
@@ -46,16 +46,16 @@ pub(super) fn label(cluster: &ClusterEntry) -> String {
 }
 
 /// The description of a cluster that does not answer.
-pub(super) fn silence(cluster: &ClusterEntry) -> Option<String> {
+pub(super) fn describe_unreachable(cluster: &ClusterEntry) -> Option<String> {
     let error = cluster.error.as_ref()?;
     Some(if cluster.is_home {
         format!("unavailable: {error}")
     } else {
-        format!("unreachable, {}: {error}", age(cluster))
+        format!("unreachable, {}: {error}", describe_last_answer(cluster))
     })
 }
 
-pub(super) fn age(cluster: &ClusterEntry) -> String {
+pub(super) fn describe_last_answer(cluster: &ClusterEntry) -> String {
     match cluster.age_ms.map(|ms| Duration::from_secs(ms / 1000)) {
         Some(age) => format!("last answer {} ago", humantime::format_duration(age)),
         None => "no answer yet".to_owned(),
@@ -64,7 +64,7 @@ pub(super) fn age(cluster: &ClusterEntry) -> String {
 
 fn row(cluster: &ClusterEntry) -> [String; 8] {
     let (Some(summary), None) = (&cluster.summary, &cluster.error) else {
-        let reason = silence(cluster).unwrap_or_else(|| "no answer yet".to_owned());
+        let reason = describe_unreachable(cluster).unwrap_or_else(|| "no answer yet".to_owned());
         return [&label(cluster), "?", "?", "?", "?", "?", "?", &reason].map(str::to_owned);
     };
     let problems: Vec<_> = summary

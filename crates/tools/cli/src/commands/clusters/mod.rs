@@ -12,8 +12,8 @@ use std::process::ExitCode;
 
 pub(crate) use self::selection::ClusterSelection;
 pub(super) use self::selection::is_home;
-pub(super) use self::suggestions::set_current;
-pub(crate) use self::suggestions::suggest;
+pub(super) use self::suggestions::set_suggested_cluster;
+pub(crate) use self::suggestions::with_cluster_flag;
 use super::QueryFlags;
 use super::execute::block_on;
 

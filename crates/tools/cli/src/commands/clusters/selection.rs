@@ -11,7 +11,7 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches as _};
 use regency_api::clusters::{ALL, ClusterEntry, unknown_name};
 
-use super::{fan_out, list, set_current};
+use super::{fan_out, list, set_suggested_cluster};
 use crate::commands::ClusterFlags;
 use crate::commands::execute::{block_on, runtime};
 
@@ -59,7 +59,7 @@ pub(crate) struct ClusterSelection {
     pub(super) flags: ClusterFlags,
     pub(super) is_json: bool,
     /// Whether the command takes `--wide`, and it was not given.
-    pub(super) may_widen: bool,
+    pub(super) accepts_added_wide_flag: bool,
     /// The group of apps that `service list` is limited to.
     pub(super) app_group: Option<String>,
 }
@@ -67,7 +67,7 @@ pub(crate) struct ClusterSelection {
 impl ClusterSelection {
     /// `None` without `--cluster`, and for commands such as `chaos run`, whose `--cluster` selects no peer.
     pub(crate) fn from_matches(matches: &ArgMatches) -> Result<Option<Self>, clap::Error> {
-        let (command, matches) = crate::input::subcommand(matches);
+        let (command, matches) = crate::input::innermost_subcommand(matches);
         if !matches.ids().any(|id| id == "cluster_names") {
             return Ok(None);
         }
@@ -80,7 +80,7 @@ impl ClusterSelection {
             command,
             flags: ClusterFlags::from_arg_matches(matches)?,
             is_json: matches!(matches.try_get_one("json"), Ok(Some(true))),
-            may_widen: matches!(matches.try_get_one("wide"), Ok(Some(false))),
+            accepts_added_wide_flag: matches!(matches.try_get_one("wide"), Ok(Some(false))),
         };
         selection
             .check()
@@ -106,9 +106,9 @@ impl ClusterSelection {
                 "--cluster takes either '{ALL}' or names"
             );
         }
-        let is_one = !self.is_all() && !self.flags.has_several();
+        let is_one = !self.is_all() && !self.flags.names_several_clusters();
         match scope(command) {
-            CommandScope::Home => ensure!(is_one, self.not_passed_on()),
+            CommandScope::Home => ensure!(is_one, self.not_forwarded_message()),
             CommandScope::One => ensure!(
                 is_one,
                 "'regency {command}' acts on one cluster; give --cluster one name"
@@ -122,7 +122,7 @@ impl ClusterSelection {
         Ok(())
     }
 
-    fn not_passed_on(&self) -> String {
+    fn not_forwarded_message(&self) -> String {
         format!(
             "'regency {}' is not passed on to a peer cluster; give that cluster's own --masters instead of --cluster",
             self.command
@@ -135,22 +135,22 @@ impl ClusterSelection {
         arguments: &[OsString],
         command: impl FnOnce() -> anyhow::Result<ExitCode>,
     ) -> anyhow::Result<ExitCode> {
-        let clusters = runtime()?.block_on(self.resolve())?;
+        let clusters = runtime()?.block_on(self.fetch_selected_clusters())?;
         let scope = scope(&self.command);
-        if scope == CommandScope::All && (self.is_all() || self.flags.has_several()) {
+        if scope == CommandScope::All && (self.is_all() || self.flags.names_several_clusters()) {
             return block_on(fan_out::show(self, arguments, clusters));
         }
         if let [peer] = &clusters[..]
             && !peer.is_home
         {
-            ensure!(scope != CommandScope::Home, self.not_passed_on());
-            set_current(&peer.name);
+            ensure!(scope != CommandScope::Home, self.not_forwarded_message());
+            set_suggested_cluster(&peer.name);
             return command().with_context(|| format!("--cluster {}", peer.name));
         }
         command()
     }
 
-    async fn resolve(&self) -> anyhow::Result<Vec<ClusterEntry>> {
+    async fn fetch_selected_clusters(&self) -> anyhow::Result<Vec<ClusterEntry>> {
         let clusters = list::fetch(&self.flags.home_client()?).await?.body.clusters;
         let home = clusters
             .iter()

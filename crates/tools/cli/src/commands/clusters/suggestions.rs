@@ -13,15 +13,15 @@ static SUGGESTION: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"'regency ([^'\n]+)'").expect("a valid pattern"));
 static PROGRAM: LazyLock<clap::Command> = LazyLock::new(crate::command_line);
 
-/// Sets the cluster for later calls of [`suggest`].
-pub(in crate::commands) fn set_current(name: &str) {
+/// Sets the cluster for later calls of [`with_cluster_flag`].
+pub(in crate::commands) fn set_suggested_cluster(name: &str) {
     *CURRENT_CLUSTER
         .lock()
         .unwrap_or_else(PoisonError::into_inner) = Some(name.to_owned());
 }
 
 /// Adds `--cluster` to the commands in a message. It is not for definitions or the output of tasks.
-pub(crate) fn suggest(message: impl Into<String>) -> String {
+pub(crate) fn with_cluster_flag(message: impl Into<String>) -> String {
     match &*CURRENT_CLUSTER
         .lock()
         .unwrap_or_else(PoisonError::into_inner)

@@ -53,12 +53,12 @@ pub(super) async fn complete(program: Command, words: &[String]) -> anyhow::Resu
     };
     let line = earlier_words
         .iter()
-        .map(|it| input::clean(it))
+        .map(|it| input::trim_and_unquote(it))
         .chain([CURSOR]);
-    let matches = input::clean_variables(program)
+    let matches = input::with_normalized_variables(program)
         .ignore_errors(true)
         .try_get_matches_from(line)?;
-    let (command, matches) = input::subcommand(&matches);
+    let (command, matches) = input::innermost_subcommand(&matches);
     let verb = command.rsplit(' ').next().unwrap_or_default();
     for kind in name_kinds(verb, argument_at_cursor(matches).unwrap_or_default()) {
         let client = ClusterFlags::from_arg_matches(matches)?.client()?;

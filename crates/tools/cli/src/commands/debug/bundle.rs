@@ -12,7 +12,7 @@ const CONTENTS: &str = "contents.json";
 
 /// One file of the bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct BundleEntry {
     /// Its path in the archive.
     pub(super) path: String,
     /// The address and path that it was fetched from.
@@ -36,7 +36,7 @@ struct ManifestEntry<'a> {
 }
 
 /// Truncates the entries to `bytes_max` in total. Other entries come first; the logs share the remaining space.
-pub(super) fn truncate_to(mut entries: Vec<Entry>, bytes_max: usize) -> Vec<Entry> {
+pub(super) fn truncate_to(mut entries: Vec<BundleEntry>, bytes_max: usize) -> Vec<BundleEntry> {
     let mut bytes_left = bytes_max;
     for entry in entries.iter_mut().filter(|entry| !entry.is_log) {
         let end = entry.text.floor_char_boundary(bytes_left);
@@ -46,7 +46,7 @@ pub(super) fn truncate_to(mut entries: Vec<Entry>, bytes_max: usize) -> Vec<Entr
         }
         bytes_left -= entry.text.len();
     }
-    let mut logs: Vec<&mut Entry> = entries.iter_mut().filter(|entry| entry.is_log).collect();
+    let mut logs: Vec<&mut BundleEntry> = entries.iter_mut().filter(|entry| entry.is_log).collect();
     // Each log gets an equal share of the remaining bytes. The shortest goes first, so the others get what it leaves:
     // with 90 bytes for logs of 10, 100 and 100 bytes, the long ones may keep 40 each.
     logs.sort_by_key(|log| log.text.len());
@@ -69,7 +69,11 @@ pub(super) fn truncate_to(mut entries: Vec<Entry>, bytes_max: usize) -> Vec<Entr
 }
 
 /// The archive, compressed. `name` is the folder that everything is in.
-pub(super) fn pack(name: &str, now: SystemTime, entries: &[Entry]) -> anyhow::Result<Vec<u8>> {
+pub(super) fn pack(
+    name: &str,
+    now: SystemTime,
+    entries: &[BundleEntry],
+) -> anyhow::Result<Vec<u8>> {
     let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     let mut append = |path: &str, bytes: &[u8]| {
@@ -103,8 +107,8 @@ mod tests {
 
     use super::*;
 
-    fn entry(path: &str, text: &str, is_log: bool) -> Entry {
-        Entry {
+    fn entry(path: &str, text: &str, is_log: bool) -> BundleEntry {
+        BundleEntry {
             path: path.to_owned(),
             source: "here".to_owned(),
             text: text.to_owned(),
@@ -121,7 +125,8 @@ mod tests {
             entry("status", &"é".repeat(50), false),
             entry("short", &line.repeat(5), true),
         ];
-        let bytes = |entries: &[Entry]| entries.iter().map(|entry| entry.text.len()).sum::<usize>();
+        let bytes =
+            |entries: &[BundleEntry]| entries.iter().map(|entry| entry.text.len()).sum::<usize>();
         let all = bytes(&entries);
         assert_eq!(truncate_to(entries.clone(), all), entries);
         let cut = truncate_to(entries.clone(), 500);

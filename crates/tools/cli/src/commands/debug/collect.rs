@@ -10,7 +10,7 @@ use regency_client::{Answer, Http, RequestError};
 use regency_operator::{CallError, OperatorClient, retry_rate_limited};
 use serde::Deserialize;
 
-use super::bundle::Entry;
+use super::bundle::BundleEntry;
 use super::redact;
 
 /// Timeout of one request.
@@ -63,7 +63,7 @@ struct FileChunk {
 pub(super) async fn collect_all(
     operator: OperatorClient,
     agents: usize,
-) -> anyhow::Result<Vec<Entry>> {
+) -> anyhow::Result<Vec<BundleEntry>> {
     // A bundle that contains only refusals is useless.
     if let Err(CallError::Denied(denied)) = operator.status().await {
         return Err(denied.into());
@@ -74,7 +74,7 @@ pub(super) async fn collect_all(
     let requests = masters
         .iter()
         .map(|address| collect_process(http, "master", address, &MASTER_FILES));
-    let mut entries: Vec<Entry> = join_all(requests).await.into_iter().flatten().collect();
+    let mut entries: Vec<BundleEntry> = join_all(requests).await.into_iter().flatten().collect();
     if let Some(entry) = entries.first()
         && entries.iter().all(|entry| entry.text.is_empty())
     {
@@ -93,7 +93,7 @@ pub(super) async fn collect_all(
 }
 
 /// The entry that lists all agents, and the addresses of those to collect from.
-async fn list_agents(http: &Http, masters: &[String], agents: usize) -> (Entry, Vec<String>) {
+async fn list_agents(http: &Http, masters: &[String], agents: usize) -> (BundleEntry, Vec<String>) {
     let mut failures = Vec::new();
     for master in masters {
         let response = match get(http, master, &format!("{}{AGENTS_QUERY}", routes::TARGETS)).await
@@ -119,8 +119,8 @@ async fn list_agents(http: &Http, masters: &[String], agents: usize) -> (Entry, 
     (agent_list("", String::new(), note), Vec::new())
 }
 
-fn agent_list(master: &str, text: String, note: Option<String>) -> Entry {
-    Entry {
+fn agent_list(master: &str, text: String, note: Option<String>) -> BundleEntry {
+    BundleEntry {
         path: "agents.json".to_owned(),
         source: format!("{master}{}{AGENTS_QUERY}", routes::TARGETS),
         text,
@@ -135,7 +135,7 @@ async fn collect_process(
     kind: &str,
     address: &str,
     parts: &[(&str, &str, FileFormat)],
-) -> Vec<Entry> {
+) -> Vec<BundleEntry> {
     let mut connection_error: Option<String> = None;
     let mut entries = Vec::new();
     for (file, route, format) in parts {
@@ -150,7 +150,7 @@ async fn collect_process(
             Ok(text) => (text, None),
             Err(error) => (String::new(), Some(error.to_string())),
         };
-        entries.push(Entry {
+        entries.push(BundleEntry {
             path: format!("{kind}-{}/{file}", file_name(address)),
             source: format!("{address}{route}"),
             text,

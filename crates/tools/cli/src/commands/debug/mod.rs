@@ -14,7 +14,7 @@ use std::time::SystemTime;
 
 use anyhow::Context;
 
-use self::bundle::Entry;
+use self::bundle::BundleEntry;
 use super::ClusterFlags;
 use super::execute::block_on;
 use super::output_file::{OutputFile, partial_file};
@@ -42,7 +42,7 @@ pub(crate) struct Flags {
 /// Writes the bundle. Progress goes to standard error.
 pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     let now = SystemTime::now();
-    let name = name(now);
+    let name = bundle_name(now);
     let file = flags
         .output
         .clone()
@@ -57,17 +57,17 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
             .write_all(&compressed)
             .with_context(|| format!("cannot write {output}"))?;
         output.persist(partial)?;
-        output.report(&summary(&output, compressed.len(), &entries))
+        output.print_summary(&summary(&output, compressed.len(), &entries))
     })
 }
 
 /// The name of the top-level directory in the bundle, with the time in UTC.
-fn name(now: SystemTime) -> String {
+fn bundle_name(now: SystemTime) -> String {
     let time = humantime::format_rfc3339_seconds(now).to_string();
     format!("regency-debug-{}", time.replace([':', '-'], ""))
 }
 
-fn summary(output: &OutputFile, compressed: usize, entries: &[Entry]) -> String {
+fn summary(output: &OutputFile, compressed: usize, entries: &[BundleEntry]) -> String {
     let rows = entries.iter().map(|entry| {
         let note = entry.note.clone().unwrap_or_default();
         [entry.path.clone(), entry.text.len().to_string(), note]
@@ -89,6 +89,6 @@ mod tests {
     #[test]
     fn a_bundle_is_named_after_its_time() {
         let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1_798_129_841);
-        assert_eq!(name(time), "regency-debug-20261224T163041Z");
+        assert_eq!(bundle_name(time), "regency-debug-20261224T163041Z");
     }
 }

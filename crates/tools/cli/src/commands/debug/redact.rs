@@ -49,11 +49,11 @@ fn regex(pattern: &str) -> Regex {
 
 /// Redacts arbitrary text, line by line.
 pub(super) fn text(text: &str) -> String {
-    let lines: Vec<String> = text.split('\n').map(line).collect();
+    let lines: Vec<String> = text.split('\n').map(redact_line).collect();
     lines.join("\n")
 }
 
-fn line(line: &str) -> String {
+fn redact_line(line: &str) -> String {
     let (output, removed) = match SECRET_FIELD.find(line) {
         Some(field) => (&line[..field.end()], REMOVED),
         None => (line, ""),
@@ -68,15 +68,15 @@ fn line(line: &str) -> String {
 /// Redacts and pretty-prints JSON. Invalid JSON is treated as text.
 pub(super) fn json(bytes: &[u8]) -> String {
     match serde_json::from_slice(bytes) {
-        Ok(value) => format!("{:#}", clean(value)),
+        Ok(value) => format!("{:#}", redact_value(value)),
         Err(_) => text(&String::from_utf8_lossy(bytes)),
     }
 }
 
-fn clean(value: Value) -> Value {
+fn redact_value(value: Value) -> Value {
     match value {
         Value::String(string) => text(&string).into(),
-        Value::Array(all) => all.into_iter().map(clean).collect(),
+        Value::Array(all) => all.into_iter().map(redact_value).collect(),
         Value::Object(fields) => {
             // Pairs as Mesos has them: {"name": …, "value": …}.
             let names = [fields.get("name"), fields.get("key")]
@@ -92,7 +92,7 @@ fn clean(value: Value) -> Value {
                 let value = if has_secret_name || is_value_of_secret {
                     REMOVED.into()
                 } else {
-                    clean(value)
+                    redact_value(value)
                 };
                 (name, value)
             });
@@ -126,8 +126,8 @@ pub(super) fn log(log: &str) -> String {
             continue;
         }
         output += &match object {
-            Some(object) => clean(object).to_string(),
-            None => line(record),
+            Some(object) => redact_value(object).to_string(),
+            None => redact_line(record),
         };
         output.push('\n');
     }

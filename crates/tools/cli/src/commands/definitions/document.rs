@@ -42,7 +42,7 @@ impl Document {
         }
     }
 
-    pub(crate) fn has_any(&self, keys: &[&str]) -> bool {
+    pub(crate) fn has_any_key(&self, keys: &[&str]) -> bool {
         keys.iter().any(|key| self.node.get(key).is_some())
     }
 

@@ -84,23 +84,23 @@ pub(crate) fn readable_error(failure: CallError, request: &Value) -> anyhow::Err
         return failure.into();
     };
     for field in &mut refusal.details {
-        field.owner = owner(request, &field.path).map(str::to_owned);
+        field.owner = enclosing_definition_id(request, &field.path).map(str::to_owned);
     }
     refusal.caveat = failure.caveat().to_owned();
     refusal.into()
 }
 
 /// Splits a path such as `/apps(0)/mem` into `apps`, `0` and `mem`.
-fn steps(path: &str) -> impl Iterator<Item = &str> {
+fn path_segments(path: &str) -> impl Iterator<Item = &str> {
     path.split(['/', '(', ')']).filter(|it| !it.is_empty())
 }
 
 /// The id of the innermost app, group or job that `path` enters within `request`.
-fn owner<'a>(request: &'a Value, path: &str) -> Option<&'a str> {
+fn enclosing_definition_id<'a>(request: &'a Value, path: &str) -> Option<&'a str> {
     let mut node = request;
     let mut id = None;
     // The schedules and dependencies of a job have ids too, but are no owners, so the walk stops before them.
-    for step in steps(path).take_while(|it| !matches!(*it, "schedules" | "dependencies")) {
+    for step in path_segments(path).take_while(|it| !matches!(*it, "schedules" | "dependencies")) {
         node = step.parse::<usize>().map_or(&node[step], |n| &node[n]);
         id = node["id"].as_str().or(id);
     }
@@ -117,7 +117,7 @@ pub(crate) enum RequestSource {
 
 impl RequestSource {
     /// Adds file and line to the fields in an error of [`readable_error`].
-    pub(crate) fn locate(&self, mut error: anyhow::Error) -> anyhow::Error {
+    pub(crate) fn add_file_and_line(&self, mut error: anyhow::Error) -> anyhow::Error {
         if let Some(refusal) = error.downcast_mut::<ApiRefusal>() {
             for field in &mut refusal.details {
                 field.location = self.location(&field.path);
@@ -127,7 +127,7 @@ impl RequestSource {
     }
 
     fn location(&self, path: &str) -> Option<String> {
-        let mut steps = steps(path);
+        let mut steps = path_segments(path);
         let document = match self {
             Self::One(document) => document,
             Self::List(documents) => documents.get(steps.next()?.parse::<usize>().ok()?)?,

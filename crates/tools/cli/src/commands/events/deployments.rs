@@ -10,9 +10,9 @@ use regency_operator::{CallError, OperatorClient, RequestKind};
 use regency_services::view::bodies::{DeploymentStatus, DeploymentStep};
 use serde::Deserialize;
 
-use super::event::{ClusterEvent, now};
+use super::event::{ClusterEvent, now_in_seconds};
 use super::{Flags, RECONNECT_PAUSE};
-use crate::commands::execute::note;
+use crate::commands::execute::print_to_stderr;
 
 /// `event_stream_attached` is requested only for its id: it comes first, and gives a position from which another master
 /// can resume.
@@ -49,14 +49,14 @@ fn app_event(app: &str, time: &str, state: &str, message: String) -> ClusterEven
         .ok()
         .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
     ClusterEvent {
-        time: time.map_or_else(now, |it| it.as_secs_f64()),
+        time: time.map_or_else(now_in_seconds, |it| it.as_secs_f64()),
         message,
         ..ClusterEvent::new("app", app.to_owned(), app.to_owned(), state)
     }
 }
 
 /// The versions of the apps that changed last, and the last change of the others.
-pub(super) async fn latest(
+pub(super) async fn recent_app_events(
     client: &OperatorClient,
     flags: &Flags,
 ) -> anyhow::Result<Vec<ClusterEvent>> {
@@ -122,9 +122,9 @@ fn deployment_events(record: DeploymentEvent) -> Vec<ClusterEvent> {
 
 /// The statuses with which masters have refused the stream since it was last open.
 #[derive(Default)]
-struct Refusals(BTreeSet<u16>);
+struct ReportedRefusals(BTreeSet<u16>);
 
-impl Refusals {
+impl ReportedRefusals {
     /// Records the status of a response, and returns whether it is a new refusal.
     fn record(&mut self, status: http::StatusCode) -> bool {
         if status.is_success() {
@@ -139,7 +139,7 @@ impl Refusals {
 /// also follows the events of tasks, and reports such masters there.
 pub(super) async fn follow(client: &OperatorClient, flags: &Flags) -> anyhow::Result<()> {
     let mut last_id = None;
-    let mut refusals = Refusals::default();
+    let mut refusals = ReportedRefusals::default();
     loop {
         let mut search = client.search(RequestKind::Read);
         while let Some(master) = search.next_master().await {
@@ -158,7 +158,7 @@ async fn print_stream(
     master: &str,
     flags: &Flags,
     last_id: &mut Option<http::HeaderValue>,
-    refusals: &mut Refusals,
+    refusals: &mut ReportedRefusals,
 ) -> anyhow::Result<()> {
     let (mut head, ()) = http::Request::new(()).into_parts();
     if let Some(id) = last_id.clone() {
@@ -173,7 +173,7 @@ async fn print_stream(
     let status = response.status();
     let is_new_refusal = refusals.record(status);
     if is_new_refusal {
-        note(format!(
+        print_to_stderr(format!(
             "regency: {master} refused the stream of deployments with {status}; retrying"
         ))?;
     }
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_refusal_is_reported_once_until_the_stream_opens() {
-        let mut refusals = Refusals::default();
+        let mut refusals = ReportedRefusals::default();
         let reported = [503, 403, 503, 200, 503]
             .map(|code| refusals.record(http::StatusCode::from_u16(code).unwrap()));
         assert_eq!(reported, [true, true, false, false, true]);

@@ -26,7 +26,7 @@ pub(super) struct ClusterEvent {
     pub(super) framework: String,
 }
 
-pub(super) fn now() -> f64 {
+pub(super) fn now_in_seconds() -> f64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
@@ -36,7 +36,7 @@ pub(super) fn now() -> f64 {
 impl ClusterEvent {
     pub(super) fn new(kind: &'static str, id: String, name: String, state: &str) -> Self {
         Self {
-            time: now(),
+            time: now_in_seconds(),
             kind,
             id,
             name,
@@ -60,7 +60,7 @@ impl ClusterEvent {
         let time = status.timestamp.filter(|it| it.is_finite());
         let first_line = status.message().lines().next();
         Self {
-            time: time.unwrap_or_else(now),
+            time: time.unwrap_or_else(now_in_seconds),
             kind: "task",
             id: task.value.clone(),
             name: short_id::task(&task.value),
@@ -116,7 +116,7 @@ impl ClusterEvent {
     }
 
     /// The kind, framework and id, which together identify the subject of the event.
-    pub(super) fn key(&self) -> (&'static str, String, String) {
+    pub(super) fn subject_key(&self) -> (&'static str, String, String) {
         (self.kind, self.framework.clone(), self.id.clone())
     }
 }

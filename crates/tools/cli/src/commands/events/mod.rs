@@ -55,7 +55,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             Err(error) if error.is::<MasterSilent>() => subscribe(&client, &mut timeline).await?,
             result => result?,
         };
-        events.extend(deployments::latest(&client, flags).await?);
+        events.extend(deployments::recent_app_events(&client, flags).await?);
         events.sort_by(|a, b| a.time.total_cmp(&b.time));
         flags.print(events, flags.limit)?;
         if flags.follow {

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use regency_wire::v1::master::response::GetState;
 use regency_wire::v1::{TaskState, master};
 
-use super::event::{ClusterEvent, now};
+use super::event::{ClusterEvent, now_in_seconds};
 
-/// The newest event of each task, agent and framework, by [`ClusterEvent::key`].
+/// The newest event of each task, agent and framework, by [`ClusterEvent::subject_key`].
 #[derive(Debug, Default)]
 pub(super) struct Timeline(BTreeMap<(&'static str, String, String), ClusterEvent>);
 
@@ -19,8 +19,8 @@ impl Timeline {
 
     /// Takes the state that begins a subscription, and returns its events that are new, the oldest first.
     pub(super) fn catch_up(&mut self, state: GetState) -> Vec<ClusterEvent> {
-        let mut before = std::mem::take(&mut self.0);
-        let mut all = Vec::new();
+        let mut previous_events = std::mem::take(&mut self.0);
+        let mut new_events = Vec::new();
         for mut history in event_histories(state) {
             // The newest status has the agent's time, and earlier ones the later time of their commit.
             // So each time is lowered to that of the next event, which keeps their order.
@@ -30,30 +30,30 @@ impl Timeline {
             let Some(newest) = history.last().cloned() else {
                 continue;
             };
-            let n_known = before
-                .remove(&newest.key())
+            let n_known = previous_events
+                .remove(&newest.subject_key())
                 .map_or(0, |previous| count_known(&history, &previous));
-            all.extend(history.into_iter().skip(n_known));
-            self.0.insert(newest.key(), newest);
+            new_events.extend(history.into_iter().skip(n_known));
+            self.0.insert(newest.subject_key(), newest);
         }
         // Agents and frameworks that the state no longer has were removed since the last subscription.
-        let removed = before
+        let removed = previous_events
             .into_values()
             .filter(|it| it.kind != "task" && it.state != "removed");
-        all.extend(removed.map(|it| ClusterEvent {
-            time: now(),
+        new_events.extend(removed.map(|it| ClusterEvent {
+            time: now_in_seconds(),
             state: "removed".to_owned(),
             ..it
         }));
-        all.sort_by(|a, b| a.time.total_cmp(&b.time));
-        all
+        new_events.sort_by(|a, b| a.time.total_cmp(&b.time));
+        new_events
     }
 
     /// The event in a later record, unless it changes nothing.
     pub(super) fn apply_record(&mut self, record: master::Event) -> Option<ClusterEvent> {
         let task_state = record.task_updated.as_ref().map(|it| it.state());
         let mut event = ClusterEvent::from_record(record)?;
-        if let Some(previous) = self.0.get(&event.key()) {
+        if let Some(previous) = self.0.get(&event.subject_key()) {
             // The state of a task is ahead of its updates while an update waits for its acknowledgement. So
             // "starting" may arrive after the task has moved on. It is then dropped, unless it follows "staging".
             if event.state == "starting"
@@ -64,7 +64,7 @@ impl Timeline {
             }
             event.name.clone_from(&previous.name);
         }
-        let Some(previous) = self.0.insert(event.key(), event.clone()) else {
+        let Some(previous) = self.0.insert(event.subject_key(), event.clone()) else {
             return Some(event);
         };
         let has_new_state = previous.state != event.state;

@@ -82,7 +82,7 @@ impl ExportFlags {
             if !self.selects(&job.id) || before_deploy::is_job(&job.id) || is_guest_job(&job.id) {
                 continue;
             }
-            let path = request::below(routes::JOBS, &job.id)?;
+            let path = request::path_below(routes::JOBS, &job.id)?;
             let status: JobStatus = request::send(client, Method::GET, &path, None).await?;
             definitions.push(short_form::job(
                 &status.definition,

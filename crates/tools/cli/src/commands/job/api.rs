@@ -19,7 +19,7 @@ use crate::commands::ClusterFlags;
 use crate::commands::definitions::readable_error;
 
 /// The number of runs in one page of a history.
-const PAGE: usize = 1_000;
+const RUNS_PER_PAGE: usize = 1_000;
 
 #[derive(Debug)]
 pub(super) struct JobClient(pub(super) OperatorClient);
@@ -30,7 +30,7 @@ impl JobClient {
     }
 
     /// The client for the cluster that has the tasks of a run.
-    pub(super) fn for_tasks(&self, run: &Run) -> anyhow::Result<OperatorClient> {
+    pub(super) fn client_for_tasks(&self, run: &Run) -> anyhow::Result<OperatorClient> {
         let Some(name) = &run.cluster else {
             return Ok(self.0.clone());
         };
@@ -83,10 +83,10 @@ impl JobClient {
             let query = format!(
                 "offset={}&limit={}",
                 all.runs.len(),
-                PAGE.min(limit - all.runs.len())
+                RUNS_PER_PAGE.min(limit - all.runs.len())
             );
             let page: RunList = self.send(Method::GET, &[job, "runs"], &query, None).await?;
-            let is_last = page.runs.len() < PAGE;
+            let is_last = page.runs.len() < RUNS_PER_PAGE;
             all.runs.extend(page.runs);
             all.total = page.total;
             if is_last {
@@ -145,7 +145,12 @@ impl JobClient {
     }
 
     /// Stops, retries or releases a run.
-    pub(super) async fn act(&self, job: &str, run: &str, action: &str) -> anyhow::Result<Workflow> {
+    pub(super) async fn post_run_action(
+        &self,
+        job: &str,
+        run: &str,
+        action: &str,
+    ) -> anyhow::Result<Workflow> {
         self.send(Method::POST, &[job, "runs", run, action], "", None)
             .await
     }

@@ -5,15 +5,15 @@
 use regency_api::jobs::{Backfill, Backfilled};
 
 use super::api::JobClient;
-use super::{show, variable};
+use super::{parse_variable, print_json_or_text};
 use crate::commands::QueryFlags;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 
 /// Flags of `regency job backfill`.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct BackfillFlags {
     /// Id of the job that has the schedule.
-    #[arg(value_parser = super::job_id)]
+    #[arg(value_parser = super::parse_job_id)]
     job: String,
     /// First day or time, such as 2026-03-01 or 2026-03-01T06:00; without an offset, in the zone of the schedule.
     #[arg(long, value_name = "TIME")]
@@ -25,7 +25,7 @@ pub(crate) struct BackfillFlags {
     #[arg(long, value_name = "ID")]
     schedule: Option<String>,
     /// Set an environment variable in these runs; may be repeated.
-    #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     env: Vec<(String, String)>,
     /// Priority of these runs from 0 to 100, instead of that of their jobs.
     #[arg(long, value_name = "N")]
@@ -47,7 +47,7 @@ pub(super) async fn run(flags: BackfillFlags) -> anyhow::Result<()> {
     };
     let api = JobClient::connect(&flags.common.masters).await?;
     let result = api.backfill(&flags.job, &request, flags.dry_run).await?;
-    show(&flags.common, &result, || {
+    print_json_or_text(&flags.common, &result, || {
         report(&flags.job, &result, flags.dry_run)
     })
 }
@@ -70,7 +70,7 @@ fn report(job: &str, result: &Backfilled, is_dry_run: bool) -> String {
         ));
     }
     if !is_dry_run {
-        lines.push(suggest(format!(
+        lines.push(with_cluster_flag(format!(
             "see 'regency job status {job}', or end them with 'regency job stop {job}'"
         )));
     }

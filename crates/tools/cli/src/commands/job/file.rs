@@ -46,11 +46,11 @@ pub(crate) struct JobDefinitions(DefinitionList);
 impl JobDefinitions {
     /// Whether a document has a field that only jobs have.
     pub(crate) fn is_job(document: &Document) -> bool {
-        document.has_any(&["run", "schedules", "job"])
+        document.has_any_key(&["run", "schedules", "job"])
     }
 
     pub(crate) fn add(&mut self, mut document: Document, warnings: &mut Vec<FieldWarning>) {
-        document.node = unwrap_form(document.node);
+        document.node = convert_dcos_form(document.node);
         for job in document.into_elements() {
             self.0.push(job, &JOB, warnings);
         }
@@ -72,7 +72,7 @@ impl JobDefinitions {
 
 /// Turns `{"job": {FIELDS}, "schedule": S}`, which the form of the DC/OS web interface saves, into `{FIELDS,
 /// "schedules": [S]}`. Other documents are returned unchanged.
-fn unwrap_form(document: Node) -> Node {
+fn convert_dcos_form(document: Node) -> Node {
     let (Node::Object(outer), Some(Node::Object(job))) = (&document, document.get("job")) else {
         return document;
     };

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use super::api::JobClient;
 use super::logs::{self, LogSelection};
 use super::report;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print;
 use crate::commands::tasks::logs::copy_output;
 use crate::commands::tasks::sandbox::{CopyError, Sandbox};
@@ -54,17 +54,17 @@ pub(super) async fn until_end(
 ) -> anyhow::Result<ExitCode> {
     let id = workflow.id.clone();
     let jobs: Vec<&str> = workflow.runs.iter().map(|it| it.job.as_str()).collect();
-    note(&format!("run {id} of {}", jobs.join(", ")))?;
+    print_to_stderr(&format!("run {id} of {}", jobs.join(", ")))?;
     let mut follower = Follower::new(api, &workflow, output);
 
-    let interrupt_notice = suggest(format!(
+    let interrupt_notice = with_cluster_flag(format!(
         "the run goes on; see 'regency job status {job} {id}', or end it with 'regency job stop {job} {id}'"
     ));
     let ended = tokio::select! {
         ended = follower.follow(job, workflow) => ended.with_context(|| format!("cannot follow run {id} of {job}; this does not stop it"))?,
         signal = stop_signal() => {
             signal?;
-            note(&interrupt_notice)?;
+            print_to_stderr(&interrupt_notice)?;
             return Ok(INTERRUPTED.into());
         }
     };
@@ -74,7 +74,7 @@ pub(super) async fn until_end(
     let Some(failed) = first_failure(&ended) else {
         return Ok(ExitCode::SUCCESS);
     };
-    note(&suggest(format!(
+    print_to_stderr(&with_cluster_flag(format!(
         "'regency job retry {} {id}' repeats what did not succeed",
         failed.job
     )))?;
@@ -91,7 +91,7 @@ fn first_failure(workflow: &Workflow) -> Option<&Run> {
     failed.min_by_key(|it| it.finished_ms)
 }
 
-fn note(text: &str) -> std::io::Result<()> {
+fn print_to_stderr(text: &str) -> std::io::Result<()> {
     writeln!(std::io::stderr(), "{}", printable_lines(text))
 }
 
@@ -193,7 +193,7 @@ impl<'a> Follower<'a> {
             }
         };
         if is_due {
-            note(&text)?;
+            print_to_stderr(&text)?;
             self.record_line(run, text);
         }
         Ok(())
@@ -205,7 +205,7 @@ impl<'a> Follower<'a> {
         }
         if run.indexes.total == 1 {
             for attempt in &run.attempts {
-                self.copy(run, attempt).await?;
+                self.start_or_finish_copy(run, attempt).await?;
             }
         } else if run.state.has_ended() && run.launches > 0 {
             // A small array is printed whole. Of a large one, only one failed index is printed.
@@ -219,19 +219,19 @@ impl<'a> Follower<'a> {
                 };
                 logs::show(self.api, run, selection).await
             } else {
-                note(&suggest(format!(
+                print_to_stderr(&with_cluster_flag(format!(
                     "{0}: 'regency job logs {0} {1}' prints the output",
                     run.job, run.id
                 )))?;
                 Ok(())
             };
-            result.or_else(|error| note(&format!("{}: {error:#}", run.job)))?;
+            result.or_else(|error| print_to_stderr(&format!("{}: {error:#}", run.job)))?;
         }
         Ok(())
     }
 
     /// Begins to copy the output of an attempt, and completes that when it has ended.
-    async fn copy(&mut self, run: &Run, attempt: &Attempt) -> anyhow::Result<()> {
+    async fn start_or_finish_copy(&mut self, run: &Run, attempt: &Attempt) -> anyhow::Result<()> {
         let has_sandbox = attempt.started_ms.is_some() || attempt.exit_status.is_some();
         if let Some(agent) = &attempt.agent_id
             && has_sandbox
@@ -239,7 +239,7 @@ impl<'a> Follower<'a> {
         {
             let sandbox = Sandbox::for_command_task(agent, &attempt.framework_id, &attempt.task_id);
             let (ended, has_ended) = watch::channel(false);
-            let operator = self.api.for_tasks(run)?;
+            let operator = self.api.client_for_tasks(run)?;
             let task =
                 tokio::spawn(async move { copy_output(&operator, sandbox, None, has_ended).await });
             self.copies
@@ -257,7 +257,7 @@ impl<'a> Follower<'a> {
             if attempt.state == RunState::Lost {
                 task.abort();
             } else if let Err(error @ CopyError::Unreadable { .. }) = task.await? {
-                note(&format!("{}: {error}", run.job))?;
+                print_to_stderr(&format!("{}: {error}", run.job))?;
             }
         }
         Ok(())

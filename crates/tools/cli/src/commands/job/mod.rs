@@ -23,14 +23,14 @@ use serde_json::json;
 use self::api::JobClient;
 pub(super) use self::file::JobDefinitions;
 use self::follow::FollowOutput;
-pub(super) use self::report::{applied as describe_applied, time};
+pub(super) use self::report::{applied as describe_applied, format_time};
 pub(super) use self::request::JobRequest;
 use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on_status, print};
-use super::request::below;
+use super::request::path_below;
 use super::snapshot::release::send_until_complete;
 use super::{ClusterFlags, QueryFlags};
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 
 /// Subcommands of `regency job`.
 #[derive(Debug, Clone, clap::Subcommand)]
@@ -55,7 +55,7 @@ pub(crate) enum JobCommand {
     /// Start a job and all that depend on it, show progress and output, and exit with the status of the first failure.
     Run {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Do not start the jobs that depend on it.
         #[arg(long)]
@@ -64,7 +64,7 @@ pub(crate) enum JobCommand {
         #[arg(long, value_name = "LIST")]
         indexes: Option<String>,
         /// Set an environment variable in these runs; may be repeated.
-        #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
+        #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_variable)]
         env: Vec<(String, String)>,
         /// Priority of these runs from 0 to 100, instead of that of their jobs.
         #[arg(long, value_name = "N")]
@@ -77,7 +77,7 @@ pub(crate) enum JobCommand {
     /// Let the schedules of a job start nothing, also after a later `apply`. Unfinished runs go on.
     Pause {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         #[command(flatten)]
         common: QueryFlags,
@@ -85,7 +85,7 @@ pub(crate) enum JobCommand {
     /// Let the schedules of a paused job go on from now; `backfill` runs what was due in between.
     Resume {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         #[command(flatten)]
         common: QueryFlags,
@@ -95,7 +95,7 @@ pub(crate) enum JobCommand {
     /// Show a job with its next due times, its unfinished runs and why they wait; or one run with its attempts.
     Status {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Id of a run, or `latest`.
         run: Option<String>,
@@ -105,7 +105,7 @@ pub(crate) enum JobCommand {
     /// List the runs of a job, newest first.
     History {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Maximum number of runs.
         #[arg(short = 'n', long, default_value_t = 20, value_name = "N")]
@@ -116,7 +116,7 @@ pub(crate) enum JobCommand {
     /// Print the stdout and stderr of a run; of each index, that of its last attempt.
     Logs {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Id of the run.
         #[arg(default_value = LATEST)]
@@ -134,7 +134,7 @@ pub(crate) enum JobCommand {
     /// If the named run has ended, the runs that follow it in its workflow are stopped, except those with a `done` dependency.
     Stop {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Id of a run, or `latest`; all unfinished runs without it.
         run: Option<String>,
@@ -144,7 +144,7 @@ pub(crate) enum JobCommand {
     /// Repeat what failed in a run's workflow and all that follows it, with the newest definitions; then as `run`.
     Retry {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Id of the run.
         #[arg(default_value = LATEST)]
@@ -155,7 +155,7 @@ pub(crate) enum JobCommand {
     /// Let a run and its workflow go on that are held after a restore, although they may have run since the backup.
     Release {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Id of the run.
         run: String,
@@ -166,7 +166,7 @@ pub(crate) enum JobCommand {
     #[command(mut_arg("yes", |it| it.help("Do not ask for confirmation. Without a terminal nothing is asked")))]
     GiveUp {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Id of a run, or `latest`; all unknown runs without it.
         run: Option<String>,
@@ -178,7 +178,7 @@ pub(crate) enum JobCommand {
     /// Kill the tasks of a run that the restored backup lacks; `regency status` lists such runs.
     StopOrphan {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Id of the run.
         run: String,
@@ -188,7 +188,7 @@ pub(crate) enum JobCommand {
     /// Delete a job with its schedules and history.
     Remove {
         /// Id of the job.
-        #[arg(value_parser = job_id)]
+        #[arg(value_parser = parse_job_id)]
         job: String,
         /// Stop its unfinished runs; without this they prevent the removal.
         #[arg(long)]
@@ -214,11 +214,11 @@ pub(crate) struct WaitFlags {
 }
 
 /// The id of a job, which may be typed like that of an app: `shop/backup` is `shop.backup`.
-pub(super) fn job_id(text: &str) -> Result<String, Infallible> {
+pub(super) fn parse_job_id(text: &str) -> Result<String, Infallible> {
     Ok(text.trim_matches('/').replace('/', "."))
 }
 
-fn variable(text: &str) -> anyhow::Result<(String, String)> {
+fn parse_variable(text: &str) -> anyhow::Result<(String, String)> {
     let (name, value) = text.split_once('=').context("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
@@ -242,13 +242,19 @@ pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
                     indexes,
                 };
                 let workflow = api.submit(&job, &submission).await?;
-                wait(&api, &job, workflow, &flags).await
+                follow_unless_detached(&api, &job, workflow, &flags).await
             }
             JobCommand::Retry { job, run, flags } => {
                 let api = JobClient::connect(&flags.common.masters).await?;
                 // `latest` is resolved first, because a repetition of the request must name the same run.
                 let run = api.run(&job, &run).await?.id;
-                wait(&api, &job, api.act(&job, &run, "retry").await?, &flags).await
+                follow_unless_detached(
+                    &api,
+                    &job,
+                    api.post_run_action(&job, &run, "retry").await?,
+                    &flags,
+                )
+                .await
             }
             JobCommand::Logs {
                 job,
@@ -271,7 +277,7 @@ pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
     })
 }
 
-async fn wait(
+async fn follow_unless_detached(
     api: &JobClient,
     job: &str,
     workflow: Workflow,
@@ -279,7 +285,7 @@ async fn wait(
 ) -> anyhow::Result<ExitCode> {
     let id = workflow.id.clone();
     if flags.detach {
-        show(&flags.common, &json!(workflow), || id)?;
+        print_json_or_text(&flags.common, &json!(workflow), || id)?;
         return Ok(ExitCode::SUCCESS);
     }
     let output = if flags.common.json {
@@ -309,8 +315,8 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
         } => {
             let request = file::read(&file)?;
             let applied = request.send(&common.masters, dry_run).await?;
-            request.explain(&applied)?;
-            show(&common, &applied, || report::applied(&applied, dry_run))
+            request.print_schedules_and_warnings(&applied)?;
+            print_json_or_text(&common, &applied, || report::applied(&applied, dry_run))
         }
         JobCommand::Plan { file, common } => {
             super::plan::show(&common, &file::read(&file)?.plan(&common.masters).await?)
@@ -321,18 +327,18 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
                 .await?
                 .switch_schedules(&job, "pause")
                 .await?;
-            show(&common, &result, || report::pause(&result))
+            print_json_or_text(&common, &result, || report::pause(&result))
         }
         JobCommand::Resume { job, common } => {
             let result = connect(&common)
                 .await?
                 .switch_schedules(&job, "resume")
                 .await?;
-            show(&common, &result, || report::pause(&result))
+            print_json_or_text(&common, &result, || report::pause(&result))
         }
         JobCommand::List(common) => {
             let list = connect(&common).await?.list().await?;
-            show(&common, &list, || report::list(&list))
+            print_json_or_text(&common, &list, || report::list(&list))
         }
         JobCommand::Status {
             job,
@@ -340,7 +346,7 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
             common,
         } => {
             let status = connect(&common).await?.status(&job).await?;
-            show(&common, &status, || report::status(&status))
+            print_json_or_text(&common, &status, || report::status(&status))
         }
         JobCommand::Status {
             job,
@@ -350,7 +356,7 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
             let api = connect(&common).await?;
             let run = api.run(&job, &run).await?;
             let workflow = api.workflow(&job, &run.id).await?;
-            show(&common, &run, || match workflow.runs.len() {
+            print_json_or_text(&common, &run, || match workflow.runs.len() {
                 1 => report::run(&run),
                 _ => format!(
                     "{}\n\nits workflow:\n{}",
@@ -361,7 +367,7 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
         }
         JobCommand::History { job, limit, common } => {
             let history = connect(&common).await?.history(&job, limit).await?;
-            show(&common, &history, || report::history(&history))
+            print_json_or_text(&common, &history, || report::history(&history))
         }
         JobCommand::Logs {
             job,
@@ -379,8 +385,8 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
             common,
         } => {
             let stopped = connect(&common).await?.stop_all(&job).await?;
-            show(&common, &stopped, || match stopped.stopped {
-                0 => suggest(format!(
+            print_json_or_text(&common, &stopped, || match stopped.stopped {
+                0 => with_cluster_flag(format!(
                     "{job} has no run to stop; 'regency job stop {job} latest' stops those that follow its last"
                 )),
                 n => format!("stopping {n} run(s) of {job}"),
@@ -393,8 +399,8 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
         } => {
             let api = connect(&common).await?;
             let id = api.run(&job, &run).await?.id;
-            let workflow = api.act(&job, &id, "stop").await?;
-            show(&common, &workflow, || report::workflow(&workflow))
+            let workflow = api.post_run_action(&job, &id, "stop").await?;
+            print_json_or_text(&common, &workflow, || report::workflow(&workflow))
         }
         JobCommand::GiveUp {
             job,
@@ -414,7 +420,7 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
                 "Give up {subject} of {job}? It may be running or done, and would then run twice."
             ))?;
             let result = api.give_up(&job, run.as_deref()).await?;
-            show(&common, &result, || {
+            print_json_or_text(&common, &result, || {
                 format!(
                     "gave up {} run(s) of {job}; each may run twice",
                     result.stopped
@@ -422,12 +428,15 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
             })
         }
         JobCommand::StopOrphan { job, run, common } => {
-            let path = below(&below(ORPHAN_RUNS, &job)?, &run)?;
+            let path = path_below(&path_below(ORPHAN_RUNS, &job)?, &run)?;
             send_until_complete(&common, http::Method::DELETE, &path, None).await
         }
         JobCommand::Release { job, run, common } => {
-            let workflow = connect(&common).await?.act(&job, &run, "release").await?;
-            show(&common, &workflow, || report::workflow(&workflow))
+            let workflow = connect(&common)
+                .await?
+                .post_run_action(&job, &run, "release")
+                .await?;
+            print_json_or_text(&common, &workflow, || report::workflow(&workflow))
         }
         JobCommand::Remove {
             job,
@@ -435,7 +444,7 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
             common,
         } => {
             let stopped = connect(&common).await?.remove(&job, stop_runs).await?;
-            show(&common, &stopped, || match stopped.stopped {
+            print_json_or_text(&common, &stopped, || match stopped.stopped {
                 0 => format!("removed {job}"),
                 n => format!("removed {job}; stopping {n} run(s)"),
             })
@@ -450,10 +459,10 @@ pub(super) async fn explain(job: &str, common: &QueryFlags) -> anyhow::Result<()
         .await?
         .status(job)
         .await?;
-    show(common, &status, || report::explanation(&status))
+    print_json_or_text(common, &status, || report::explanation(&status))
 }
 
-fn show(
+fn print_json_or_text(
     common: &QueryFlags,
     body: &impl serde::Serialize,
     text: impl FnOnce() -> String,

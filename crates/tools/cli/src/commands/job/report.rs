@@ -9,14 +9,14 @@ use regency_api::jobs::{
     Applied, AppliedJob, JobList, JobStatus, JobSummary, Run, RunList, RunState, Workflow,
 };
 
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 use crate::commands::table::{table, table_with_ids};
 
-pub(in crate::commands) fn time(ms: u64) -> String {
+pub(in crate::commands) fn format_time(ms: u64) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms)).to_string()
 }
 
-fn duration(started_ms: Option<u64>, finished_ms: Option<u64>) -> Option<String> {
+fn format_elapsed(started_ms: Option<u64>, finished_ms: Option<u64>) -> Option<String> {
     Some(match finished_ms?.saturating_sub(started_ms?) {
         ms @ ..10_000 => format!("{:.1}s", ms as f64 / 1000.0),
         ms => humantime::format_duration(Duration::from_secs(ms / 1000)).to_string(),
@@ -36,7 +36,7 @@ fn details(run: &Run) -> Vec<String> {
     if let Some(due) = run.due_ms
         && run.backfill
     {
-        parts.push(format!("backfill of {}", time(due)));
+        parts.push(format!("backfill of {}", format_time(due)));
     }
     if counts.total > 1 && run.launches > 0 {
         let mut others = String::new();
@@ -59,7 +59,7 @@ fn details(run: &Run) -> Vec<String> {
     let is_routine = run.state == RunState::Running
         && reason.is_some_and(|text| text.starts_with("waits for an offer"));
     let printed_reason = if is_routine { None } else { reason };
-    parts.extend(printed_reason.map(suggest));
+    parts.extend(printed_reason.map(with_cluster_flag));
     // The last preemption is left out if the reason already names its cause.
     if let Some(last) = run.preemptions.last()
         && printed_reason.is_none_or(|text| !text.contains(&last.cause))
@@ -89,7 +89,7 @@ fn details(run: &Run) -> Vec<String> {
 /// The state of a run in one line.
 pub(super) fn progress(run: &Run) -> String {
     let mut state = run.state.name().to_owned();
-    if let Some(duration) = duration(run.started_ms, run.finished_ms) {
+    if let Some(duration) = format_elapsed(run.started_ms, run.finished_ms) {
         state += &format!(" after {duration}");
     }
     [vec![state], details(run)].concat().join("; ")
@@ -124,7 +124,7 @@ pub(super) fn pause(job: &AppliedJob) -> String {
 fn next_due_suffix(job: &AppliedJob) -> String {
     match &job.next {
         Some(due) => format!("; next due at {}", due.local),
-        None if job.paused => suggest(format!(
+        None if job.paused => with_cluster_flag(format!(
             "; nothing is due until 'regency job resume {}'",
             job.id
         )),
@@ -133,7 +133,7 @@ fn next_due_suffix(job: &AppliedJob) -> String {
 }
 
 /// The column `next`: when or after which jobs a job runs next, or why it does not.
-fn trigger(job: &JobSummary) -> Option<String> {
+fn next_run_cell(job: &JobSummary) -> Option<String> {
     if job.paused_ms.is_some() {
         return Some("paused".to_owned());
     }
@@ -153,7 +153,7 @@ fn trigger(job: &JobSummary) -> Option<String> {
 
 pub(super) fn list(list: &JobList) -> String {
     if list.jobs.is_empty() {
-        return suggest("no jobs; 'regency job apply FILE' defines some");
+        return with_cluster_flag("no jobs; 'regency job apply FILE' defines some");
     }
     let rows = list.jobs.iter().map(|job| {
         [
@@ -162,7 +162,7 @@ pub(super) fn list(list: &JobList) -> String {
             job.unfinished_runs.to_string(),
             job.succeeded_runs.to_string(),
             job.failed_runs.to_string(),
-            or_dash(trigger(job)),
+            or_dash(next_run_cell(job)),
         ]
     });
     table_with_ids(
@@ -178,13 +178,13 @@ pub(super) fn list(list: &JobList) -> String {
     )
 }
 
-fn runs(all: &[Run]) -> String {
+fn runs_table(all: &[Run]) -> String {
     let rows = all.iter().map(|run| {
         [
             run.id.clone(),
             run.state.name().to_owned(),
-            time(run.created_ms),
-            or_dash(duration(run.started_ms, run.finished_ms)),
+            format_time(run.created_ms),
+            or_dash(format_elapsed(run.started_ms, run.finished_ms)),
             or_dash(Some(details(run).join("; "))),
         ]
     });
@@ -194,10 +194,10 @@ fn runs(all: &[Run]) -> String {
 pub(super) fn history(history: &RunList) -> String {
     match history.total - history.runs.len().min(history.total) {
         0 if history.runs.is_empty() => "no runs".to_owned(),
-        0 => runs(&history.runs),
+        0 => runs_table(&history.runs),
         n => format!(
             "{}\nand {n} older; raise --limit to see them",
-            runs(&history.runs)
+            runs_table(&history.runs)
         ),
     }
 }
@@ -231,12 +231,12 @@ pub(super) fn status(status: &JobStatus) -> String {
     let scheduled = status.scheduled_by.as_ref().unwrap_or(job);
     lines.extend(schedule_lines(job, scheduled));
     if !status.runs.is_empty() {
-        lines.push(format!("\n{}", runs(&status.runs)));
+        lines.push(format!("\n{}", runs_table(&status.runs)));
     }
     if let Some(last) = status.runs.last()
         && last.state != RunState::Succeeded
     {
-        lines.extend(kept_stderr(last));
+        lines.extend(stored_stderr(last));
     }
     lines.join("\n")
 }
@@ -245,9 +245,9 @@ pub(super) fn status(status: &JobStatus) -> String {
 fn schedule_lines(job: &JobSummary, scheduled: &JobSummary) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(since) = scheduled.paused_ms {
-        lines.push(suggest(format!(
+        lines.push(with_cluster_flag(format!(
             "paused since {}; continue with 'regency job resume {}'",
-            time(since),
+            format_time(since),
             scheduled.id
         )));
     }
@@ -300,7 +300,7 @@ pub(super) fn run(run: &Run) -> String {
     };
     lines.push(format!(
         "created {}{origin}, priority {}",
-        time(run.created_ms),
+        format_time(run.created_ms),
         run.priority
     ));
     lines.extend(
@@ -317,7 +317,7 @@ pub(super) fn run(run: &Run) -> String {
     lines.extend(run.preemptions.iter().map(|preemption| {
         format!(
             "{}: {} task(s) preempted {}",
-            time(preemption.time_ms),
+            format_time(preemption.time_ms),
             preemption.tasks,
             preemption.cause
         )
@@ -334,7 +334,7 @@ pub(super) fn run(run: &Run) -> String {
             run.launches - run.attempts.len() as u64
         ));
     }
-    lines.extend(kept_stderr(run));
+    lines.extend(stored_stderr(run));
     lines.join("\n")
 }
 
@@ -345,8 +345,8 @@ fn attempts_table(run: &Run) -> String {
             attempt.attempt.to_string(),
             attempt.state.name().to_owned(),
             or_dash(attempt.hostname.clone().or(attempt.agent_id.clone())),
-            or_dash(attempt.started_ms.map(time)),
-            or_dash(duration(attempt.started_ms, attempt.finished_ms)),
+            or_dash(attempt.started_ms.map(format_time)),
+            or_dash(format_elapsed(attempt.started_ms, attempt.finished_ms)),
             or_dash(attempt.message.clone().or(attempt.progress.clone())),
         ]
     });
@@ -357,7 +357,7 @@ fn attempts_table(run: &Run) -> String {
 }
 
 /// The recorded end of stderr of the first attempt that has one.
-fn kept_stderr(run: &Run) -> Option<String> {
+fn stored_stderr(run: &Run) -> Option<String> {
     let attempt = run.attempts.iter().find(|it| {
         it.stderr
             .as_ref()

@@ -29,14 +29,14 @@ impl JobRequest {
             .await?
             .apply(&self.body, dry_run)
             .await;
-        response.map_err(|error| self.source.locate(error))
+        response.map_err(|error| self.source.add_file_and_line(error))
     }
 
     /// Returns what the request would change, and prints its schedules and warnings.
     pub(crate) async fn plan(&self, masters: &ClusterFlags) -> anyhow::Result<Vec<ChangePlan>> {
         let response = JobClient::connect(masters).await?.plan(&self.body).await;
-        let applied = response.map_err(|error| self.source.locate(error))?;
-        self.explain(&applied)?;
+        let applied = response.map_err(|error| self.source.add_file_and_line(error))?;
+        self.print_schedules_and_warnings(&applied)?;
         anyhow::ensure!(
             !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),
             "the leader makes no plans; upgrade the masters"
@@ -45,8 +45,8 @@ impl JobRequest {
     }
 
     /// Prints its schedules in words and the masters' warnings, to standard error.
-    pub(crate) fn explain(&self, applied: &Applied) -> anyhow::Result<()> {
-        schedules::explain(&self.body, applied)?;
+    pub(crate) fn print_schedules_and_warnings(&self, applied: &Applied) -> anyhow::Result<()> {
+        schedules::print_in_words(&self.body, applied)?;
         for job in &applied.jobs {
             for warning in &job.warnings {
                 writeln!(

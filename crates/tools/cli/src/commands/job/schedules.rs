@@ -13,7 +13,7 @@ const DUE_TIMES_LISTED: usize = 3;
 
 /// Describes the schedules of `jobs`, which the masters have accepted. It prints to standard error, since scripts read
 /// standard output.
-pub(super) fn explain(jobs: &Value, applied: &Applied) -> anyhow::Result<()> {
+pub(super) fn print_in_words(jobs: &Value, applied: &Applied) -> anyhow::Result<()> {
     let now = WallTime(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() * 1000);
     for job in one_or_many(jobs) {
         let is_paused = applied

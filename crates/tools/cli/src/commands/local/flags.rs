@@ -16,11 +16,11 @@ use crate::LogFlags;
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct LocalFlags {
     /// Number of masters: 1 tolerates no failure, 3 tolerate one, 5 tolerate two.
-    #[arg(long, default_value_t = 3, value_name = "1|3|5", value_parser = masters)]
+    #[arg(long, default_value_t = 3, value_name = "1|3|5", value_parser = parse_master_count)]
     pub(crate) masters: u16,
 
     /// Number of agents.
-    #[arg(long, default_value_t = 2, value_name = "N", value_parser = agents)]
+    #[arg(long, default_value_t = 2, value_name = "N", value_parser = parse_agent_count)]
     pub(crate) agents: u16,
 
     /// Start up to 4 such clusters as peers: east, west, north and south. Each takes the next 256 ports, and only east
@@ -30,16 +30,16 @@ pub(crate) struct LocalFlags {
     pub(crate) clusters: Option<u16>,
 
     /// Kill the leader with `kill -9` and restart it at this interval, such as `10s`. Default: never.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) kill_leader_every: Option<Duration>,
 
     /// Freeze the leader with `kill -STOP` at this interval, such as `10s`, and resume it after the failover. Its
     /// connections stay open and silent, as when a machine hangs. Needs 3 or 5 masters. Default: never.
-    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "kill_leader_every")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "kill_leader_every")]
     pub(crate) freeze_leader_every: Option<Duration>,
 
     /// Stop after this time, such as `2m`, and print a summary. Default: run until Ctrl-C.
-    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) run_for: Option<Duration>,
 
     /// Failure detection timing of all masters.
@@ -154,7 +154,7 @@ impl LocalFlags {
     }
 }
 
-fn masters(text: &str) -> anyhow::Result<u16> {
+fn parse_master_count(text: &str) -> anyhow::Result<u16> {
     match text {
         "1" => Ok(1),
         "3" => Ok(3),
@@ -165,7 +165,7 @@ fn masters(text: &str) -> anyhow::Result<u16> {
     }
 }
 
-fn agents(text: &str) -> anyhow::Result<u16> {
+fn parse_agent_count(text: &str) -> anyhow::Result<u16> {
     let count = text
         .parse::<u16>()
         .ok()
@@ -173,7 +173,7 @@ fn agents(text: &str) -> anyhow::Result<u16> {
     count.ok_or_else(|| anyhow!("expected a number up to {AGENTS_MAX}"))
 }
 
-fn duration(text: &str) -> anyhow::Result<Duration> {
+fn parse_duration(text: &str) -> anyhow::Result<Duration> {
     humantime::parse_duration(text)
         .map_err(|error| anyhow!("{error}; expected a number with a unit, such as 10s"))
 }

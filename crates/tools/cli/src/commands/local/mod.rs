@@ -18,7 +18,7 @@ use regency_chaos::pressure::machine_busy;
 use regency_local::{Cluster, Config, RunDir, Timeout, Verdict, lay_out_peers};
 
 pub(crate) use self::flags::LocalFlags;
-use self::output::{Format, StdoutReporter};
+use self::output::{OutputFormat, StdoutReporter};
 use crate::LogFlags;
 
 /// Log filter of this process unless the user sets one: its output is the live view.
@@ -79,12 +79,12 @@ fn too_busy(reason: &str, dir: &Path) -> ExitCode {
     ExitCode::from(TOO_BUSY)
 }
 
-fn output_format(flags: &LocalFlags) -> Format {
+fn output_format(flags: &LocalFlags) -> OutputFormat {
     if flags.json {
-        Format::Json
+        OutputFormat::Json
     } else if std::io::stdout().is_terminal() {
-        Format::Terminal
+        OutputFormat::Terminal
     } else {
-        Format::Lines
+        OutputFormat::Lines
     }
 }

@@ -3,7 +3,7 @@
 use regency_local::{ClusterInfo, quoted_tls_file};
 
 /// The default of `--masters`, which suggested commands can omit.
-const DEFAULT: &str = "127.0.0.1:5050";
+const DEFAULT_MASTER: &str = "127.0.0.1:5050";
 
 /// Command lines for another terminal.
 pub(super) fn next_steps(cluster: &ClusterInfo, has_peers: bool) -> Vec<String> {
@@ -14,9 +14,9 @@ pub(super) fn next_steps(cluster: &ClusterInfo, has_peers: bool) -> Vec<String> 
         .unwrap_or_else(|| "regency".to_owned());
     let first = masters
         .first()
-        .map_or(DEFAULT, |master| master.http.as_str());
+        .map_or(DEFAULT_MASTER, |master| master.http.as_str());
     let masters_flag = match first {
-        DEFAULT => String::new(),
+        DEFAULT_MASTER => String::new(),
         other => format!(" --masters {other}"),
     };
     let mut steps = vec![

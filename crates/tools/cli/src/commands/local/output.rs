@@ -9,14 +9,14 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use super::next_steps::next_steps;
-use super::view::View;
+use super::view::LiveView;
 
 /// Interval between progress lines in text output. JSON has every progress event, and the live view the latest.
 const PROGRESS_INTERVAL_MS: u64 = 5_000;
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Format {
+pub(super) enum OutputFormat {
     /// Redrawn in place.
     Terminal,
     Lines,
@@ -26,10 +26,10 @@ pub(super) enum Format {
 /// Prints a run to standard output.
 #[derive(Debug)]
 pub(super) struct StdoutReporter {
-    format: Format,
+    format: OutputFormat,
     /// The name of one of several clusters.
     cluster: Option<&'static str>,
-    view: Mutex<View>,
+    view: Mutex<LiveView>,
     /// Time at which the next progress line is due.
     progress_due_ms: AtomicU64,
     /// Whether standard output is closed.
@@ -50,8 +50,8 @@ struct TimedEvent<'a> {
 impl Reporter for StdoutReporter {
     fn ready(&self, ready: &ClusterInfo) {
         match self.format {
-            Format::Json => self.print_json(ready),
-            Format::Lines => {
+            OutputFormat::Json => self.print_json(ready),
+            OutputFormat::Lines => {
                 for master in &ready.masters {
                     self.print(&format!(
                         "master {} at {} (pid {})",
@@ -82,22 +82,22 @@ impl Reporter for StdoutReporter {
                 }
             }
             // `refresh` draws the live view instead.
-            Format::Terminal => {}
+            OutputFormat::Terminal => {}
         }
     }
 
     fn event(&self, at_ms: u64, event: &Event) {
         match self.format {
-            Format::Json => self.print_json(&TimedEvent {
+            OutputFormat::Json => self.print_json(&TimedEvent {
                 at_ms,
                 cluster: self.cluster,
                 event,
             }),
-            Format::Lines => {
+            OutputFormat::Lines => {
                 let seconds = at_ms as f64 / 1000.0;
                 match event {
                     Event::Progress(_) => {
-                        let is_due = self.take_progress_turn(at_ms);
+                        let is_due = self.reserve_progress_line(at_ms);
                         if is_due {
                             self.print(&format!("{seconds:8.3} {event}"));
                         }
@@ -106,7 +106,7 @@ impl Reporter for StdoutReporter {
                     _ => self.print(&format!("{seconds:8.3} {event}")),
                 }
             }
-            Format::Terminal => {
+            OutputFormat::Terminal => {
                 if let Event::Summary(summary) = event {
                     self.print(&summary.to_string());
                 }
@@ -115,7 +115,7 @@ impl Reporter for StdoutReporter {
     }
 
     fn refresh(&self, monitor: &Monitor) {
-        if self.format == Format::Terminal {
+        if self.format == OutputFormat::Terminal {
             let mut view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
             let frame = view.frame(&monitor.state(), monitor.elapsed());
             self.write(&frame);
@@ -124,7 +124,7 @@ impl Reporter for StdoutReporter {
 }
 
 impl StdoutReporter {
-    pub(super) fn new(format: Format, cluster: Option<&'static str>) -> Self {
+    pub(super) fn new(format: OutputFormat, cluster: Option<&'static str>) -> Self {
         Self {
             format,
             cluster,
@@ -143,7 +143,7 @@ impl StdoutReporter {
     }
 
     /// Whether a progress line is due. If so, the next one is scheduled.
-    fn take_progress_turn(&self, at_ms: u64) -> bool {
+    fn reserve_progress_line(&self, at_ms: u64) -> bool {
         let next = at_ms + PROGRESS_INTERVAL_MS;
         let due = |due_ms: u64| (at_ms >= due_ms).then_some(next);
         self.progress_due_ms

@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::output::{Format, StdoutReporter};
+use super::output::{OutputFormat, StdoutReporter};
 
 /// The longest wait for masters to reach their peers, after all clusters are ready.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -49,7 +49,11 @@ pub(super) async fn run(
     options: &RunOptions,
     is_json: bool,
 ) -> anyhow::Result<Verdict> {
-    let format = if is_json { Format::Json } else { Format::Lines };
+    let format = if is_json {
+        OutputFormat::Json
+    } else {
+        OutputFormat::Lines
+    };
     let names = &CLUSTER_NAMES[..clusters.len()];
     let outputs: Vec<_> = names
         .iter()
@@ -88,7 +92,7 @@ pub(super) async fn run(
         let Some(ready) = await_all_ready(&mut queued_infos, outputs.len()).await else {
             return;
         };
-        if timeout(CONTACT_TIMEOUT, await_contact(&ready))
+        if timeout(CONTACT_TIMEOUT, wait_until_peers_answer(&ready))
             .await
             .is_err()
         {
@@ -121,7 +125,7 @@ async fn await_all_ready(
 }
 
 /// Waits until every master has an answer of each peer, or until one cannot be asked.
-async fn await_contact(clusters: &[ClusterInfo]) {
+async fn wait_until_peers_answer(clusters: &[ClusterInfo]) {
     for master in clusters.iter().flat_map(|it| &it.masters) {
         let client = OperatorClient::new(vec![master.http.clone()], Http::default());
         loop {

@@ -19,12 +19,12 @@ const CLEAR_BELOW: &str = "\x1b[J";
 
 /// Draws frames over each other.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct LiveView {
     /// Lines of the frame before.
     n_lines: usize,
 }
 
-impl View {
+impl LiveView {
     /// The next frame, with the escape sequences that replace the previous one.
     pub(crate) fn frame(&mut self, state: &RunState, elapsed: Duration) -> String {
         let lines = lines(state, elapsed);
@@ -47,7 +47,7 @@ impl View {
 fn lines(state: &RunState, elapsed: Duration) -> Vec<String> {
     let mut lines = vec![headline(state, elapsed), String::new()];
     for (member, status) in state.cluster.masters.iter().zip(&state.statuses) {
-        lines.push(master(member, status.as_ref()));
+        lines.push(master_line(member, status.as_ref()));
     }
     let leader = state.leader();
     let (attached, offers) = leader.map_or((0, 0), |leader| {
@@ -57,7 +57,7 @@ fn lines(state: &RunState, elapsed: Duration) -> Vec<String> {
         "  agents    {attached} of {} attached, {offers} offers outstanding",
         state.cluster.agents.len()
     ));
-    lines.extend(state.cluster.discovery.as_ref().map(discovery));
+    lines.extend(state.cluster.discovery.as_ref().map(discovery_line));
     if let Some(totals) = &state.totals {
         lines.push(format!(
             "  tasks     {} launched, {} running, {} done, {} lost",
@@ -125,14 +125,14 @@ fn headline(state: &RunState, elapsed: Duration) -> String {
     text
 }
 
-fn discovery(member: &MemberInfo) -> String {
+fn discovery_line(member: &MemberInfo) -> String {
     match (member.pid, &member.dns) {
         (Some(_), Some(dns)) => format!("  discovery {}  DNS at {dns}", member.url()),
         _ => format!("  discovery {}  down", member.url()),
     }
 }
 
-fn master(member: &MemberInfo, status: Option<&MasterStatus>) -> String {
+fn master_line(member: &MemberInfo, status: Option<&MasterStatus>) -> String {
     let part = match (member.pid, status) {
         (None, _) => "down".to_owned(),
         (Some(_), None) => "no response".to_owned(),
@@ -216,7 +216,7 @@ mod tests {
             let reason = format!("reason {i}");
             state.record(i, Event::Disconnected { reason });
         }
-        let mut view = View::default();
+        let mut view = LiveView::default();
         let first = view.frame(&state, Duration::ZERO);
         assert!(
             !first.contains("F"),

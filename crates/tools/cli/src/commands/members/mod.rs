@@ -17,7 +17,7 @@ use regency_operator::{MembersError, OperatorClient, Parsed};
 
 use super::QueryFlags;
 use super::execute::block_on_status;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 
 /// Maximum wait for a new master that does not respond yet; it may just have been started.
 const START_WAIT: Duration = Duration::from_secs(5);
@@ -140,7 +140,7 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
     match action {
         Action::List { common } => {
             let operator = common.masters.client()?;
-            show(&common, &operator.members().await?, "")
+            print_members(&common, &operator.members().await?, "")
         }
         Action::Health { common } => {
             let operator = common.masters.client()?;
@@ -152,7 +152,7 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
             common,
         } => {
             let operator = common.masters.client()?;
-            let members = add(&operator, &master, promote).await?;
+            let members = add_learner(&operator, &master, promote).await?;
             let id = master.id;
             let outcome = if promote {
                 format!(
@@ -162,7 +162,7 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
             } else {
                 learner_hint(id, &members.body)
             };
-            show(&common, &members, &outcome)
+            print_members(&common, &members, &outcome)
         }
         Action::Promote {
             ids,
@@ -174,7 +174,7 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
             let members =
                 change_when_ready(&operator, &promote, change.wait.unwrap_or(CATCH_UP_WAIT))
                     .await?;
-            show(
+            print_members(
                 &common,
                 &members,
                 &format!("promoted {} to voter", master_list(&ids)),
@@ -193,7 +193,7 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
                 "removed {}; the process exits automatically",
                 master_list(&ids)
             );
-            show(&common, &members, &outcome)
+            print_members(&common, &members, &outcome)
         }
         Action::Replace {
             old,
@@ -206,13 +206,13 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
                 .await
                 .and_then(|members| {
                     let outcome = format!("replaced master {old} by master {}", new.id);
-                    show(&common, &members, &outcome)
+                    print_members(&common, &members, &outcome)
                 })
         }
         Action::TransferLeader { to, common } => {
             let operator = common.masters.client()?;
             let members = operator.transfer_leader(to).await?;
-            show(&common, &members, "leadership transferred")
+            print_members(&common, &members, "leadership transferred")
         }
     }
 }
@@ -236,7 +236,7 @@ fn learner_hint(id: u64, members: &Membership) -> String {
     )
 }
 
-async fn add(
+async fn add_learner(
     operator: &OperatorClient,
     master: &Peer,
     promote: bool,
@@ -265,7 +265,7 @@ async fn replace(
          list'"
     );
     let promote = false;
-    let members = add(operator, new, promote).await?;
+    let members = add_learner(operator, new, promote).await?;
     let is_voter = |id| members.body.members.iter().any(|m| m.id == id && m.voter);
     let is_member = |id| members.body.members.iter().any(|m| m.id == id);
     if is_voter(new.id) && !is_member(old) {
@@ -309,7 +309,7 @@ fn master_list(ids: &[u64]) -> String {
     format!("{masters} {}", ids.join(", "))
 }
 
-fn show(
+fn print_members(
     common: &QueryFlags,
     members: &Parsed<Membership>,
     outcome: &str,
@@ -321,7 +321,7 @@ fn show(
     }
     writeln!(out, "{}", table::members(&members.body))?;
     if !outcome.is_empty() {
-        writeln!(out, "{}", suggest(outcome))?;
+        writeln!(out, "{}", with_cluster_flag(outcome))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -332,7 +332,11 @@ fn show_health(common: &QueryFlags, health: &Parsed<Health>) -> anyhow::Result<E
         writeln!(out, "{}", health.json)?;
     } else {
         writeln!(out, "{}", table::members(&health.body.membership))?;
-        writeln!(out, "{}", suggest(table::health_summary(&health.body)))?;
+        writeln!(
+            out,
+            "{}",
+            with_cluster_flag(table::health_summary(&health.body))
+        )?;
     }
     Ok(if health.body.healthy {
         ExitCode::SUCCESS

@@ -47,9 +47,9 @@ pub(super) fn members(members: &Membership) -> String {
     }
     if !members.former_ids.is_empty() {
         text.push_str("\nids of removed members, never reused: ");
-        text.push_str(&ids(&members.former_ids));
+        text.push_str(&abridged_ids(&members.former_ids));
     }
-    text.extend(level(members));
+    text.extend(feature_level_lines(members));
     match members.leader {
         Some(leader) if leader == members.node_id => {}
         Some(leader) => text.push_str(&format!(
@@ -112,7 +112,7 @@ pub(super) fn health_summary(health: &Health) -> String {
 }
 
 /// The feature level, and what each member runs and supports.
-fn level(members: &Membership) -> Option<String> {
+fn feature_level_lines(members: &Membership) -> Option<String> {
     let mut text = format!("\nfeature level {}", members.feature_level?);
     let mut programs: BTreeMap<(&str, u32), Vec<String>> = BTreeMap::new();
     for member in &members.members {
@@ -138,7 +138,7 @@ fn level(members: &Membership) -> Option<String> {
 }
 
 /// The last few ids, so that a long list fits a terminal.
-fn ids(all: &[u64]) -> String {
+fn abridged_ids(all: &[u64]) -> String {
     let skipped = all.len().saturating_sub(IDS_MAX);
     let last_ids: Vec<String> = all[skipped..].iter().map(u64::to_string).collect();
     let before = if skipped == 0 { "" } else { "..., " };
@@ -233,12 +233,12 @@ mod tests {
         let mut some = three("h");
         some.members[0].version = None;
         some.members[1].feature_level_max = None;
-        let text = level(&some);
+        let text = feature_level_lines(&some);
         let expected = "\nfeature level 1\nmaster 3: version 0.1.0, feature level 2 at most";
         assert_eq!(text.as_deref(), Some(expected));
         // So did all before there were levels.
         some.feature_level = None;
-        assert_eq!(level(&some), None);
+        assert_eq!(feature_level_lines(&some), None);
     }
 
     #[test]

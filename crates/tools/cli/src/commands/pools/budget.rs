@@ -7,7 +7,7 @@ use regency_api::pools::{BudgetList, BudgetSettings};
 use regency_api::routes;
 use serde_json::json;
 
-use super::{QueryFlags, below, block_on, number, report, show};
+use super::{QueryFlags, block_on, parse_finite_number, path_below, report, send_and_print};
 
 /// Subcommands of `regency budget`.
 #[derive(Debug, Clone, clap::Subcommand)]
@@ -17,13 +17,13 @@ pub(crate) enum BudgetCommand {
         /// The principal that submits the runs; `anonymous` without authentication.
         principal: String,
         /// The credits that it gets each hour.
-        #[arg(long, value_name = "CREDITS", value_parser = number, required_unless_present_any = ["max", "balance"])]
+        #[arg(long, value_name = "CREDITS", value_parser = parse_finite_number, required_unless_present_any = ["max", "balance"])]
         refill: Option<f64>,
         /// The most that it can save [default: the refills of a day].
-        #[arg(long, value_name = "CREDITS", value_parser = number)]
+        #[arg(long, value_name = "CREDITS", value_parser = parse_finite_number)]
         max: Option<f64>,
         /// Set the credits that it has now.
-        #[arg(long, value_name = "CREDITS", value_parser = number)]
+        #[arg(long, value_name = "CREDITS", value_parser = parse_finite_number)]
         balance: Option<f64>,
         #[command(flatten)]
         common: QueryFlags,
@@ -54,24 +54,24 @@ pub(crate) fn run(command: BudgetCommand) -> anyhow::Result<ExitCode> {
                     max,
                     balance
                 });
-                show(
+                send_and_print(
                     &common,
                     Method::PUT,
-                    &below(routes::BUDGETS, &principal)?,
+                    &path_below(routes::BUDGETS, &principal)?,
                     Some(body),
                     report::budgets,
                 )
                 .await
             }
             BudgetCommand::List(common) => {
-                show(&common, Method::GET, routes::BUDGETS, None, report::budgets).await
+                send_and_print(&common, Method::GET, routes::BUDGETS, None, report::budgets).await
             }
             BudgetCommand::Remove { principal, common } => {
                 let removed = |_: &BudgetList| format!("removed the budget of {principal}");
-                show(
+                send_and_print(
                     &common,
                     Method::DELETE,
-                    &below(routes::BUDGETS, &principal)?,
+                    &path_below(routes::BUDGETS, &principal)?,
                     None,
                     removed,
                 )

@@ -16,8 +16,8 @@ use serde_json::json;
 
 use super::QueryFlags;
 use super::execute::block_on;
-use super::request::{below, show};
-use super::roles::pair;
+use super::request::{path_below, send_and_print};
+use super::roles::parse_name_and_amount;
 
 /// Subcommands of `regency pool`.
 #[derive(Debug, Clone, clap::Subcommand)]
@@ -63,13 +63,13 @@ pub(crate) struct PoolQuery {
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct SettingFlags {
     /// Resources that are kept for it, such as `cpus:4,mem:1024`, or `none`; memory and disk are in MiB. Replaces all of its guarantee.
-    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
+    #[arg(long, value_name = "AMOUNTS", value_parser = parse_amounts)]
     guarantee: Option<Amounts>,
     /// The most that it may use, or `none`. Replaces all of its limits. A lower limit preempts what may be preempted above it.
-    #[arg(long, value_name = "AMOUNTS", value_parser = amounts)]
+    #[arg(long, value_name = "AMOUNTS", value_parser = parse_amounts)]
     limit: Option<Amounts>,
     /// Its share among pools of the same priority [default: 1].
-    #[arg(long, value_name = "N", value_parser = number)]
+    #[arg(long, value_name = "N", value_parser = parse_finite_number)]
     weight: Option<f64>,
     /// From 0 to 100; after guarantees, a higher one is served first [default: 50].
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
@@ -84,29 +84,29 @@ pub(crate) struct SettingFlags {
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     min_run_time: Option<Duration>,
     /// Sell its room to the highest bids, for at least this many credits for one cpu and one hour.
-    #[arg(long, value_name = "CREDITS", value_parser = number)]
+    #[arg(long, value_name = "CREDITS", value_parser = parse_finite_number)]
     price_floor: Option<f64>,
     /// Higher bids count as this one.
-    #[arg(long, value_name = "CREDITS", value_parser = number)]
+    #[arg(long, value_name = "CREDITS", value_parser = parse_finite_number)]
     price_cap: Option<f64>,
     /// The cpus that one GiB of memory costs [default: 0].
-    #[arg(long, value_name = "CPUS", value_parser = number)]
+    #[arg(long, value_name = "CPUS", value_parser = parse_finite_number)]
     price_mem_rate: Option<f64>,
     /// The cpus that one GPU costs [default: 0].
-    #[arg(long, value_name = "CPUS", value_parser = number)]
+    #[arg(long, value_name = "CPUS", value_parser = parse_finite_number)]
     price_gpu_rate: Option<f64>,
     /// Stop selling its room.
     #[arg(long)]
     no_price: bool,
 }
 
-fn amounts(text: &str) -> anyhow::Result<Amounts> {
+fn parse_amounts(text: &str) -> anyhow::Result<Amounts> {
     let mut amounts = Amounts::new();
     if text == "none" {
         return Ok(amounts);
     }
     for part in text.split([',', ';']) {
-        let (name, amount) = pair(part, ':')
+        let (name, amount) = parse_name_and_amount(part, ':')
             .map_err(|error| anyhow!("{error}; write cpus:4,mem:4096, with mem and disk in MiB"))?;
         if amounts.insert(name.clone(), amount).is_some() {
             bail!("'{name}' is named twice");
@@ -116,7 +116,7 @@ fn amounts(text: &str) -> anyhow::Result<Amounts> {
 }
 
 /// Parses a finite number. JSON has no infinity, and would send it as no value.
-fn number(text: &str) -> anyhow::Result<f64> {
+fn parse_finite_number(text: &str) -> anyhow::Result<f64> {
     let number = text.parse().ok().filter(|it: &f64| it.is_finite());
     number.context("expected a number")
 }
@@ -149,9 +149,9 @@ pub(crate) fn run(command: PoolCommand) -> anyhow::Result<ExitCode> {
                 force,
                 common,
             } => {
-                let path = below(routes::POOLS, &name)?;
+                let path = path_below(routes::POOLS, &name)?;
                 let body = json!(PoolSettings::from(*settings));
-                show(
+                send_and_print(
                     &common,
                     Method::PUT,
                     &format!("{path}?force={force}"),
@@ -162,7 +162,7 @@ pub(crate) fn run(command: PoolCommand) -> anyhow::Result<ExitCode> {
             }
             PoolCommand::List(query) | PoolCommand::Status(query) => match &query.name {
                 None => {
-                    show(
+                    send_and_print(
                         &query.common,
                         Method::GET,
                         routes::POOLS,
@@ -172,8 +172,8 @@ pub(crate) fn run(command: PoolCommand) -> anyhow::Result<ExitCode> {
                     .await
                 }
                 Some(name) => {
-                    let path = below(routes::POOLS, name)?;
-                    show(&query.common, Method::GET, &path, None, report::pool).await
+                    let path = path_below(routes::POOLS, name)?;
+                    send_and_print(&query.common, Method::GET, &path, None, report::pool).await
                 }
             },
             PoolCommand::Remove {
@@ -181,8 +181,8 @@ pub(crate) fn run(command: PoolCommand) -> anyhow::Result<ExitCode> {
                 force,
                 common,
             } => {
-                let path = format!("{}?force={force}", below(routes::POOLS, &name)?);
-                show(&common, Method::DELETE, &path, None, |_: &PoolList| {
+                let path = format!("{}?force={force}", path_below(routes::POOLS, &name)?);
+                send_and_print(&common, Method::DELETE, &path, None, |_: &PoolList| {
                     format!("removed pool {name}")
                 })
                 .await

@@ -9,8 +9,8 @@ use std::time::Duration;
 use regency_api::pools::{Amounts, BudgetList, Pool, PoolList};
 use regency_telemetry::printable;
 
-use crate::commands::clusters::suggest;
-use crate::commands::job::time;
+use crate::commands::clusters::with_cluster_flag;
+use crate::commands::job::format_time;
 use crate::commands::table::table;
 
 /// Most waiting apps that are named for one pool.
@@ -18,15 +18,15 @@ const APPS_MAX: usize = 3;
 
 pub(super) fn list(list: &PoolList) -> String {
     if list.pools.is_empty() {
-        return suggest("no pools; 'regency pool set NAME' creates one");
+        return with_cluster_flag("no pools; 'regency pool set NAME' creates one");
     }
-    let mut lines = vec![capacity(&list.pools)];
+    let mut lines = vec![capacity_table(&list.pools)];
     lines.extend(list.pools.iter().flat_map(notes));
     lines.join("\n")
 }
 
 /// The table with one row for each resource of each pool. Every pool has at least a row for `cpus`.
-fn capacity(pools: &[Pool]) -> String {
+fn capacity_table(pools: &[Pool]) -> String {
     let rows = pools.iter().flat_map(|pool| {
         let named = pool
             .guarantee
@@ -71,7 +71,7 @@ fn capacity(pools: &[Pool]) -> String {
     )
 }
 
-fn text(amounts: &Amounts) -> String {
+fn format_amounts(amounts: &Amounts) -> String {
     amounts
         .iter()
         .map(|(name, amount)| format!("{name}:{amount}"))
@@ -99,9 +99,9 @@ fn notes(pool: &Pool) -> Vec<String> {
             .unmet_cause
             .as_ref()
             .map(|it| format!("; {}", printable(it)));
-        lines.push(suggest(format!(
+        lines.push(with_cluster_flag(format!(
             "{name}: waits for {} of its guarantee{}",
-            text(&pool.unmet),
+            format_amounts(&pool.unmet),
             cause.unwrap_or_default()
         )));
     }
@@ -110,7 +110,7 @@ fn notes(pool: &Pool) -> Vec<String> {
         let ids: Vec<&str> = ids
             .map(|it| if it.is_empty() { "another user's" } else { it })
             .collect();
-        lines.push(suggest(format!(
+        lines.push(with_cluster_flag(format!(
             "{name}: {} app(s) wait, such as {}; see 'regency explain service APP'",
             pool.waiting_apps.len(),
             ids.join(", ")
@@ -124,7 +124,7 @@ fn notes(pool: &Pool) -> Vec<String> {
         };
         lines.push(format!(
             "{name}: {} claimed on {} agent(s) for {owner}",
-            text(&claim.resources),
+            format_amounts(&claim.resources),
             claim.agents.len()
         ));
     }
@@ -144,7 +144,7 @@ pub(super) fn pool(pool: &Pool) -> String {
         "does not lend".to_owned()
     };
     let mut lines = vec![
-        capacity(std::slice::from_ref(pool)),
+        capacity_table(std::slice::from_ref(pool)),
         format!(
             "{}: weight {}; minimum run time {}; {lending}",
             pool.name,
@@ -162,7 +162,7 @@ pub(super) fn pool(pool: &Pool) -> String {
     if !pool.sales.is_empty() {
         let rows = pool.sales.iter().map(|sale| {
             [
-                time(sale.time_ms),
+                format_time(sale.time_ms),
                 sale.job.clone(),
                 sale.payer.clone(),
                 sale.tasks.to_string(),
@@ -179,7 +179,9 @@ pub(super) fn pool(pool: &Pool) -> String {
 
 pub(super) fn budgets(list: &BudgetList) -> String {
     if list.budgets.is_empty() {
-        return suggest("no budgets; 'regency budget set PRINCIPAL --refill N' creates one");
+        return with_cluster_flag(
+            "no budgets; 'regency budget set PRINCIPAL --refill N' creates one",
+        );
     }
     let rows = list.budgets.iter().map(|budget| {
         let [balance, deposits, spent] =

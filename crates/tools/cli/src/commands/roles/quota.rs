@@ -7,7 +7,7 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{QueryFlags, block_on, pair, print, table};
+use super::{QueryFlags, block_on, parse_name_and_amount, print, table};
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -29,14 +29,14 @@ enum Action {
         #[arg(value_name = "ROLE")]
         role: String,
         /// Guaranteed resources, such as `cpus:4,mem:1024`; memory and disk are in megabytes.
-        #[arg(long, value_name = "AMOUNTS", value_delimiter = ',', value_parser = amount)]
+        #[arg(long, value_name = "AMOUNTS", value_delimiter = ',', value_parser = parse_amount)]
         guarantee: Vec<(String, f64)>,
         /// Resource limits, such as `cpus:8`. Resources that are not listed are unlimited.
         #[arg(
             long,
             value_name = "AMOUNTS",
             value_delimiter = ',',
-            value_parser = amount,
+            value_parser = parse_amount,
             required_unless_present = "guarantee"
         )]
         limit: Vec<(String, f64)>,
@@ -57,8 +57,8 @@ enum Action {
     },
 }
 
-fn amount(text: &str) -> anyhow::Result<(String, f64)> {
-    pair(text, ':')
+fn parse_amount(text: &str) -> anyhow::Result<(String, f64)> {
+    parse_name_and_amount(text, ':')
 }
 
 /// Runs the action. A refusal is an error.
@@ -78,26 +78,26 @@ async fn run_action(action: Action) -> anyhow::Result<()> {
         } => {
             let config = json!({
                 "role": role,
-                "guarantees": amounts("guarantee", &guarantee)?,
-                "limits": amounts("limit", &limit)?,
+                "guarantees": amounts_json("guarantee", &guarantee)?,
+                "limits": amounts_json("limit", &limit)?,
             });
-            change(&common, &config, force).await
+            update_quota(&common, &config, force).await
         }
         Action::Remove { role, common } => {
-            let roles: Roles = read(&common).await?;
+            let roles: Roles = fetch_roles(&common).await?;
             anyhow::ensure!(
                 roles.with_quota().any(|it| it.name == role),
                 "role '{role}' has no quota; see 'regency quota list'"
             );
             // A configuration without guarantees and limits removes the quota.
             let force = false;
-            change(&common, &json!({ "role": role }), force).await
+            update_quota(&common, &json!({ "role": role }), force).await
         }
     }
 }
 
 /// Converts amounts to the JSON of the API. A repeated name is an error.
-fn amounts(flag: &str, pairs: &[(String, f64)]) -> anyhow::Result<Value> {
+fn amounts_json(flag: &str, pairs: &[(String, f64)]) -> anyhow::Result<Value> {
     let mut map = serde_json::Map::new();
     for (name, amount) in pairs {
         let before = map.insert(name.clone(), json!({ "value": amount }));
@@ -106,7 +106,7 @@ fn amounts(flag: &str, pairs: &[(String, f64)]) -> anyhow::Result<Value> {
     Ok(Value::Object(map))
 }
 
-async fn change(common: &QueryFlags, config: &Value, force: bool) -> anyhow::Result<()> {
+async fn update_quota(common: &QueryFlags, config: &Value, force: bool) -> anyhow::Result<()> {
     let call = json!({
         "type": "UPDATE_QUOTA",
         "update_quota": {"force": force, "quota_configs": [config]},
@@ -115,7 +115,7 @@ async fn change(common: &QueryFlags, config: &Value, force: bool) -> anyhow::Res
     show(common).await
 }
 
-async fn read(common: &QueryFlags) -> anyhow::Result<Roles> {
+async fn fetch_roles(common: &QueryFlags) -> anyhow::Result<Roles> {
     let roles = common.masters.client()?.get_consistent("/roles").await?;
     Ok(serde_json::from_value(roles)?)
 }
@@ -126,11 +126,11 @@ async fn show(common: &QueryFlags) -> anyhow::Result<()> {
         if client.is_for_peer() {
             // The request is for a peer, another cluster. Without quotas `/quota` returns `{}`, which a broken peer
             // may send too. So `/roles` is read first, which fails for such a peer.
-            read(common).await?;
+            fetch_roles(common).await?;
         }
         return print(client.get_consistent("/quota").await?);
     }
-    let roles: Roles = read(common).await?;
+    let roles: Roles = fetch_roles(common).await?;
 
     if roles.with_quota().next().is_none() {
         return print("no role has a quota");
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn a_resource_named_twice_is_refused() {
         let twice = [("cpus".to_owned(), 1.0), ("cpus".to_owned(), 2.0)];
-        let error = amounts("limit", &twice).expect_err("twice");
+        let error = amounts_json("limit", &twice).expect_err("twice");
         assert_eq!(error.to_string(), "--limit names 'cpus' twice");
     }
 }

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{QueryFlags, block_on, pair, print, table};
+use super::{QueryFlags, block_on, parse_name_and_amount, print, table};
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -25,15 +25,15 @@ enum Action {
     /// Set the weights of roles.
     Set {
         /// Roles with their weights, such as `eng=2`.
-        #[arg(value_name = "ROLE=WEIGHT", required = true, value_parser = weight)]
+        #[arg(value_name = "ROLE=WEIGHT", required = true, value_parser = parse_weight)]
         weights: Vec<(String, f64)>,
         #[command(flatten)]
         common: QueryFlags,
     },
 }
 
-fn weight(text: &str) -> anyhow::Result<(String, f64)> {
-    pair(text, '=')
+fn parse_weight(text: &str) -> anyhow::Result<(String, f64)> {
+    parse_name_and_amount(text, '=')
 }
 
 /// Runs the action. A refusal is an error.

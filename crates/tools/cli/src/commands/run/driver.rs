@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
 
-use super::launches::{InstanceEvent, Launches};
+use super::launches::{InstanceEvent, TaskInstances};
 use super::spec::TaskSpec;
 use super::stdin::InputPipe;
 use crate::commands::execute;
@@ -38,19 +38,19 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which the tasks of a detached run are watched for an early failure.
-const SETTLED_AFTER: Duration = Duration::from_millis(500);
+const EARLY_FAILURE_WINDOW: Duration = Duration::from_millis(500);
 /// Refusal time for offers that are not needed.
 const REFUSE_SECONDS: f64 = 3600.0;
 /// Timeout of the framework's teardown.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before a failed copy of standard input is reported. The copy also fails when its task ends, which is no
 /// error, and which the masters report within this time.
-const END_TIMEOUT: Duration = Duration::from_secs(10);
+const STDIN_ERROR_DELAY: Duration = Duration::from_secs(10);
 const SIGINT: u8 = 2;
 const SIGPIPE: u8 = 13;
 const SIGTERM: u8 = 15;
 /// The offset that shells add to a signal number in an exit status.
-const SIGNALED: u8 = 128;
+const SIGNAL_STATUS_OFFSET: u8 = 128;
 
 /// The parameters of one run.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ pub(super) async fn run(operator: OperatorClient, request: RunRequest) -> anyhow
     let (framework, events) = builder.connect()?;
     let run = format!("{:06x}", rand::random::<u32>() & 0xff_ffff);
     let driver = Driver {
-        launches: Launches::new(request.spec, &run, request.instances),
+        instances: TaskInstances::new(request.spec, &run, request.instances),
         detach: request.detach,
         stdin: request.stdin.map(|pipe| (pipe, operator.clone())),
         stdin_copy: JoinSet::new(),
@@ -106,7 +106,7 @@ pub(super) async fn run(operator: OperatorClient, request: RunRequest) -> anyhow
         leader: None,
         framework_id: FrameworkId::default(),
         calls: JoinSet::new(),
-        copies: JoinSet::new(),
+        output_copies: JoinSet::new(),
         end_signals: BTreeMap::new(),
         waiting_since: Instant::now(),
         reported_reason: None,
@@ -116,7 +116,7 @@ pub(super) async fn run(operator: OperatorClient, request: RunRequest) -> anyhow
 }
 
 struct Driver {
-    launches: Launches,
+    instances: TaskInstances,
     detach: bool,
     /// The pipe and client for `--stdin`. They are taken when the task runs and the copy begins.
     stdin: Option<(InputPipe, OperatorClient)>,
@@ -130,7 +130,7 @@ struct Driver {
     /// The scheduler calls in flight.
     calls: JoinSet<Result<(), CallError>>,
     /// The copies of each task's stdout and stderr to those of this process.
-    copies: JoinSet<Result<(), CopyError>>,
+    output_copies: JoinSet<Result<(), CopyError>>,
     /// By task id: notifies the copies of a task's output that the task has ended.
     end_signals: BTreeMap<String, watch::Sender<bool>>,
     /// The time of the last launch, start of a task, or change of the connection.
@@ -149,13 +149,13 @@ impl Driver {
             return Err(error);
         }
         if self.detach && self.signal.is_none() {
-            for task_id in self.launches.task_ids() {
+            for task_id in self.instances.task_ids() {
                 execute::print(task_id)?;
             }
-            if !self.launches.have_all_ended() {
+            if !self.instances.have_all_ended() {
                 return Ok(ExitCode::SUCCESS);
             }
-            if self.launches.exit_status() != 0 {
+            if self.instances.exit_status() != 0 {
                 print_notice("it has failed already; 'regency logs' shows what it wrote");
             }
         }
@@ -164,9 +164,11 @@ impl Driver {
             _ = stop_signal() => {}
         }
         self.tear_down().await;
-        let status = self.signal.map(|signal| SIGNALED.saturating_add(signal));
+        let status = self
+            .signal
+            .map(|signal| SIGNAL_STATUS_OFFSET.saturating_add(signal));
         Ok(ExitCode::from(
-            status.unwrap_or(self.launches.exit_status()),
+            status.unwrap_or(self.instances.exit_status()),
         ))
     }
 
@@ -183,7 +185,7 @@ impl Driver {
                     interrupted.set(stop_signal());
                 }
                 Some(call) = self.calls.join_next() => call.context("a call panicked")??,
-                Some(copy) = self.copies.join_next() => self.handle_copy_result(copy.context("a copy panicked")?),
+                Some(copy) = self.output_copies.join_next() => self.handle_copy_result(copy.context("a copy panicked")?),
                 Some(input) = self.stdin_copy.join_next() => input?.context("cannot send standard input; the task is killed")?,
                 _ = poll_timer.tick() => self.report_wait_reason().await,
             }
@@ -205,10 +207,10 @@ impl Driver {
 
     fn is_over(&self) -> bool {
         // A command that cannot start fails immediately, and a detached run should report that.
-        let settled = self.waiting_since.elapsed() >= SETTLED_AFTER;
-        let all_run = self.launches.have_all_started() && settled;
+        let settled = self.waiting_since.elapsed() >= EARLY_FAILURE_WINDOW;
+        let all_run = self.instances.have_all_started() && settled;
         let may_detach = self.detach && self.signal.is_none() && all_run;
-        may_detach || self.launches.have_all_ended()
+        may_detach || self.instances.have_all_ended()
     }
 
     fn handle_event(&mut self, event: Event) -> anyhow::Result<()> {
@@ -238,7 +240,7 @@ impl Driver {
     }
 
     fn handle_offer(&mut self, offer: &Offer) {
-        let tasks = self.launches.tasks_for_offer(offer);
+        let tasks = self.instances.tasks_for_offer(offer);
         let framework = self.framework.clone();
         let id = offer.id.clone();
         if !tasks.is_empty() {
@@ -247,7 +249,7 @@ impl Driver {
                 .spawn(async move { framework.launch([id], tasks, None).await });
             return;
         }
-        let filters = (!self.launches.wants_offers()).then_some(Filters {
+        let filters = (!self.instances.wants_offers()).then_some(Filters {
             refuse_seconds: Some(REFUSE_SECONDS),
         });
         self.calls
@@ -255,12 +257,12 @@ impl Driver {
     }
 
     fn handle_update(&mut self, status: &TaskStatus) {
-        let wanted_offers_before = self.launches.wants_offers();
-        for change in self.launches.apply_update(status) {
+        let wanted_offers_before = self.instances.wants_offers();
+        for change in self.instances.apply_update(status) {
             match change {
                 InstanceEvent::Started { task_id, agent_id } => {
                     self.reset_wait();
-                    for address in self.launches.addresses(&task_id) {
+                    for address in self.instances.addresses(&task_id) {
                         print_notice(&format!("{task_id} is published at {address}"));
                     }
                     if !self.detach {
@@ -285,7 +287,7 @@ impl Driver {
         }
         let framework = self.framework.clone();
         let status = status.clone();
-        let revive = self.launches.wants_offers() && !wanted_offers_before;
+        let revive = self.instances.wants_offers() && !wanted_offers_before;
         self.calls.spawn(async move {
             framework.acknowledge(&status).await?;
             if revive {
@@ -301,9 +303,9 @@ impl Driver {
         };
         let framework = self.framework_id.value.clone();
         self.stdin_copy.spawn(async move {
-            let result = pipe.fill(&client, &framework, &task_id).await;
+            let result = pipe.copy_stdin_to_task(&client, &framework, &task_id).await;
             if result.is_err() {
-                tokio::time::sleep(END_TIMEOUT).await;
+                tokio::time::sleep(STDIN_ERROR_DELAY).await;
             }
             result
         });
@@ -315,8 +317,8 @@ impl Driver {
         let (ended, has_ended) = watch::channel(false);
         let stdout = reader("stdout").copy(has_ended.clone(), tokio::io::stdout());
         let stderr = reader("stderr").copy(has_ended, tokio::io::stderr());
-        self.copies.spawn(stdout);
-        self.copies.spawn(stderr);
+        self.output_copies.spawn(stdout);
+        self.output_copies.spawn(stderr);
         self.end_signals.insert(task_id, ended);
     }
 
@@ -334,7 +336,7 @@ impl Driver {
 
     /// Waits until the remaining output of ended tasks is copied.
     async fn drain_output(&mut self) {
-        while let Some(result) = self.copies.join_next().await {
+        while let Some(result) = self.output_copies.join_next().await {
             if let Ok(Err(error @ CopyError::Unreadable { .. })) = result {
                 print_notice(&error.to_string());
             }
@@ -344,8 +346,8 @@ impl Driver {
     fn handle_signal(&mut self, signal: StopSignal) {
         if self.signal.is_some() {
             // Second signal: the teardown makes the master kill the remaining tasks.
-            self.launches.give_up();
-            self.copies.abort_all();
+            self.instances.mark_all_ended();
+            self.output_copies.abort_all();
             return;
         }
         self.signal = Some(match signal {
@@ -353,13 +355,13 @@ impl Driver {
             StopSignal::Terminate => SIGTERM,
         });
         self.stop();
-        if !self.launches.have_all_ended() {
+        if !self.instances.have_all_ended() {
             print_notice("killing the task; once more leaves without waiting for its end");
         }
     }
 
     fn stop(&mut self) {
-        for task_id in self.launches.stop() {
+        for task_id in self.instances.stop() {
             let framework = self.framework.clone();
             let task_id = TaskId { value: task_id };
             self.calls
@@ -403,11 +405,11 @@ impl Driver {
             let masters = self.operator.masters().join(",");
             return Some(format!("waiting for a leading master; asking {masters}"));
         };
-        if !self.launches.wants_offers() {
-            return (!self.launches.have_all_started())
+        if !self.instances.wants_offers() {
+            return (!self.instances.have_all_started())
                 .then(|| "waiting for the agent to start the task".to_owned());
         }
-        if let Some(reason) = self.launches.decline_reason() {
+        if let Some(reason) = self.instances.decline_reason() {
             return Some(format!("waiting for resources: {reason}"));
         }
         let status = MasterStatus::get(self.operator.http(), leader, REPORT_AFTER)

@@ -11,11 +11,11 @@ use super::spec::TaskSpec;
 /// Exit status of a run whose command never ran, or whose own exit status is unknown.
 const FAILED: u8 = 1;
 /// The offset that shells add to the number of the signal that terminated a command.
-const SIGNALED: u8 = 128;
+const SIGNAL_STATUS_OFFSET: u8 = 128;
 
 /// The life cycle phase of one instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum InstancePhase {
     /// Waiting for an offer with enough resources.
     Waiting,
     /// Launched, and not running as far as is known.
@@ -29,7 +29,7 @@ struct Instance {
     /// Each relaunch gets a new id, with a suffix such as `~2`.
     task_id: String,
     launches: u32,
-    phase: Phase,
+    phase: InstancePhase,
     /// The machine it was launched on.
     hostname: String,
     host_ports: Vec<u16>,
@@ -51,11 +51,11 @@ pub(super) enum InstanceEvent {
 
 /// All instances of a run.
 #[derive(Debug)]
-pub(super) struct Launches {
+pub(super) struct TaskInstances {
     spec: TaskSpec,
     instances: Vec<Instance>,
     /// The exit status of the first instance that failed.
-    failure: Option<u8>,
+    first_failure_status: Option<u8>,
     /// Processors and memory of the largest offer that was not enough.
     largest_declined_offer: Option<(f64, f64)>,
     /// An offer was not used because an instance is on that machine.
@@ -66,7 +66,7 @@ pub(super) struct Launches {
     stopped: bool,
 }
 
-impl Launches {
+impl TaskInstances {
     /// `run` distinguishes the task ids of this run from those of other runs.
     pub(super) fn new(spec: TaskSpec, run: &str, n_instances: u32) -> Self {
         let id = |number: u32| match n_instances {
@@ -76,14 +76,14 @@ impl Launches {
         let instances = (0..n_instances).map(|number| Instance {
             task_id: id(number),
             launches: 0,
-            phase: Phase::Waiting,
+            phase: InstancePhase::Waiting,
             hostname: String::new(),
             host_ports: Vec::new(),
         });
         Self {
             instances: instances.collect(),
             spec,
-            failure: None,
+            first_failure_status: None,
             largest_declined_offer: None,
             lacks_ports: false,
             needs_another_host: false,
@@ -100,7 +100,7 @@ impl Launches {
             let Some(instance) = self
                 .instances
                 .iter_mut()
-                .find(|it| it.phase == Phase::Waiting)
+                .find(|it| it.phase == InstancePhase::Waiting)
             else {
                 break;
             };
@@ -125,7 +125,7 @@ impl Launches {
                 let first = instance.task_id.split('~').next().unwrap_or_default();
                 instance.task_id = format!("{first}~{}", instance.launches);
             }
-            instance.phase = Phase::Launched;
+            instance.phase = InstancePhase::Launched;
             instance.hostname.clone_from(&offer.hostname);
             tasks.push(self.spec.task(
                 &instance.task_id,
@@ -139,7 +139,8 @@ impl Launches {
 
     /// Whether a constraint allows another instance there.
     fn may_run_on(&self, hostname: &str) -> bool {
-        let is_on_host = |it: &Instance| it.phase != Phase::Waiting && it.hostname == hostname;
+        let is_on_host =
+            |it: &Instance| it.phase != InstancePhase::Waiting && it.hostname == hostname;
         !self.spec.one_per_host || !self.instances.iter().any(is_on_host)
     }
 
@@ -153,14 +154,14 @@ impl Launches {
         let (Some(state), Some(instance)) = (TaskState::from_number(status.state), instance) else {
             return Vec::new();
         };
-        if instance.phase == Phase::Ended {
+        if instance.phase == InstancePhase::Ended {
             return Vec::new();
         }
         let mut changes = Vec::new();
         let exit = Exit::from_message(&message);
         // The first update may already be the terminal one.
         if state == TaskState::Running || exit.is_some() {
-            if instance.phase != Phase::Running
+            if instance.phase != InstancePhase::Running
                 && let Some(agent_id) = &status.agent_id
             {
                 changes.push(InstanceEvent::Started {
@@ -168,12 +169,12 @@ impl Launches {
                     agent_id: agent_id.value.clone(),
                 });
             }
-            instance.phase = Phase::Running;
+            instance.phase = InstancePhase::Running;
         }
         match state {
             // The task never started, because its offer or agent was gone. It waits for another offer.
             TaskState::Dropped if !self.stopped => {
-                instance.phase = Phase::Waiting;
+                instance.phase = InstancePhase::Waiting;
                 let note = format!("{task_id} was not started ({message}); trying again");
                 changes.push(InstanceEvent::Note(note));
             }
@@ -182,10 +183,10 @@ impl Launches {
                 changes.push(InstanceEvent::Note(note));
             }
             _ if is_terminal(status) => {
-                instance.phase = Phase::Ended;
+                instance.phase = InstancePhase::Ended;
                 let code = exit_status(state, exit);
                 if code != 0 {
-                    self.failure.get_or_insert(code);
+                    self.first_failure_status.get_or_insert(code);
                 }
                 let has_own_status =
                     code == 0 || matches!(exit, Some(Exit::Exited(_) | Exit::Container(_)));
@@ -202,33 +203,41 @@ impl Launches {
     pub(super) fn stop(&mut self) -> Vec<String> {
         self.stopped = true;
         for instance in &mut self.instances {
-            if instance.phase == Phase::Waiting {
-                instance.phase = Phase::Ended;
+            if instance.phase == InstancePhase::Waiting {
+                instance.phase = InstancePhase::Ended;
             }
         }
-        let alive = self.instances.iter().filter(|it| it.phase != Phase::Ended);
+        let alive = self
+            .instances
+            .iter()
+            .filter(|it| it.phase != InstancePhase::Ended);
         alive.map(|it| it.task_id.clone()).collect()
     }
 
     /// Waits for no task any more.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn mark_all_ended(&mut self) {
         for instance in &mut self.instances {
-            instance.phase = Phase::Ended;
+            instance.phase = InstancePhase::Ended;
         }
     }
 
     /// Whether an offer could be used.
     pub(super) fn wants_offers(&self) -> bool {
-        self.instances.iter().any(|it| it.phase == Phase::Waiting)
+        self.instances
+            .iter()
+            .any(|it| it.phase == InstancePhase::Waiting)
     }
 
     pub(super) fn have_all_started(&self) -> bool {
-        let started = |it: &Instance| matches!(it.phase, Phase::Running | Phase::Ended);
+        let started =
+            |it: &Instance| matches!(it.phase, InstancePhase::Running | InstancePhase::Ended);
         self.instances.iter().all(started)
     }
 
     pub(super) fn have_all_ended(&self) -> bool {
-        self.instances.iter().all(|it| it.phase == Phase::Ended)
+        self.instances
+            .iter()
+            .all(|it| it.phase == InstancePhase::Ended)
     }
 
     /// The addresses of a task's published ports.
@@ -249,7 +258,7 @@ impl Launches {
 
     /// The exit status of the first instance that failed, or 0.
     pub(super) fn exit_status(&self) -> u8 {
-        self.failure.unwrap_or(0)
+        self.first_failure_status.unwrap_or(0)
     }
 
     /// Returns the reason why no offer has been used so far; `None` if none was received.
@@ -278,9 +287,8 @@ fn exit_status(state: TaskState, exit: Option<Exit>) -> u8 {
             // The task did not finish, so even a status of 0 is reported as a failure.
             u8::try_from(status).unwrap_or(FAILED).max(FAILED)
         }
-        (_, Some(Exit::Signaled(signal))) => {
-            u8::try_from(signal).map_or(FAILED, |signal| SIGNALED.saturating_add(signal))
-        }
+        (_, Some(Exit::Signaled(signal))) => u8::try_from(signal)
+            .map_or(FAILED, |signal| SIGNAL_STATUS_OFFSET.saturating_add(signal)),
         _ => FAILED,
     }
 }
@@ -300,7 +308,7 @@ mod tests {
 
     use super::*;
 
-    fn launches(n_instances: u32, one_per_host: bool) -> Launches {
+    fn launches(n_instances: u32, one_per_host: bool) -> TaskInstances {
         let spec = TaskSpec {
             name: "n".into(),
             container: None,
@@ -314,7 +322,7 @@ mod tests {
             maps_ports: false,
             one_per_host,
         };
-        Launches::new(spec, "r", n_instances)
+        TaskInstances::new(spec, "r", n_instances)
     }
 
     fn offer(hostname: &str, cpus: f64) -> Offer {

@@ -28,15 +28,15 @@ pub(crate) struct Flags {
     masters: ClusterFlags,
 
     /// CPUs for each instance; fractions are allowed.
-    #[arg(long, default_value_t = 1.0, value_name = "N", value_parser = amount)]
+    #[arg(long, default_value_t = 1.0, value_name = "N", value_parser = parse_amount)]
     cpus: f64,
 
     /// Memory for each instance, in megabytes.
-    #[arg(long, default_value_t = 128.0, value_name = "MB", value_parser = amount)]
+    #[arg(long, default_value_t = 128.0, value_name = "MB", value_parser = parse_amount)]
     mem: f64,
 
     /// Disk space for each instance, in megabytes; 0 requests none.
-    #[arg(long, default_value_t = 0.0, value_name = "MB", value_parser = amount)]
+    #[arg(long, default_value_t = 0.0, value_name = "MB", value_parser = parse_amount)]
     disk: f64,
 
     /// Role to which the resources are allocated.
@@ -44,7 +44,7 @@ pub(crate) struct Flags {
     role: String,
 
     /// Name of the tasks, and prefix of their ids. Default: the name of the program or image.
-    #[arg(long, value_parser = name)]
+    #[arg(long, value_parser = parse_name)]
     name: Option<String>,
 
     /// User that the command runs as, on agents that run as root. Default: the current user.
@@ -52,12 +52,12 @@ pub(crate) struct Flags {
     user: Option<String>,
 
     /// Environment variable for the command: `NAME=VALUE`, or `NAME` to pass on its current value. May be repeated.
-    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = variable)]
+    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = parse_variable)]
     env: Vec<(String, String)>,
 
     /// File or archive that the agent fetches into the sandbox before the start: a URL, or a path on the agent's
     /// machine. May be repeated.
-    #[arg(long, value_name = "URI", value_parser = uri)]
+    #[arg(long, value_name = "URI", value_parser = parse_uri)]
     uri: Vec<String>,
 
     /// Placement constraint: `FIELD:IS:VALUE`, `FIELD:LIKE:REGEX` or `FIELD:UNLIKE:REGEX`, where FIELD is an agent
@@ -136,7 +136,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
             .unwrap_or_else(|| default_name(&flags.command, flags.image.as_deref())),
         container: container::container(flags.image, network, flags.volume),
         command: match stdin {
-            Some(pipe) => pipe.wrap(flags.command),
+            Some(pipe) => pipe.wrap_command(flags.command),
             None => flags.command,
         },
         env: flags.env,
@@ -174,14 +174,14 @@ fn own_user() -> anyhow::Result<String> {
     Ok(user.name)
 }
 
-fn amount(text: &str) -> anyhow::Result<f64> {
+fn parse_amount(text: &str) -> anyhow::Result<f64> {
     let amount = text.parse::<f64>().ok();
     let amount = amount.filter(|amount| amount.is_finite() && *amount >= 0.0);
     amount.context("expecting a number that is not negative")
 }
 
 /// Resolves a relative path against the current directory.
-fn uri(text: &str) -> anyhow::Result<String> {
+fn parse_uri(text: &str) -> anyhow::Result<String> {
     if text.contains("://") || text.starts_with('/') {
         return Ok(text.to_owned());
     }
@@ -189,7 +189,7 @@ fn uri(text: &str) -> anyhow::Result<String> {
     Ok(path.display().to_string())
 }
 
-fn name(text: &str) -> anyhow::Result<String> {
+fn parse_name(text: &str) -> anyhow::Result<String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || ['-', '_', '.'].contains(&c);
     if text.is_empty() || text.len() > 64 || text.starts_with('.') || !text.chars().all(plain) {
         bail!("expecting 1 to 64 letters, digits, '-', '_' and '.', not '.' first");
@@ -197,7 +197,7 @@ fn name(text: &str) -> anyhow::Result<String> {
     Ok(text.to_owned())
 }
 
-fn variable(text: &str) -> anyhow::Result<(String, String)> {
+fn parse_variable(text: &str) -> anyhow::Result<(String, String)> {
     match text.split_once('=') {
         Some(("", _)) => Err(anyhow!("expecting a name before the '='")),
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
@@ -214,17 +214,20 @@ mod tests {
     #[test]
     fn invalid_flag_values_are_refused() {
         for bad in ["", "-1", "NaN", "inf", "1,5"] {
-            assert!(amount(bad).is_err(), "{bad}");
+            assert!(parse_amount(bad).is_err(), "{bad}");
         }
         for bad in ["", "..", "a b", "a/b"] {
-            assert!(name(bad).is_err(), "{bad}");
+            assert!(parse_name(bad).is_err(), "{bad}");
         }
         assert_eq!(
-            variable("A=b=c").ok(),
+            parse_variable("A=b=c").ok(),
             Some(("A".to_owned(), "b=c".to_owned()))
         );
-        assert_eq!(variable("A=").ok(), Some(("A".to_owned(), String::new())));
-        assert!(variable("=b").is_err());
-        assert!(variable("NOBODY_SETS_THIS").is_err());
+        assert_eq!(
+            parse_variable("A=").ok(),
+            Some(("A".to_owned(), String::new()))
+        );
+        assert!(parse_variable("=b").is_err());
+        assert!(parse_variable("NOBODY_SETS_THIS").is_err());
     }
 }

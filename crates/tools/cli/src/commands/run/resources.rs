@@ -56,7 +56,7 @@ impl RemainingResources {
         let mut remaining = self.clone();
         let mut allocation = Vec::new();
         for (name, demand) in demand {
-            allocation.extend(remaining.take_one(name, thousandths(*demand))?);
+            allocation.extend(remaining.take_scalar(name, thousandths(*demand))?);
         }
         *self = remaining;
         Some(allocation)
@@ -96,7 +96,7 @@ impl RemainingResources {
     }
 
     /// Takes `demand` thousandths of one scalar resource.
-    fn take_one(&mut self, name: &str, mut demand: i64) -> Option<Vec<Resource>> {
+    fn take_scalar(&mut self, name: &str, mut demand: i64) -> Option<Vec<Resource>> {
         let mut allocation = Vec::new();
         // Reserved resources first, and otherwise in the order of the offer.
         self.0

@@ -23,7 +23,7 @@ pub(super) struct InputPipe {
 impl InputPipe {
     /// A command that makes the pipes and then runs `script`. Reader and writer both make them, since either may start
     /// first.
-    fn shell(self, script: &str) -> Vec<String> {
+    fn shell_command_with_pipes(self, script: &str) -> Vec<String> {
         let directory = if self.is_in_docker {
             "/dev/shm"
         } else {
@@ -39,16 +39,18 @@ impl InputPipe {
 
     /// Wraps a task's command so that it reads `$pipe`. A background shell keeps that pipe open for writing until it
     /// gets a line from `$pipe-end`.
-    pub(super) fn wrap(self, command: Vec<String>) -> Vec<String> {
+    pub(super) fn wrap_command(self, command: Vec<String>) -> Vec<String> {
         [
-            self.shell(r#"( (read end <"$pipe-end") >"$pipe" & ); exec "$@" <"$pipe""#),
+            self.shell_command_with_pipes(
+                r#"( (read end <"$pipe-end") >"$pipe" & ); exec "$@" <"$pipe""#,
+            ),
             command,
         ]
         .concat()
     }
 
     /// Copies the standard input of this process to the task, which must be running.
-    pub(super) async fn fill(
+    pub(super) async fn copy_stdin_to_task(
         self,
         client: &OperatorClient,
         framework: &str,
@@ -58,7 +60,14 @@ impl InputPipe {
             (r#"exec cat >"$pipe""#, InputMode::Pipe),
             (r#"echo >"$pipe-end""#, InputMode::Empty),
         ] {
-            let status = session::run(client, framework, task, self.shell(script), mode).await?;
+            let status = session::run(
+                client,
+                framework,
+                task,
+                self.shell_command_with_pipes(script),
+                mode,
+            )
+            .await?;
             ensure!(
                 matches!(status, 0 | SIGPIPE_STATUS),
                 "the copy ended with status {status}"

@@ -72,10 +72,10 @@ struct DryRun {
 }
 
 pub(super) fn app_path(id: &str) -> String {
-    path("apps", id)
+    v2_path("apps", id)
 }
 
-pub(super) fn path(kind: &str, id: &str) -> String {
+pub(super) fn v2_path(kind: &str, id: &str) -> String {
     format!(
         "/v2/{kind}/{}",
         utf8_percent_encode(id.trim_matches('/'), ID_ESCAPES)
@@ -91,7 +91,7 @@ impl MarathonClient {
         Ok(Self(masters.client()?.with_all_members().await?))
     }
 
-    pub(super) async fn change(
+    pub(super) async fn start_deployment(
         &self,
         change: &DeploymentRequest,
         force: bool,
@@ -113,7 +113,7 @@ impl MarathonClient {
     }
 
     /// Fails as the change would, and changes nothing. Returns the apps that it would delete.
-    pub(super) async fn deletions(
+    pub(super) async fn dry_run_for_deletions(
         &self,
         change: &DeploymentRequest,
         force: bool,
@@ -142,7 +142,7 @@ impl MarathonClient {
     }
 
     /// False for masters before 0.4.0, whose plans name no volumes.
-    pub(super) async fn lists_volumes(&self) -> anyhow::Result<bool> {
+    pub(super) async fn supports_volume_list(&self) -> anyhow::Result<bool> {
         match self.0.get(routes::VOLUMES).await {
             Ok(_) => Ok(true),
             Err(CallError::UnexpectedResponse(_)) => Ok(false),
@@ -214,7 +214,7 @@ impl MarathonClient {
         let Some(id) = response.as_ref().err().and_then(locking_deployment) else {
             let response = response.map_err(|failure| readable_error(failure, &change.body));
             return match &change.source {
-                Some(source) => response.map_err(|error| source.locate(error)),
+                Some(source) => response.map_err(|error| source.add_file_and_line(error)),
                 None => response,
             };
         };
@@ -294,7 +294,7 @@ impl MarathonClient {
 
     /// Whether a deployment that was just begun is stored. It is not if its request concerns no app or group.
     pub(super) async fn has_deployment(&self, id: &str) -> anyhow::Result<bool> {
-        match self.0.get(&path("deployments", id)).await {
+        match self.0.get(&v2_path("deployments", id)).await {
             Ok(_) => Ok(true),
             Err(CallError::Refused { reason, .. }) if reason.contains("does not exist") => {
                 Ok(false)
@@ -304,7 +304,10 @@ impl MarathonClient {
     }
 
     /// A remark on a deployment that has just ended, if "deployed" would mislead.
-    pub(super) async fn remark(&self, deployment: &str) -> Option<&'static str> {
+    pub(super) async fn remark_if_nothing_deployed(
+        &self,
+        deployment: &str,
+    ) -> Option<&'static str> {
         let steps = self.deployment(deployment).await.ok()?.steps;
         let mut actions = steps.iter().flat_map(|it| &it.actions);
         if steps.is_empty() {
@@ -317,7 +320,7 @@ impl MarathonClient {
     }
 
     pub(super) async fn deployment(&self, id: &str) -> anyhow::Result<DeploymentStatus<'static>> {
-        self.get(&path("deployments", id), "").await
+        self.get(&v2_path("deployments", id), "").await
     }
 
     pub(super) async fn deployments(&self) -> anyhow::Result<Vec<DeploymentStatus<'static>>> {
@@ -333,8 +336,11 @@ impl MarathonClient {
         if app.condition.version_number.is_none() {
             return Ok(Vec::new());
         }
-        self.get(&request::below(routes::VERSIONS, &app.id)?, "/versions")
-            .await
+        self.get(
+            &request::path_below(routes::VERSIONS, &app.id)?,
+            "/versions",
+        )
+        .await
     }
 
     /// The short name of the version that a deployment of one app has written, while that is the newest.

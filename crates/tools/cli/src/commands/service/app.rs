@@ -61,7 +61,7 @@ impl App {
     }
 
     /// The id of the task that failed last if the newest version fails to start, or else of the one that started last.
-    pub(super) fn task_to_read(&self) -> Option<&str> {
+    pub(super) fn default_task_for_logs(&self) -> Option<&str> {
         let failed = self
             .condition
             .failures

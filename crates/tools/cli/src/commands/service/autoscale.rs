@@ -5,7 +5,7 @@
 
 use regency_api::scaling::{AutoscaleStatus, LoadSample};
 
-use crate::commands::job::time;
+use crate::commands::job::format_time;
 use crate::commands::table::table;
 
 const SAMPLES_MAX: usize = 60;
@@ -36,7 +36,7 @@ pub(super) fn report(status: &AutoscaleStatus) -> String {
             .collect();
         rows.push(("load", format!("{load_bars} {load}")));
         rows.push(("count", format!("{count_bars} {}", status.count)));
-        rows.push(("since", time(first.at_ms)));
+        rows.push(("since", format_time(first.at_ms)));
     }
     rows.extend(status.hold.clone().map(|reason| ("held", reason)));
     let summary = table(
@@ -46,7 +46,7 @@ pub(super) fn report(status: &AutoscaleStatus) -> String {
     let decisions = status.decisions.iter().rev().take(DECISIONS_MAX);
     let decisions = decisions.map(|decision| {
         [
-            time(decision.at_ms),
+            format_time(decision.at_ms),
             format!("{} to {}", decision.from, decision.to),
             format!("{:.3}", decision.load),
             format!("{:.3}", decision.target),

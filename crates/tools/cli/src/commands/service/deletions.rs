@@ -27,7 +27,7 @@ pub(crate) async fn confirm(
     let api = MarathonClient::connect(&flags.common.masters).await?;
     let mut deletions = Vec::new();
     for change in changes {
-        deletions.extend(api.deletions(change, flags.force).await?);
+        deletions.extend(api.dry_run_for_deletions(change, flags.force).await?);
     }
     let ids = deletions.iter().map(|it| it.id.clone());
     let others: Vec<_> = ids
@@ -53,7 +53,9 @@ pub(crate) async fn confirm(
     let deletes_other_app = n_others > 0 && named_app.is_some();
     if destroys_data || deletes_other_app {
         confirmation.confirm("Continue?")?;
-    } else if !deletions.is_empty() && confirmation.is_interactive() && !api.lists_volumes().await?
+    } else if !deletions.is_empty()
+        && confirmation.is_interactive()
+        && !api.supports_volume_list().await?
     {
         confirmation
             .confirm("These masters destroy the volumes of every app that is deleted. Continue?")?;

@@ -20,7 +20,7 @@ use super::gate::GateFailure;
 use super::progress::{self, FailingVersion};
 use super::standstill::Standstill;
 use crate::commands::QueryFlags;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print;
 use crate::commands::tasks::logs;
 use crate::commands::terminal::{deployment_name, shows_short_ids};
@@ -78,7 +78,7 @@ pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()>
         return print(if flags.common.json {
             json!({"version": app.version}).to_string()
         } else {
-            suggest(format!(
+            with_cluster_flag(format!(
                 "promoted; its deployment was canceled, so see 'regency service status {}'",
                 app.id
             ))
@@ -113,7 +113,7 @@ pub(crate) async fn check_all(
 ) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&flags.common.masters).await?;
     for change in changes {
-        api.deletions(change, flags.force).await?;
+        api.dry_run_for_deletions(change, flags.force).await?;
     }
     Ok(())
 }
@@ -125,16 +125,16 @@ pub(crate) async fn start_all<'a>(
     let api = MarathonClient::connect(&flags.common.masters).await?;
     let mut started = Vec::new();
     for change in changes {
-        let mut result =
-            api.change(change, flags.force)
-                .await
-                .map_err(|error| match started.len() {
-                    0 => error,
-                    n_started => error.context(format!(
-                        "only {n_started} of {} deployments have started",
-                        changes.len()
-                    )),
-                })?;
+        let mut result = api
+            .start_deployment(change, flags.force)
+            .await
+            .map_err(|error| match started.len() {
+                0 => error,
+                n_started => error.context(format!(
+                    "only {n_started} of {} deployments have started",
+                    changes.len()
+                )),
+            })?;
         // `--json` prints no empty list of warnings.
         result.warnings = result.warnings.filter(|warnings| !warnings.is_empty());
         for warning in result.warnings.iter().flatten() {
@@ -171,7 +171,9 @@ pub(crate) async fn await_all(
             }
             if outcome == "deployed"
                 && paused.is_empty()
-                && let Some(remark) = api.remark(&deployment.deployment_id).await
+                && let Some(remark) = api
+                    .remark_if_nothing_deployed(&deployment.deployment_id)
+                    .await
             {
                 writeln!(std::io::stderr(), "{remark}")?;
             }
@@ -241,11 +243,15 @@ async fn await_one(
 }
 
 fn print_warning(text: &str) -> std::io::Result<()> {
-    writeln!(std::io::stderr(), "warning: {}", printable(&suggest(text)))
+    writeln!(
+        std::io::stderr(),
+        "warning: {}",
+        printable(&with_cluster_flag(text))
+    )
 }
 
 fn print_pause(app: &str) -> anyhow::Result<()> {
-    print(suggest(format!(
+    print(with_cluster_flag(format!(
         "paused at the canary of {app}, not deployed; run 'regency service promote {app}' or 'regency service rollback {app}'"
     )))
 }

@@ -47,7 +47,7 @@ impl DeploymentRequest {
     }
 
     /// Sets the [`KEPT_FIELDS`] that its apps leave out to null. Otherwise the masters would keep their stored values.
-    pub(super) fn replace_kept_fields(&mut self) {
+    pub(super) fn set_omitted_kept_fields_to_null(&mut self) {
         let root_kind = if self.path.starts_with("/v2/groups") {
             DefinitionKind::Group
         } else {
@@ -146,7 +146,7 @@ mod tests {
     fn only_a_whole_definition_loses_the_kept_fields_that_it_lacks() {
         let apps = json!([{"init": []}, {"versionInfo": {}, "canary": {}}]);
         let mut request = DeploymentRequest::new(Method::PUT, "/v2/apps".to_owned(), apps.clone());
-        request.replace_kept_fields();
+        request.set_omitted_kept_fields_to_null();
         assert_eq!(request.body[0].get("files"), Some(&Value::Null));
         assert_eq!(request.body[1], apps[1]);
         assert_eq!(request.kept_fields, BTreeSet::from(["canary"]));

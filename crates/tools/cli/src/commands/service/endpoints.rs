@@ -10,7 +10,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regency_api::endpoints::{Endpoint, EndpointList, StablePort, Vip};
 use regency_api::routes::ENDPOINTS;
 
-use crate::commands::table::{lines, table};
+use crate::commands::table::{table, unwrapped_table};
 use crate::commands::terminal::task_name;
 use crate::commands::{QueryFlags, request};
 
@@ -19,14 +19,14 @@ pub(super) async fn show(common: &QueryFlags, app: &str) -> anyhow::Result<()> {
         "{ENDPOINTS}?app={}",
         utf8_percent_encode(app, NON_ALPHANUMERIC)
     );
-    request::show(common, Method::GET, &path, None, report).await
+    request::send_and_print(common, Method::GET, &path, None, report).await
 }
 
 fn report(list: &EndpointList) -> String {
     let instances = if list.endpoints.is_empty() {
         "it has no instance".to_owned()
     } else {
-        lines(
+        unwrapped_table(
             ["PORT", "ADDRESS", "SERVING", "INSTANCE"],
             list.endpoints.iter().map(endpoint_row),
         )

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::api::{MarathonClient, app_path};
 use super::app::App;
 use crate::commands::QueryFlags;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print;
 
 pub(in crate::commands) async fn explain(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
@@ -28,7 +28,7 @@ pub(in crate::commands) async fn explain(common: &QueryFlags, id: &str) -> anyho
             app.id
         ),
     };
-    print(suggest(format!(
+    print(with_cluster_flag(format!(
         "{}: {serving} of {} serving; {explanation}",
         app.id, app.instances
     )))

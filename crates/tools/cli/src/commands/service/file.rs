@@ -10,7 +10,7 @@ use regency_definitions::syntax::Node;
 use regency_services::app::schema::{APP, GROUP};
 use serde_json::Value;
 
-use super::api::{is_within, path};
+use super::api::{is_within, v2_path};
 use super::deployment_request::DeploymentRequest;
 use crate::commands::definitions::{
     self, DefinitionList, Document, RequestSource, UnknownFieldPolicy,
@@ -107,7 +107,7 @@ impl ServiceDefinitions {
             let enclosing = groups.iter().find(|(group_id, group)| {
                 !std::ptr::eq(document, *group)
                     && is_within(id, group_id)
-                    && (group.has_any(&["apps", "groups"]) || is_within(group_id, id))
+                    && (group.has_any_key(&["apps", "groups"]) || is_within(group_id, id))
             });
             if let Some((group_id, group)) = enclosing {
                 bail!(
@@ -125,7 +125,7 @@ impl ServiceDefinitions {
         let parts = self.into_parts()?.into_iter();
         let requests = parts.map(|(path, body, source)| {
             let mut request = DeploymentRequest::new(Method::PUT, path, body);
-            request.replace_kept_fields();
+            request.set_omitted_kept_fields_to_null();
             request.source = Some(source);
             request
         });
@@ -137,7 +137,7 @@ impl ServiceDefinitions {
         let mut parts = Vec::new();
         for (group, document) in self.groups.0 {
             parts.push((
-                route("groups", &group, &document)?,
+                request_path("groups", &group, &document)?,
                 group,
                 RequestSource::One(document),
             ));
@@ -147,7 +147,7 @@ impl ServiceDefinitions {
             parts.push(("/v2/apps".to_owned(), apps, source));
         } else if let Some((app, document)) = self.apps.0.pop() {
             parts.push((
-                route("apps", &app, &document)?,
+                request_path("apps", &app, &document)?,
                 app,
                 RequestSource::One(document),
             ));
@@ -169,18 +169,18 @@ fn is_group(document: &Document) -> bool {
     let has_only_settings = members
         .iter()
         .all(|it| GROUP_SETTINGS.contains(&it.key.as_str()));
-    document.has_any(&["apps", "groups"])
-        || (has_only_settings && document.has_any(&["enforceRole"]))
+    document.has_any_key(&["apps", "groups"])
+        || (has_only_settings && document.has_any_key(&["enforceRole"]))
 }
 
 /// The path of the request for one app or group. A missing id is refused: taken for the root group, such a definition
 /// would delete all other apps.
-fn route(kind: &str, body: &Value, document: &Document) -> anyhow::Result<String> {
+fn request_path(kind: &str, body: &Value, document: &Document) -> anyhow::Result<String> {
     let location = document.location(["id"]);
     match &body["id"] {
         Value::Null => bail!("{location}: {MISSING_ID}"),
         Value::String(id) if id.is_empty() => bail!("{location}: \"id\" is empty"),
-        Value::String(id) => Ok(path(kind, id)),
+        Value::String(id) => Ok(v2_path(kind, id)),
         other => bail!("{location}: \"id\" is {other}; expected text"),
     }
 }

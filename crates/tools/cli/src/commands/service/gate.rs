@@ -35,8 +35,8 @@ impl GateFailure {
         let (Some(job), Some(run)) = (&self.job, &self.run) else {
             return Ok(());
         };
-        let runs = request::below(routes::JOBS, job)? + "/runs";
-        match api.get::<Run>(&request::below(&runs, run)?, "").await {
+        let runs = request::path_below(routes::JOBS, job)? + "/runs";
+        match api.get::<Run>(&request::path_below(&runs, run)?, "").await {
             Ok(run) => {
                 if let Some(attempt) = run.attempts.last() {
                     logs::show_end_of_stderr(masters, &attempt.task_id, None).await?;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::api::{MarathonClient, is_within};
 use super::app::App;
 use crate::commands::QueryFlags;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print;
 use crate::commands::table::table;
 
@@ -57,7 +57,7 @@ pub(super) async fn show(
             running,
             healthy,
             app.version_name(),
-            suggest(status),
+            with_cluster_flag(status),
         ]
     });
     print(table(

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::api::{MarathonClient, is_within};
 use super::app::App;
-use crate::commands::execute::note;
+use crate::commands::execute::print_to_stderr;
 use crate::commands::tasks::logs::{self, OutputFlags};
 use crate::commands::tasks::prefixed_output::PrefixedOutput;
 use crate::commands::tasks::sandbox::{CopyError, already_ended};
@@ -33,13 +33,15 @@ pub(super) async fn show(
     flags: &OutputFlags,
 ) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&flags.masters).await?;
-    if instance.is_none() && (flags.prefers_all() || api.is_group(id).await?) {
+    if instance.is_none() && (flags.selects_all_instances() || api.is_group(id).await?) {
         return show_all(id, flags).await;
     }
     let app = api.app(id).await?;
     let task = match instance {
         Some(instance) => &app.task(instance)?.id,
-        None => app.task_to_read().with_context(|| no_instance(&app.id))?,
+        None => app
+            .default_task_for_logs()
+            .with_context(|| no_instance(&app.id))?,
     };
     let mut flags = flags.clone();
     flags.member = flags.member.or(app.failed_member(task).map(str::to_owned));
@@ -105,12 +107,12 @@ impl InstanceLogs<'_> {
 
     /// Whether an instance that existed before this command is printed: it has not ended, or it is the one that its app
     /// shows by default, such as the last failure of a failing app.
-    fn is_current(&self, task: &Task) -> bool {
+    fn is_printed_at_start(&self, task: &Task) -> bool {
         !task.has_ended()
             || self
                 .apps
                 .iter()
-                .any(|app| app.task_to_read() == Some(task.id()))
+                .any(|app| app.default_task_for_logs() == Some(task.id()))
     }
 
     fn output(&self, task: &Task, tail: Option<usize>) -> PrefixedOutput {
@@ -121,7 +123,7 @@ impl InstanceLogs<'_> {
         let member = self.flags.member.as_deref().or(failed_member);
         PrefixedOutput {
             client: self.api.0.clone(),
-            sandbox: logs::output_of(task.sandbox(), member),
+            sandbox: logs::output_directory(task.sandbox(), member),
             name: short_id::task(task.id()),
             tail,
         }
@@ -130,7 +132,7 @@ impl InstanceLogs<'_> {
     /// Prints one instance after the other.
     async fn print(&self) -> anyhow::Result<()> {
         let mut instances = self.instances().await?;
-        instances.retain(|_, task| self.is_current(task) && !task.is_staging());
+        instances.retain(|_, task| self.is_printed_at_start(task) && !task.is_staging());
         ensure!(!instances.is_empty(), no_instance(self.id));
         let mut n_unreadable = 0;
         for task in instances.values() {
@@ -143,30 +145,33 @@ impl InstanceLogs<'_> {
                 && self.flags.member.is_none()
                 && let Some(hint) = logs::init_step_hint(task)
             {
-                note(format!("--- {hint}"))?;
+                print_to_stderr(format!("--- {hint}"))?;
             }
         }
-        check_complete(n_unreadable)
+        ensure_all_readable(n_unreadable)
     }
 
     /// Prints lines as they are written, until the apps are removed.
     async fn follow(&self) -> anyhow::Result<()> {
         let mut instances = self.instances().await?;
-        let n_current = instances.values().filter(|it| self.is_current(it)).count();
+        let n_current = instances
+            .values()
+            .filter(|it| self.is_printed_at_start(it))
+            .count();
         ensure!(
             n_current <= FOLLOWED_MAX,
             "{} has {n_current} instances, and --follow takes {FOLLOWED_MAX}; name one, as 'regency ps {0}' lists them",
             self.id
         );
         if n_current == 0 {
-            note(format!("--- waiting for an instance of {}", self.id))?;
+            print_to_stderr(format!("--- waiting for an instance of {}", self.id))?;
         }
         let mut copies = JoinSet::new();
         // For each known task, the signal to its copy that it has ended.
         let mut end_signals = BTreeMap::new();
         for (id, task) in &instances {
             let (end_signal, has_ended) = watch::channel(task.has_ended());
-            if self.is_current(task) {
+            if self.is_printed_at_start(task) {
                 let tail = self.flags.tail.filter(|_| !task.is_staging());
                 copies.spawn(self.output(task, tail).copy(has_ended));
             }
@@ -178,7 +183,7 @@ impl InstanceLogs<'_> {
             instances = self.instances().await?;
             for (id, task) in &instances {
                 if !end_signals.contains_key(id) {
-                    note(format!("--- {} was launched", short_id::task(id)))?;
+                    print_to_stderr(format!("--- {} was launched", short_id::task(id)))?;
                     let (end_signal, has_ended) = watch::channel(false);
                     copies.spawn(self.output(task, None).copy(has_ended));
                     end_signals.insert(id.clone(), end_signal);
@@ -190,7 +195,7 @@ impl InstanceLogs<'_> {
             }
             // No running instance can be read, for example because access is denied.
             if copies.is_empty() && instances.values().any(|it| !it.has_ended()) {
-                check_complete(n_unreadable)?;
+                ensure_all_readable(n_unreadable)?;
             }
         }
         for end_signal in end_signals.values() {
@@ -199,8 +204,8 @@ impl InstanceLogs<'_> {
         while let Some(is_complete) = copies.join_next().await {
             n_unreadable += usize::from(!is_complete??);
         }
-        note(format!("--- {} was removed", self.id))?;
-        check_complete(n_unreadable)
+        print_to_stderr(format!("--- {} was removed", self.id))?;
+        ensure_all_readable(n_unreadable)
     }
 
     async fn is_removed(&self, instances: &BTreeMap<String, Task>) -> anyhow::Result<bool> {
@@ -224,14 +229,14 @@ fn signal_ends(
         let was_signaled = end_signal.send_replace(true);
         if !was_signaled {
             let state = task.map_or_else(|| "unknown".to_owned(), Task::state_name);
-            note(format!("--- {} has ended ({state})", short_id::task(id)))?;
+            print_to_stderr(format!("--- {} has ended ({state})", short_id::task(id)))?;
         }
     }
     end_signals.retain(|id, _| instances.contains_key(id));
     Ok(())
 }
 
-fn check_complete(n_unreadable: usize) -> anyhow::Result<()> {
+fn ensure_all_readable(n_unreadable: usize) -> anyhow::Result<()> {
     ensure!(
         n_unreadable == 0,
         "the output of {n_unreadable} instance(s) is missing or incomplete"

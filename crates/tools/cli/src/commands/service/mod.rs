@@ -42,7 +42,7 @@ use super::execute::{block_on, print};
 use super::table::LayoutFlags;
 use super::tasks::logs::OutputFlags;
 use super::{ClusterFlags, QueryFlags, plan, request};
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 
 /// Subcommands of `regency service`.
 #[derive(Debug, Clone, clap::Subcommand)]
@@ -304,13 +304,13 @@ async fn apply(
     confirmation: ConfirmationFlags,
     flags: &DeployFlags,
 ) -> anyhow::Result<()> {
-    if flags.common.masters.has_several() {
+    if flags.common.masters.names_several_clusters() {
         ensure!(
             if_version.is_none(),
             "--if-version takes one cluster, since each numbers its own versions"
         );
         return Application::from(changes)
-            .apply_in_turn(flags, confirmation)
+            .apply_cluster_by_cluster(flags, confirmation)
             .await;
     }
     match &mut changes[..] {
@@ -340,7 +340,7 @@ async fn wipe(
     print(if common.json {
         json!({"taskId": task}).to_string()
     } else {
-        suggest(format!(
+        with_cluster_flag(format!(
             "the volumes of {task} are being destroyed; 'regency service status {app}' lists them until then"
         ))
     })
@@ -348,8 +348,8 @@ async fn wipe(
 
 async fn show_versions(app: &str, diff: bool, common: &QueryFlags) -> anyhow::Result<()> {
     if diff || (!common.json && std::io::stdout().is_terminal()) {
-        let path = request::below(regency_api::routes::VERSIONS, app)?;
-        match request::show(common, Method::GET, &path, None, plan::history).await {
+        let path = request::path_below(regency_api::routes::VERSIONS, app)?;
+        match request::send_and_print(common, Method::GET, &path, None, plan::history).await {
             // Earlier masters lack the route, so fall back to the plain list. Any other cause fails that request too.
             Err(_) if !diff => {}
             result => return result,
@@ -398,8 +398,10 @@ pub(super) async fn plans(
 }
 
 async fn show_plan(changes: Vec<DeploymentRequest>, common: &QueryFlags) -> anyhow::Result<()> {
-    if common.masters.has_several() {
-        return Application::from(changes).plan_in_each(common).await;
+    if common.masters.names_several_clusters() {
+        return Application::from(changes)
+            .plan_in_each_cluster(common)
+            .await;
     }
     let plans = plans(&changes, &common.masters).await?;
     plan::show(common, &plans)?;

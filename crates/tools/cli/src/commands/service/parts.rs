@@ -4,7 +4,7 @@ use regency_services::app::{App, Member};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 
 /// The heading and text of each row, given the JSON definition of an app. Empty rows are left out.
 pub(super) fn rows(definition: &Value) -> Vec<(&'static str, String)> {
@@ -38,7 +38,7 @@ pub(super) fn rows(definition: &Value) -> Vec<(&'static str, String)> {
             "init steps run before the command; 'regency logs --member {} {}' shows the output of the first",
             first.name, app.id
         );
-        rows.push(("starting", suggest(hint)));
+        rows.push(("starting", with_cluster_flag(hint)));
     }
     rows.retain(|(_, text)| !text.is_empty());
     rows

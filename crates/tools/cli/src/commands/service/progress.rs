@@ -16,9 +16,9 @@ use super::api::MarathonClient;
 use super::app::App;
 use super::deployment_request::DeploymentRequest;
 use super::standstill::{AppStates, Standstill};
-use super::task_stats::counts;
-use crate::commands::clusters::suggest;
-use crate::commands::execute::note;
+use super::task_stats::upgrade_progress;
+use crate::commands::clusters::with_cluster_flag;
+use crate::commands::execute::print_to_stderr;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// In a step with more apps than this, one line counts them.
@@ -58,7 +58,7 @@ pub(super) async fn wait_for_completion(
         });
         let Some(earlier) = earlier else {
             for id in awaited_ids.iter().filter(|id| !followed.contains(id)) {
-                check_ended(api, id, own_deployment).await?;
+                ensure_not_abandoned(api, id, own_deployment).await?;
             }
             return Ok(standstill);
         };
@@ -93,14 +93,14 @@ async fn deployments_of_unchanged_apps(
 }
 
 /// Fails if an earlier deployment was abandoned while `own_deployment` ran, unless that one has replaced it.
-async fn check_ended(
+async fn ensure_not_abandoned(
     api: &MarathonClient,
     id: &str,
     own_deployment: &DeploymentResult<'_>,
 ) -> anyhow::Result<()> {
     let name = short_id::deployment(id);
     if !api.has_deployment(id).await? {
-        note(suggest(format!(
+        print_to_stderr(with_cluster_flag(format!(
             "deployment {name} of unchanged apps has ended, and its result is no longer kept; see 'regency service list'"
         )))?;
         return Ok(());
@@ -137,7 +137,7 @@ async fn read_states(
     }
     Ok(AppStates {
         apps: apps.into_iter().map(|app| (app.id.clone(), app)).collect(),
-        reasons: api.wait_reasons().await?,
+        wait_reasons: api.wait_reasons().await?,
     })
 }
 
@@ -195,7 +195,7 @@ fn check_requested_gates(
         let skips_gate = is_suspension || (change.scales_app(&app.id) && app.condition.serving > 0);
         let is_requested = is_own || change.covers_app(&app.id);
         if is_requested && !skips_gate {
-            states.gate_owner(app).check_gate()?;
+            states.blocking_app(app).check_gate()?;
         }
     }
     Ok(())
@@ -230,9 +230,9 @@ impl ProgressPrinter {
                 check_not_failing(app, own_deployment)?;
                 n_done += usize::from(app.condition.up_to_date == app.instances);
             }
-            let wait_reason = states.reasons.get(&id);
+            let wait_reason = states.wait_reasons.get(&id);
             let obstacle = app.and_then(|it| it.condition.obstacle.as_ref());
-            let mut line = app.map_or_else(|| "stopping".to_owned(), counts);
+            let mut line = app.map_or_else(|| "stopping".to_owned(), upgrade_progress);
             line.extend(
                 wait_reason
                     .or(obstacle)
@@ -243,13 +243,13 @@ impl ProgressPrinter {
                 || (wait_reason.is_some() && self.last_lines.len() < APPS_LISTED_MAX);
             let state = without_countdown(&line);
             if is_listed && self.last_lines.get(&id) != Some(&state) {
-                note(format!("{step}  {id}: {}", suggest(line)))?;
+                print_to_stderr(format!("{step}  {id}: {}", with_cluster_flag(line)))?;
                 self.last_lines.insert(id, state);
             }
         }
         let summary = format!("{step}  {n_done} of {n_apps} apps serve");
         if n_apps > APPS_LISTED_MAX && self.last_summary != summary {
-            note(&summary)?;
+            print_to_stderr(&summary)?;
             self.last_summary = summary;
         }
         Ok(())

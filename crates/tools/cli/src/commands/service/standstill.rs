@@ -23,12 +23,12 @@ pub(super) struct AppStates {
     /// By id, with the dependencies that they wait for.
     pub(super) apps: BTreeMap<String, App>,
     /// The reasons of the launch queue.
-    pub(super) reasons: BTreeMap<String, String>,
+    pub(super) wait_reasons: BTreeMap<String, String>,
 }
 
 impl AppStates {
     /// The app whose gate holds up this one: a dependency, or itself.
-    pub(super) fn gate_owner<'a>(&'a self, app: &'a App) -> &'a App {
+    pub(super) fn blocking_app<'a>(&'a self, app: &'a App) -> &'a App {
         if app.has_failed_gate() {
             return app;
         }
@@ -47,7 +47,7 @@ impl AppStates {
         let mut standstill = Standstill::default();
         for action in actions {
             let app = self.apps.get(&*action.app)?;
-            let owner = self.gate_owner(app);
+            let owner = self.blocking_app(app);
             let n_old = app.condition.serving - app.condition.up_to_date;
             let is_suspended = app.instances == 0;
             let old_count_differs = n_old > 0 && n_old != app.instances;
@@ -70,8 +70,8 @@ impl AppStates {
     fn is_done(&self, app: &App) -> bool {
         let n_serving = app.condition.up_to_date;
         // An app on every agent does not wait for agents that lack the resources.
-        let is_complete =
-            n_serving >= app.instances || (app.every_agent && self.reasons.contains_key(&app.id));
+        let is_complete = n_serving >= app.instances
+            || (app.every_agent && self.wait_reasons.contains_key(&app.id));
         let is_stopping = app.tasks.iter().any(|it| it.state == "TASK_KILLING");
         is_complete
             && !is_stopping

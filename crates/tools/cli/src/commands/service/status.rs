@@ -9,13 +9,13 @@ use regency_services::view::bodies::{AppTask, DeploymentStatus};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api::{MarathonClient, app_path, path};
+use super::api::{MarathonClient, app_path, v2_path};
 use super::app::App;
 use crate::commands::QueryFlags;
-use crate::commands::clusters::suggest;
+use crate::commands::clusters::with_cluster_flag;
 use crate::commands::definitions::ApiRefusal;
 use crate::commands::execute::print;
-use crate::commands::table::{lines, table};
+use crate::commands::table::{table, unwrapped_table};
 use crate::commands::terminal::{agent_name, deployment_name, shows_short_ids};
 
 /// Maximum number of versions that are printed; `regency service versions` lists all.
@@ -58,7 +58,7 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
         Err(error) => {
             // The id may be that of a deployment. If not, the error about the app is reported.
             let body: Value = api
-                .get(&path("deployments", id), "")
+                .get(&v2_path("deployments", id), "")
                 .await
                 .ok()
                 .filter(Value::is_object)
@@ -66,7 +66,7 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
             return print(if common.json {
                 json!({"deployment": body}).to_string()
             } else {
-                deployment(&DeploymentStatus::deserialize(body)?)
+                deployment_table(&DeploymentStatus::deserialize(body)?)
             });
         }
     };
@@ -94,23 +94,27 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
         Vec::new()
     };
     let versions: Vec<VersionSummary> = serde_json::from_value(versions.into())?;
-    let mut sections = vec![summary(&app, &json, waiting)];
+    let mut sections = vec![summary_table(&app, &json, waiting)];
     if !app.tasks.is_empty() {
-        sections.push(instances(&app, &numbered));
+        sections.push(instances_table(&app, &numbered));
     }
     if let Some(autoscale) = &autoscale {
         sections.push(super::autoscale::report(autoscale));
     }
     if !app.condition.warnings.is_empty() {
-        let rows = app.condition.warnings.iter().map(|text| [suggest(text)]);
+        let rows = app
+            .condition
+            .warnings
+            .iter()
+            .map(|text| [with_cluster_flag(text)]);
         sections.push(table(["WARNINGS"], rows));
     }
-    sections.extend(failures(&app));
-    sections.push(history(&versions, &numbered));
+    sections.extend(failures_table(&app));
+    sections.push(versions_table(&versions, &numbered));
     print(sections.join("\n\n"))
 }
 
-fn deployment(status: &DeploymentStatus<'_>) -> String {
+fn deployment_table(status: &DeploymentStatus<'_>) -> String {
     let step = format!(
         "in progress, step {} of {}",
         status.current_step, status.total_steps
@@ -127,7 +131,7 @@ fn deployment(status: &DeploymentStatus<'_>) -> String {
     )
 }
 
-fn summary(app: &App, definition: &Value, waiting: Option<String>) -> String {
+fn summary_table(app: &App, definition: &Value, waiting: Option<String>) -> String {
     let condition = &app.condition;
     let mut serving = format!("{} of {}", condition.serving, app.instances);
     if app.every_agent {
@@ -137,7 +141,7 @@ fn summary(app: &App, definition: &Value, waiting: Option<String>) -> String {
         serving += &format!(", {} of the newest version", condition.up_to_date);
     }
     let failures = (condition.failure_count > 0).then(|| {
-        suggest(format!(
+        with_cluster_flag(format!(
             "{}; 'regency service logs {}' shows the output",
             condition.failure_count, app.id
         ))
@@ -154,7 +158,7 @@ fn summary(app: &App, definition: &Value, waiting: Option<String>) -> String {
         ("last upgrade", condition.rollback_reason.clone()),
         // A gate is what holds up a rollout, such as a dependency.
         ("gate", app.gate_name().map(str::to_owned)),
-        ("waiting", waiting.map(suggest)),
+        ("waiting", waiting.map(with_cluster_flag)),
         ("failures", failures),
     ];
     let rows = rows
@@ -165,7 +169,7 @@ fn summary(app: &App, definition: &Value, waiting: Option<String>) -> String {
     table(["app", &app.id], rows)
 }
 
-fn instances(app: &App, numbered: &[AppVersion]) -> String {
+fn instances_table(app: &App, numbered: &[AppVersion]) -> String {
     let serving: BTreeSet<_> = app.condition.serving_tasks.iter().collect();
     let state = |task: &AppTask<'_>| match &*task.state {
         // The API lists a persistent volume without a running instance as a finished task.
@@ -198,10 +202,10 @@ fn instances(app: &App, numbered: &[AppVersion]) -> String {
     } else {
         "started as"
     };
-    lines(["instance", "state", "host", "ports", version], rows)
+    unwrapped_table(["instance", "state", "host", "ports", version], rows)
 }
 
-fn failures(app: &App) -> Option<String> {
+fn failures_table(app: &App) -> Option<String> {
     let all = match &app.condition.failures[..] {
         [] => std::slice::from_ref(app.last_task_failure.as_ref()?),
         some => some,
@@ -217,7 +221,7 @@ fn failures(app: &App) -> Option<String> {
 }
 
 /// The table of an app's definitions, newest first.
-fn history(versions: &[VersionSummary], numbered: &[AppVersion]) -> String {
+fn versions_table(versions: &[VersionSummary], numbered: &[AppVersion]) -> String {
     let rows = versions.iter().enumerate().map(|(n, definition)| {
         let version = definition.version.as_str();
         let version = numbered

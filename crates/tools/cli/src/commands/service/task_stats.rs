@@ -30,7 +30,7 @@ struct TaskCounts {
 }
 
 /// The progress of an upgrade, such as `2 of 3 healthy, 1 old left`.
-pub(super) fn counts(app: &App) -> String {
+pub(super) fn upgrade_progress(app: &App) -> String {
     let latest = &app.task_stats.with_latest_config.stats.counts;
     let n_old = app.task_stats.with_outdated_config.stats.counts.running;
     let new = if app.health_checks.is_empty() {

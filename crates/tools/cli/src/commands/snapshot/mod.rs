@@ -71,7 +71,7 @@ pub(crate) fn run(command: SnapshotCommand) -> anyhow::Result<ExitCode> {
                 out,
                 "{} is valid: {}",
                 flags.file.display(),
-                show::line(&summary)
+                show::summary_line(&summary)
             )?;
         }
     }

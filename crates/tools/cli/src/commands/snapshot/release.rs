@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
-use crate::commands::request::{send, show};
+use crate::commands::request::{send, send_and_print};
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -43,7 +43,7 @@ pub(super) async fn run(flags: Flags) -> anyhow::Result<()> {
     let path = format!("{RESTORE_RELEASE}?dryRun=true");
     let text =
         |result: &RestoreChanges| format!("{}\ndry run: nothing was changed", report(result));
-    show(&flags.common, Method::POST, &path, body, text).await
+    send_and_print(&flags.common, Method::POST, &path, body, text).await
 }
 
 /// Repeats a request until nothing remains, and prints all its changes.

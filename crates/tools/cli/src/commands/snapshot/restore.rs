@@ -66,7 +66,7 @@ pub(super) fn run(flags: &Flags, file: &Path) -> anyhow::Result<String> {
     let restored = restore_snapshot(&request, &RandomIds)?;
     // The owner changes only after a success, because a directory that the restore refuses may be in use.
     owner
-        .take_over(dir, &["lost+found".into()])
+        .chown_if_root_except(dir, &["lost+found".into()])
         .context("the snapshot was restored")?;
     let reminders = reminders(&backup.contents, &DataOwner::from_dir(dir)?.name());
     Ok(if flags.json {

@@ -74,11 +74,11 @@ pub(super) async fn run(flags: Flags) -> anyhow::Result<()> {
         )))
     });
     output.persist(file)?;
-    output.report(&format!(
+    output.print_summary(&format!(
         "saved {output} from {master}: {}",
-        show::line(&summary)
+        show::summary_line(&summary)
     ))?;
-    if let Err(error) = record(&operator, &summary).await {
+    if let Err(error) = report_backup_to_masters(&operator, &summary).await {
         writeln!(
             std::io::stderr(),
             "warning: the backup is complete, but the masters did not record its time: {}",
@@ -146,7 +146,10 @@ async fn download(
 }
 
 /// Reports the backup to the masters, which cannot know that a download was stored.
-async fn record(operator: &OperatorClient, summary: &SnapshotSummary) -> anyhow::Result<()> {
+async fn report_backup_to_masters(
+    operator: &OperatorClient,
+    summary: &SnapshotSummary,
+) -> anyhow::Result<()> {
     // This level also added the record of the last backup.
     if summary.feature_level < regency_state::FEATURE_LEVEL_ORPHANS {
         return Ok(());

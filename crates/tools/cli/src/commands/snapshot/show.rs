@@ -60,7 +60,7 @@ impl Backup {
 }
 
 /// A one-line summary.
-pub(super) fn line(summary: &SnapshotSummary) -> String {
+pub(super) fn summary_line(summary: &SnapshotSummary) -> String {
     format!(
         "cluster {}, index {}, term {}, {} bytes",
         summary.cluster, summary.index, summary.term.0, summary.file_bytes
@@ -113,7 +113,7 @@ fn table(summary: &SnapshotSummary) -> String {
         ("cluster", summary.cluster.to_string()),
         ("index", summary.index.to_string()),
         ("term", summary.term.0.to_string()),
-        ("saved", saved(summary)),
+        ("saved", format_saved_time(summary)),
         ("agents", summary.agents.to_string()),
         (
             "frameworks",
@@ -164,7 +164,7 @@ fn table(summary: &SnapshotSummary) -> String {
 }
 
 /// Formats the time of the last proposal in the snapshot.
-fn saved(summary: &SnapshotSummary) -> String {
+fn format_saved_time(summary: &SnapshotSummary) -> String {
     let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(summary.saved_ms);
     humantime::format_rfc3339_seconds(time).to_string()
 }

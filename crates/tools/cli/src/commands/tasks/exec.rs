@@ -10,7 +10,7 @@ use regency_runtime::{StopSignal, stop_signal};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::Task;
-use super::lookup::{candidates, choose, is_app};
+use super::lookup::{is_app, select_one_task, tasks_matching_name};
 use super::session::{self, InputMode};
 use crate::commands::ClusterFlags;
 use crate::commands::execute::block_on_status;
@@ -103,7 +103,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 
 /// The task that the target names. For an app it is a running instance or, with `--member`, also a starting one.
 async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Task> {
-    let tasks = candidates(
+    let tasks = tasks_matching_name(
         client,
         &flags.target,
         flags.framework.as_deref(),
@@ -125,7 +125,7 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
         it.is_instance() && match_task(&flags.target, &it.task_id.value) == Some(NameMatch::Name)
     };
     if !tasks.iter().any(is_instance) {
-        return choose(tasks, &flags.target);
+        return select_one_task(tasks, &flags.target);
     }
     let instance = |state: &str| {
         tasks

@@ -7,7 +7,7 @@ use anyhow::bail;
 use regency_operator::{CallError, OperatorClient};
 use serde_json::json;
 
-use super::{DETACHED_LABEL, all_tasks, find};
+use super::{DETACHED_LABEL, all_tasks, find_task};
 use crate::commands::QueryFlags;
 use crate::commands::execute::{self, print};
 use crate::commands::request::get_frameworks;
@@ -44,7 +44,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 async fn kill(flags: Flags) -> anyhow::Result<()> {
     let operator = flags.common.masters.client()?;
     for id in &flags.tasks {
-        let task = find(&operator, id, flags.framework.as_deref()).await?;
+        let task = find_task(&operator, id, flags.framework.as_deref()).await?;
         let id = &task.task_id.value;
         let framework = &task.framework_id.value;
         let name = task_name(id);
@@ -67,7 +67,7 @@ async fn kill(flags: Flags) -> anyhow::Result<()> {
             match operator.write_call(&call).await {
                 // The task has already ended on its own, or through an attempt whose response was lost.
                 Err(CallError::Refused { .. })
-                    if find(&operator, id, Some(framework)).await?.has_ended() => {}
+                    if find_task(&operator, id, Some(framework)).await?.has_ended() => {}
                 other => other?,
             }
             let state = wait_for_end(&operator, id, framework, flags.grace).await?;
@@ -86,7 +86,7 @@ async fn wait_for_end(
 ) -> anyhow::Result<String> {
     let deadline = tokio::time::Instant::now() + END_TIMEOUT + grace.unwrap_or_default();
     loop {
-        let task = find(operator, id, Some(framework)).await?;
+        let task = find_task(operator, id, Some(framework)).await?;
         if task.has_ended() {
             return Ok(task.state);
         }

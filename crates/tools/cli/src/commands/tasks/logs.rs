@@ -12,11 +12,11 @@ use regency_api::names::{match_task_or_prefix, task_owner};
 use regency_operator::{CallError, OperatorClient};
 use tokio::sync::watch;
 
-use super::lookup::{candidates, choose};
+use super::lookup::{select_one_task, tasks_matching_name};
 use super::sandbox::{CopyError, Sandbox, SandboxReader};
-use super::{Task, find};
-use crate::commands::clusters::suggest;
-use crate::commands::execute::{self, note};
+use super::{Task, find_task};
+use crate::commands::clusters::with_cluster_flag;
+use crate::commands::execute::{self, print_to_stderr};
 use crate::commands::{ClusterFlags, service};
 
 /// Interval between checks whether the task has ended.
@@ -66,7 +66,7 @@ pub(crate) struct OutputFlags {
 impl OutputFlags {
     /// Whether the name of an app selects all its instances. In a pipe it does so only with `--all`: scripts expect the
     /// unchanged output of one instance, which ends when that instance does.
-    pub(crate) fn prefers_all(&self) -> bool {
+    pub(crate) fn selects_all_instances(&self) -> bool {
         self.all || std::io::stdout().is_terminal()
     }
 }
@@ -83,17 +83,17 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         return service::logs::show_all(name, output).await;
     }
     let operator = output.masters.client()?.with_all_members().await?;
-    let tasks = candidates(
+    let tasks = tasks_matching_name(
         &operator,
         name,
         flags.framework.as_deref(),
         match_task_or_prefix,
     )
     .await;
-    let task = tasks.and_then(|tasks| choose(tasks, name));
+    let task = tasks.and_then(|tasks| select_one_task(tasks, name));
     let may_mean_all = flags.framework.is_none()
         && match &task {
-            Ok(task) => task.is_instance() && output.prefers_all(),
+            Ok(task) => task.is_instance() && output.selects_all_instances(),
             // The name selects no task or several, unless the request has failed.
             Err(error) => !error.is::<CallError>(),
         };
@@ -114,7 +114,7 @@ pub(crate) async fn show_by_id(
     id: &str,
     flags: &OutputFlags,
 ) -> anyhow::Result<()> {
-    show_task(operator, &find(operator, id, None).await?, flags).await
+    show_task(operator, &find_task(operator, id, None).await?, flags).await
 }
 
 async fn show_task(
@@ -124,7 +124,7 @@ async fn show_task(
 ) -> anyhow::Result<()> {
     // Without `--follow` the task counts as ended, so the copy stops at the end of the present output.
     let (ended, has_ended) = watch::channel(!flags.follow);
-    let sandbox = output_of(task.sandbox(), flags.member.as_deref());
+    let sandbox = output_directory(task.sandbox(), flags.member.as_deref());
     let result = tokio::select! {
         result = copy_output(operator, sandbox, flags.tail, has_ended) => result,
         error = watch_for_end(operator, task, &ended) => return Err(error),
@@ -133,7 +133,7 @@ async fn show_task(
         // The hint is only for a terminal. In a pipe, standard error has only what the task wrote.
         (Ok(()), _) if flags.follow && task.is_instance() && std::io::stderr().is_terminal() => {
             let app = task_owner(task.id());
-            Ok(note(suggest(format!(
+            Ok(print_to_stderr(with_cluster_flag(format!(
                 "--- the instance has ended; 'regency logs --all -f {app}' follows its successors"
             )))?)
         }
@@ -153,7 +153,7 @@ async fn show_task(
 pub(crate) fn init_step_hint(task: &Task) -> Option<String> {
     let may_run_init_step = task.is_instance() && task.state == "TASK_STARTING";
     may_run_init_step.then(|| {
-        suggest(format!(
+        with_cluster_flag(format!(
             "the instance is still starting; if it has init steps, 'regency service status {}' lists them, and --member NAME prints the output of one",
             task_owner(task.id())
         ))
@@ -161,7 +161,7 @@ pub(crate) fn init_step_hint(task: &Task) -> Option<String> {
 }
 
 /// The directory with the output of a member, or of the main task.
-pub(crate) fn output_of(mut sandbox: Sandbox, member: Option<&str>) -> Sandbox {
+pub(crate) fn output_directory(mut sandbox: Sandbox, member: Option<&str>) -> Sandbox {
     if let Some(name) = member {
         sandbox.path = format!(
             "{}/{}",
@@ -183,12 +183,12 @@ pub(crate) async fn copy_output(
     let stdout = reader("stdout")
         .skip_to_last_lines(n_lines)
         .await?
-        .for_output(&std::io::stdout())
+        .filtered_if_terminal(&std::io::stdout())
         .copy(ended.clone(), tokio::io::stdout());
     let stderr = reader("stderr")
         .skip_to_last_lines(n_lines)
         .await?
-        .for_output(&std::io::stderr())
+        .filtered_if_terminal(&std::io::stderr())
         .copy(ended, tokio::io::stderr());
     tokio::try_join!(stdout, stderr).map(drop)
 }
@@ -201,7 +201,7 @@ pub(crate) async fn show_end_of_stderr(
 ) -> std::io::Result<()> {
     let read = async {
         let operator = masters.client()?.with_all_members().await?;
-        let sandbox = output_of(find(&operator, task, None).await?.sandbox(), member);
+        let sandbox = output_directory(find_task(&operator, task, None).await?.sandbox(), member);
         let reader = SandboxReader::new(&operator, &sandbox, "stderr");
         anyhow::Ok(reader.tail(END_BYTES).await?)
     };
@@ -233,7 +233,7 @@ async fn watch_for_end(
     let id = &task.task_id.value;
     let framework = &task.framework_id.value;
     while !*ended.borrow() {
-        match find(operator, id, Some(framework)).await {
+        match find_task(operator, id, Some(framework)).await {
             Ok(current) if !current.has_ended() => tokio::time::sleep(POLL_INTERVAL).await,
             Ok(_) => {
                 ended.send_replace(true);

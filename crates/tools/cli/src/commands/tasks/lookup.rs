@@ -6,7 +6,7 @@ use regency_api::{routes, short_id};
 use regency_operator::{CallError, OperatorClient};
 
 use super::{Task, all_tasks};
-use crate::commands::request::{below, get_frameworks};
+use crate::commands::request::{get_frameworks, path_below};
 
 /// Says whether and how a name (the first argument) selects a task id (the second).
 type TaskMatcher = fn(&str, &str) -> Option<NameMatch>;
@@ -32,19 +32,19 @@ pub(super) async fn framework_ids(
 }
 
 /// The only task that a name selects. Active tasks take precedence over ended ones.
-pub(super) async fn find(
+pub(super) async fn find_task(
     operator: &OperatorClient,
     name: &str,
     framework: Option<&str>,
 ) -> anyhow::Result<Task> {
-    choose(
-        candidates(operator, name, framework, names::match_task).await?,
+    select_one_task(
+        tasks_matching_name(operator, name, framework, names::match_task).await?,
         name,
     )
 }
 
 /// All tasks that a name selects.
-pub(super) async fn candidates(
+pub(super) async fn tasks_matching_name(
     operator: &OperatorClient,
     name: &str,
     framework: Option<&str>,
@@ -96,7 +96,10 @@ async fn exists(
     route: &'static str,
     name: &str,
 ) -> anyhow::Result<bool> {
-    match operator.get(&below(route, name.trim_matches('/'))?).await {
+    match operator
+        .get(&path_below(route, name.trim_matches('/'))?)
+        .await
+    {
         Ok(_) => Ok(true),
         // There is none that the caller may see, or the masters are of a release without the route.
         Err(
@@ -107,7 +110,7 @@ async fn exists(
 }
 
 /// The only active task among `tasks`, or else the only ended task. Fails if `id` is ambiguous or unknown.
-pub(super) fn choose(mut tasks: Vec<Task>, id: &str) -> anyhow::Result<Task> {
+pub(super) fn select_one_task(mut tasks: Vec<Task>, id: &str) -> anyhow::Result<Task> {
     if tasks.iter().any(|task| !task.has_ended()) {
         tasks.retain(|task| !task.has_ended());
     }
@@ -180,7 +183,7 @@ mod tests {
             ]
         };
         let framework = |id| {
-            choose(matching(all(), id, names::match_task), id)
+            select_one_task(matching(all(), id, names::match_task), id)
                 .map(|task| task.framework_id.value)
                 .map_err(|e| e.to_string())
         };

@@ -15,7 +15,7 @@ use regency_workload::framework::SERVICES;
 use serde::Deserialize;
 use serde_json::json;
 
-use lookup::find;
+use lookup::find_task;
 use sandbox::Sandbox;
 
 /// Label that marks the framework of a detached `regency run`, which `regency kill` must tear down.
@@ -36,11 +36,11 @@ pub(crate) struct Task {
     agent_id: Id,
     pub(super) state: String,
     #[serde(default)]
-    statuses: Vec<Status>,
+    statuses: Vec<StatusUpdate>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
-struct Status {
+struct StatusUpdate {
     #[serde(default)]
     timestamp: Option<f64>,
     #[serde(default)]
@@ -50,7 +50,7 @@ struct Status {
 /// The answer to GET_TASKS.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Tasks {
+struct TaskLists {
     tasks: Vec<Task>,
     unreachable_tasks: Vec<Task>,
     completed_tasks: Vec<Task>,
@@ -103,7 +103,7 @@ impl Task {
 /// All tasks that the masters know: active, unreachable, then completed.
 pub(super) async fn all_tasks(operator: &OperatorClient) -> anyhow::Result<Vec<Task>> {
     let response = operator.read_call(&json!({"type": "GET_TASKS"})).await?;
-    let tasks = Tasks::deserialize(&response["get_tasks"])?;
+    let tasks = TaskLists::deserialize(&response["get_tasks"])?;
     let mut all = tasks.tasks;
     all.extend(tasks.unreachable_tasks);
     all.extend(tasks.completed_tasks);
@@ -111,7 +111,7 @@ pub(super) async fn all_tasks(operator: &OperatorClient) -> anyhow::Result<Vec<T
 }
 
 /// Ids of the tasks on an agent that have not ended.
-pub(super) async fn alive_on(
+pub(super) async fn active_task_ids_on_agent(
     operator: &OperatorClient,
     agent: &str,
 ) -> anyhow::Result<Vec<String>> {

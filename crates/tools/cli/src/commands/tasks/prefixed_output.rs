@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::watch;
 
 use super::sandbox::{CopyError, Sandbox, SandboxReader};
-use crate::commands::execute::note;
+use crate::commands::execute::print_to_stderr;
 
 /// An unfinished line of this length is printed as if it had ended.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -31,7 +31,7 @@ impl PrefixedOutput {
             self.copy_file("stderr", io::stderr, has_ended)
         );
         if let Err(error @ CopyError::Unreadable { .. }) = result {
-            note(format!("warning: {}: {error}", self.name))?;
+            print_to_stderr(format!("warning: {}: {error}", self.name))?;
             return Ok(false);
         }
         result?;
@@ -48,7 +48,7 @@ impl PrefixedOutput {
         let reader = reader
             .skip_to_last_lines(self.tail)
             .await?
-            .for_output(&stream());
+            .filtered_if_terminal(&stream());
         let (sink, source) = tokio::io::duplex(LINE_BYTES_MAX);
         let writing = async {
             self.write_lines(source, stream)

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use super::lookup::framework_ids;
 use super::{Task, all_tasks};
 use crate::commands::QueryFlags;
-use crate::commands::clusters::suggest;
-use crate::commands::execute::{self, note, print};
+use crate::commands::clusters::with_cluster_flag;
+use crate::commands::execute::{self, print, print_to_stderr};
 use crate::commands::request::get_agents;
-use crate::commands::table::{lines, table};
+use crate::commands::table::{table, unwrapped_table};
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -49,7 +49,7 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
             let mut ids = framework_ids(&operator, name).await?;
             if ids.is_empty() {
                 // No error: scripts wait with this command for a framework to appear.
-                note(suggest(format!(
+                print_to_stderr(with_cluster_flag(format!(
                     "warning: no framework '{name}' is known; see 'regency frameworks'"
                 )))?;
             }
@@ -105,7 +105,7 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
                 }),
         )
     } else {
-        lines(header, rows)
+        unwrapped_table(header, rows)
     })
 }
 

@@ -116,7 +116,7 @@ impl SandboxReader {
     }
 
     /// Filters control sequences if the output is a terminal.
-    pub(super) fn for_output(self, output: &impl std::io::IsTerminal) -> Self {
+    pub(super) fn filtered_if_terminal(self, output: &impl std::io::IsTerminal) -> Self {
         Self {
             filter: output.is_terminal().then(TerminalFilter::default),
             ..self
@@ -290,7 +290,7 @@ impl SandboxReader {
                 ReadOutcome::Data(response.body)
             }
             // The range is refused although the file is longer: the agent no longer keeps that part.
-            416 if size(&response).is_some_and(|size| size > self.offset) => {
+            416 if size_in_content_range(&response).is_some_and(|size| size > self.offset) => {
                 self.skip_to_retained().await
             }
             416 => ReadOutcome::NothingNew,
@@ -329,7 +329,7 @@ async fn sleep_unless_task_ends(pause: Duration, ended: &mut watch::Receiver<boo
 }
 
 /// The file size in the `Content-Range` header of a 416 response.
-fn size(response: &Answer) -> Option<u64> {
+fn size_in_content_range(response: &Answer) -> Option<u64> {
     let range = response.headers.get("content-range")?.to_str().ok()?;
     range.strip_prefix("bytes */")?.parse().ok()
 }

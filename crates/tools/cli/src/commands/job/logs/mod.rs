@@ -54,7 +54,7 @@ pub(super) async fn show(
         "{} is an array, so --attempt needs --index",
         run.job
     );
-    let client = api.for_tasks(run)?;
+    let client = api.client_for_tasks(run)?;
     let sandboxes = lookup::sandboxes(&client, run, selection).await?;
     if sandboxes.is_empty() && run.launches == 0 {
         bail!(
