@@ -73,7 +73,7 @@ impl Network {
             None => {
                 let spec = docker::read_spec(&folder).await?;
                 tracing::info!(container = %spec.container, "check waits for a Docker inspection");
-                wait_until_running(|| inspect(&spec), INSPECTION_PAUSE).await
+                wait_until_running(&spec.container, || inspect(&spec), INSPECTION_PAUSE).await
             }
         };
         let address = inspection.addresses.first().and_then(|it| it.parse().ok());
@@ -141,18 +141,27 @@ impl Network {
     }
 }
 
-/// Repeats an inspection until it shows a running container.
+/// Repeats an inspection until it shows a running container. Logs only the first failure.
+///
+/// There is no deadline: [`super::Checks::end`] cancels the wait when the task ends.
 async fn wait_until_running<F, E>(
+    docker_id: &str,
     mut inspection: impl FnMut() -> F,
     pause: Duration,
 ) -> InspectedContainer
 where
     F: Future<Output = Result<Option<InspectedContainer>, E>>,
+    E: std::fmt::Display,
 {
+    let mut has_warned = false;
     loop {
-        let container = inspection().await.ok().flatten();
-        if let Some(running) = container.filter(|it| it.phase == Phase::Running) {
-            return running;
+        match inspection().await {
+            Ok(Some(container)) if container.phase == Phase::Running => return container,
+            Err(error) if !has_warned => {
+                tracing::warn!(container = docker_id, %error, "cannot inspect Docker container for a check; retrying");
+                has_warned = true;
+            }
+            Ok(_) | Err(_) => {}
         }
         tokio::time::sleep(pause).await;
     }
@@ -199,9 +208,9 @@ mod tests {
     async fn a_failed_inspection_is_repeated() {
         let text = br#"[{"State": {"Status": "running", "Running": true, "Pid": 7}}]"#;
         let running = InspectedContainer::read(text.to_vec()).unwrap();
-        let mut results = [Err(()), Ok(None), Ok(Some(running))].into_iter();
+        let mut results = [Err("first"), Ok(None), Err("second"), Ok(Some(running))].into_iter();
         let inspection = || std::future::ready(results.next().unwrap());
-        let container = wait_until_running(inspection, Duration::ZERO).await;
+        let container = wait_until_running("id", inspection, Duration::ZERO).await;
         assert_eq!(container.pid, Some(7));
     }
 }
