@@ -8,7 +8,7 @@ use regency_wire::abilities::Ability;
 use super::isolation::{Isolation, Isolator};
 
 /// The ability that each isolator provides.
-const ISOLATED: [(Isolator, Ability); 4] = [
+const ABILITY_BY_ISOLATOR: [(Isolator, Ability); 4] = [
     (Isolator::PosixRlimits, Ability::Rlimits),
     (Isolator::LinuxCapabilities, Ability::Capabilities),
     (Isolator::NamespacesIpc, Ability::Ipc),
@@ -17,17 +17,23 @@ const ISOLATED: [(Isolator, Ability); 4] = [
 
 /// The abilities of an agent with this isolation, with or without Docker.
 pub(crate) fn supported(isolation: &Isolation, has_docker: bool) -> BTreeSet<Ability> {
-    let isolated = ISOLATED.into_iter();
-    let isolated = isolated.filter(|(isolator, _)| isolation.has(*isolator));
-    let mut abilities: BTreeSet<_> = isolated.map(|(_, ability)| ability).collect();
-    abilities.extend([Ability::SecretFiles, Ability::ConfigFiles, Ability::Members]);
+    // Every agent has these. `Members` stands for init steps and sidecars.
+    let mut abilities =
+        BTreeSet::from([Ability::SecretFiles, Ability::ConfigFiles, Ability::Members]);
+    for (isolator, ability) in ABILITY_BY_ISOLATOR {
+        if isolation.has(isolator) {
+            abilities.insert(ability);
+        }
+    }
     if isolation.has(Isolator::CgroupsCpu) && isolation.has(Isolator::CgroupsMem) {
         abilities.insert(Ability::Limits);
     }
     if has_docker {
         abilities.extend([Ability::Docker, Ability::DockerExecutors, Ability::Images]);
     }
-    if !isolation.is_chosen() {
+    if !isolation.has_explicit_isolators() {
+        // Without `--isolation`, the agent accepts tasks that set rlimits, capabilities, seccomp or IPC, and ignores
+        // those settings, as Mesos does. They are advertised so that the masters do not refuse such tasks.
         abilities.extend(Ability::IGNORED);
     }
     abilities

@@ -16,7 +16,7 @@ use nix::sys::statvfs::statvfs;
 use regency_agent_core::Input;
 use tokio::sync::{mpsc, oneshot};
 
-use super::disk_usage::{self, SandboxSize};
+use super::disk_usage::{self, ContainerQuota, SandboxSize};
 use super::gc;
 use super::tasks::TaskEvent;
 use crate::os::removal;
@@ -109,7 +109,7 @@ impl Shortage {
 
     /// Returns by how much a sandbox exceeds its allocation, if that is enough to evict its container. Inodes are never
     /// allocated.
-    fn excess(self, size: SandboxSize, quota_bytes: u64) -> Option<u64> {
+    fn evictable_excess(self, size: SandboxSize, quota_bytes: u64) -> Option<u64> {
         let (capacity, excess) = match self {
             Self::Bytes(capacity) => (capacity, size.bytes.saturating_sub(quota_bytes)),
             Self::Inodes(capacity) => (capacity, size.n_files),
@@ -133,7 +133,7 @@ pub(crate) struct DiskWatch {
 impl DiskWatch {
     /// Runs until the agent exits. Reporting is a loop of its own, since freeing space may take long.
     pub(crate) async fn run(self) {
-        tokio::join!(self.report(), self.relieve());
+        tokio::join!(self.keep_faults_updated(), self.free_space_while_full());
     }
 
     async fn shortage(&self) -> anyhow::Result<Option<Shortage>> {
@@ -145,7 +145,7 @@ impl DiskWatch {
     }
 
     /// Keeps the faults for a read-only and for a full disk up to date.
-    async fn report(&self) {
+    async fn keep_faults_updated(&self) {
         loop {
             // The mount flags are unreliable: after an error ext4 refuses writes without changing them.
             let probe = tokio::fs::File::options()
@@ -170,7 +170,7 @@ impl DiskWatch {
     }
 
     /// Frees space for as long as the disk is full.
-    async fn relieve(&self) {
+    async fn free_space_while_full(&self) {
         let mut next_try = Instant::now();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -192,28 +192,13 @@ impl DiskWatch {
     /// until its sandbox is removed, so no other is evicted for the same shortage.
     async fn make_space(&self) -> anyhow::Result<bool> {
         gc::remove_ended(&self.paths, &self.view_requests).await?;
-        let Some(shortage) = self.shortage().await?.filter(|_| self.evicts) else {
+        let Some(shortage) = self.shortage().await? else {
             return Ok(false);
         };
-        let (request, view) = oneshot::channel();
-        self.view_requests
-            .send(request)
-            .await
-            .context("the agent ends")?;
-        let mut candidates = Vec::new();
-        for container in disk_usage::containers(&view.await?, &self.paths) {
-            // The sandbox of a container that has just ended may be gone.
-            if let Ok(size) = disk_usage::measure(&container.sandbox).await
-                && let Some(excess) = shortage.excess(size, container.quota_bytes().unwrap_or(0))
-            {
-                candidates.push((excess, size, container));
-            }
+        if !self.evicts {
+            return Ok(false);
         }
-        // Containers that have ended go first, and among equals the one with the largest excess.
-        let largest = candidates
-            .into_iter()
-            .max_by_key(|(excess, _, container)| (container.has_ended, *excess));
-        let Some((_, size, container)) = largest else {
+        let Some((container, size)) = self.choose_eviction_target(shortage).await? else {
             return Ok(false);
         };
         if container.has_ended {
@@ -225,6 +210,39 @@ impl DiskWatch {
         if self.shortage().await?.is_none() {
             return Ok(false);
         }
+        self.evict(&container, size).await?;
+        Ok(true)
+    }
+
+    /// Measures all sandboxes, and returns the container whose sandbox should go first.
+    async fn choose_eviction_target(
+        &self,
+        shortage: Shortage,
+    ) -> anyhow::Result<Option<(ContainerQuota, SandboxSize)>> {
+        let (request, view) = oneshot::channel();
+        self.view_requests
+            .send(request)
+            .await
+            .context("the agent ends")?;
+        let mut candidates = Vec::new();
+        for container in disk_usage::container_quotas(&view.await?, &self.paths) {
+            // The sandbox of a container that has just ended may be gone.
+            if let Ok(size) = disk_usage::measure(&container.sandbox).await
+                && let Some(excess) =
+                    shortage.evictable_excess(size, container.quota_bytes().unwrap_or(0))
+            {
+                candidates.push((excess, size, container));
+            }
+        }
+        // Containers that have ended go first, and among equals the one with the largest excess.
+        let largest = candidates
+            .into_iter()
+            .max_by_key(|(excess, _, container)| (container.has_ended, *excess));
+        Ok(largest.map(|(_, size, container)| (container, size)))
+    }
+
+    /// Has the state machine kill a container for its disk usage.
+    async fn evict(&self, container: &ContainerQuota, size: SandboxSize) -> anyhow::Result<()> {
         let message = format!(
             "The disk of the agent is full, and this sandbox holds {} MB in {} files, with {} MB of 'disk' given",
             size.bytes >> 20,
@@ -237,7 +255,7 @@ impl DiskWatch {
             .send(TaskEvent::Input(input))
             .await
             .context("the agent ends")?;
-        Ok(true)
+        Ok(())
     }
 }
 
@@ -266,7 +284,7 @@ mod tests {
     fn only_what_fills_the_disk_beyond_its_request_is_a_culprit() {
         let shortage = Shortage::Bytes(DiskCapacity::new(100_000 * MB, 0, 64 * MB));
         let excess = |used, quota| {
-            shortage.excess(
+            shortage.evictable_excess(
                 SandboxSize {
                     bytes: used * MB,
                     n_files: 1,

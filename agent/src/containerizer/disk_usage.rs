@@ -35,17 +35,16 @@ pub(crate) struct QuotaSettings {
 /// A running container, with its sandbox and disk quota.
 pub(crate) struct ContainerQuota {
     pub(crate) id: LaunchId,
-    container: String,
+    name: String,
     pub(crate) sandbox: PathBuf,
-    /// In megabytes.
-    quota: Option<f64>,
+    quota_mb: Option<f64>,
     /// Nothing runs in it any more; its end is not acknowledged yet.
     pub(crate) has_ended: bool,
 }
 
 impl ContainerQuota {
     pub(crate) fn quota_bytes(&self) -> Option<u64> {
-        self.quota
+        self.quota_mb
             .map(|megabytes| (megabytes * BYTES_PER_MB as f64) as u64)
     }
 
@@ -55,7 +54,7 @@ impl ContainerQuota {
             name: "disk".to_owned(),
             r#type: v1::value::Type::Scalar as i32,
             scalar: Some(v1::value::Scalar {
-                value: self.quota.unwrap_or(0.0),
+                value: self.quota_mb.unwrap_or(0.0),
             }),
             ..v1::Resource::default()
         };
@@ -82,13 +81,15 @@ pub(crate) async fn run(
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         period.tick().await;
-        if let Err(error) = round(&paths, settings, &usages, &view_requests, &events).await {
+        if let Err(error) =
+            measure_and_enforce(&paths, settings, &usages, &view_requests, &events).await
+        {
             tracing::warn!(error = format!("{error:#}"), "cannot measure sandboxes");
         }
     }
 }
 
-async fn round(
+async fn measure_and_enforce(
     paths: &Paths,
     settings: QuotaSettings,
     usages: &DiskUsages,
@@ -102,11 +103,11 @@ async fn round(
         .send(request)
         .await
         .context(shutdown_message)?;
-    let quotas = containers(&view.await.context(shutdown_message)?, paths);
+    let quotas = container_quotas(&view.await.context(shutdown_message)?, paths);
     usages.retain(
         &quotas
             .iter()
-            .map(|container| container.container.clone())
+            .map(|container| container.name.clone())
             .collect(),
     );
     for container in quotas {
@@ -115,12 +116,12 @@ async fn round(
             continue;
         };
         let quota = container.quota_bytes();
-        usages.set(&container.container, DiskUsage { bytes, quota });
+        usages.set(&container.name, DiskUsage { bytes, quota });
         if let Some(quota) = quota
             && settings.enforced
             && bytes > quota
         {
-            let exceeded = container.limitation(exceeded(bytes, quota));
+            let exceeded = container.limitation(quota_exceeded_message(bytes, quota));
             let input = Input::LimitExceeded(container.id, exceeded);
             events
                 .send(TaskEvent::Input(input))
@@ -132,12 +133,12 @@ async fn round(
 }
 
 /// Returns the containers of the current executors, with the disk allocated to their tasks.
-pub(crate) fn containers(view: &View, paths: &Paths) -> Vec<ContainerQuota> {
+pub(crate) fn container_quotas(view: &View, paths: &Paths) -> Vec<ContainerQuota> {
     let frameworks = model::frameworks(view, paths).into_values();
     let executors = frameworks.flat_map(|framework| framework.executors);
     let quotas = executors.map(|executor| ContainerQuota {
-        container: container_name(executor.container),
-        quota: quota(&executor.allocated()),
+        name: container_name(executor.container),
+        quota_mb: sandbox_quota_mb(&executor.allocated()),
         has_ended: executor.process.is_none()
             && executor.queued.is_empty()
             && executor.launched.is_empty(),
@@ -148,7 +149,7 @@ pub(crate) fn containers(view: &View, paths: &Paths) -> Vec<ContainerQuota> {
 }
 
 /// The disk quota of a sandbox in megabytes; volumes do not count.
-fn quota(allocated: &Resources) -> Option<f64> {
+fn sandbox_quota_mb(allocated: &Resources) -> Option<f64> {
     let is_volume = |key: &ResourceKey| key.disk.as_ref().is_some_and(|disk| disk.volume.is_some());
     let sandbox_disk =
         allocated.filter(|resource| resource.key.name == "disk" && !is_volume(&resource.key));
@@ -174,7 +175,7 @@ pub(crate) async fn measure(sandbox: &Path) -> anyhow::Result<SandboxSize> {
     }
 }
 
-fn exceeded(bytes: u64, quota: u64) -> String {
+fn quota_exceeded_message(bytes: u64, quota: u64) -> String {
     let used = size_text(bytes);
     let limit = size_text(quota);
     format!("Disk usage ({used}) exceeds quota ({limit})")
@@ -187,8 +188,8 @@ mod tests {
     #[test]
     fn volumes_are_no_part_of_the_quota_of_a_sandbox() {
         let read = |text| regency_resources::parse::resources(text, "*").expect("resources");
-        assert_eq!(quota(&read("cpus:1;mem:32")), None);
-        assert_eq!(quota(&read("cpus:1;disk:0.5")), Some(0.5));
+        assert_eq!(sandbox_quota_mb(&read("cpus:1;mem:32")), None);
+        assert_eq!(sandbox_quota_mb(&read("cpus:1;disk:0.5")), Some(0.5));
         let volume = serde_json::json!([
             {"name": "disk", "type": "SCALAR", "scalar": {"value": 3}},
             {"name": "disk", "type": "SCALAR", "scalar": {"value": 8},
@@ -197,12 +198,12 @@ mod tests {
                       "volume": {"mode": "RW", "container_path": "data"}}}]);
         let volume: Vec<v1::Resource> = serde_json::from_value(volume).expect("resources");
         let both = regency_wire::resources::from_wire(&volume).expect("resources");
-        assert_eq!(quota(&both.resources), Some(3.0));
+        assert_eq!(sandbox_quota_mb(&both.resources), Some(3.0));
     }
 
     #[test]
     fn the_message_is_that_of_mesos() {
-        let exceeded = exceeded(5 << 20, 4 << 20);
+        let exceeded = quota_exceeded_message(5 << 20, 4 << 20);
         assert_eq!(exceeded, "Disk usage (5MB) exceeds quota (4MB)");
     }
 }

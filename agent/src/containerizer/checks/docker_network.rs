@@ -32,7 +32,7 @@ const INSPECTION_PAUSE: Duration = Duration::from_secs(1);
 
 /// The network of a container that has one of its own.
 #[derive(Debug, Clone)]
-pub(super) struct Network {
+pub(super) struct ContainerNetwork {
     access: NetworkAccess,
     /// The first address of the container.
     pub(super) address: Option<IpAddr>,
@@ -56,7 +56,7 @@ pub(super) struct HttpRelay {
     _connections: JoinSet<()>,
 }
 
-impl Network {
+impl ContainerNetwork {
     /// Returns the network of a running container; `None` if it shares the agent's, or cannot be entered and has no
     /// address. Waits until an inspection shows a Docker container running, so that no check probes the host instead.
     pub(super) async fn for_container(
@@ -64,12 +64,12 @@ impl Network {
         container: ContainerId,
     ) -> Option<Self> {
         let folder = ShimFolder::for_task(context, container);
-        let recorded = docker::inspected(&folder)
+        let recorded = docker::read_inspect_output(&folder)
             .await
             .and_then(|text| InspectedContainer::read(text).ok());
         let inspection = match recorded.filter(|it| it.phase == Phase::Running) {
             Some(inspection) => inspection,
-            // The record is empty if the disk was full. A task outside Docker has no spec either.
+            // Either a full disk left the record empty, or the task is not in Docker and has no Docker spec.
             None => {
                 let spec = docker::read_spec(&folder).await?;
                 tracing::info!(container = %spec.container, "check waits for a Docker inspection");
@@ -77,7 +77,7 @@ impl Network {
             }
         };
         let address = inspection.addresses.first().and_then(|it| it.parse().ok());
-        let access = match namespace(inspection.pid?) {
+        let access = match open_foreign_namespace(inspection.pid?) {
             Ok(Some(namespace)) => NetworkAccess::Namespace(Arc::new(namespace)),
             Ok(None) => return None,
             Err(_) => NetworkAccess::Address(address?),
@@ -118,7 +118,7 @@ impl Network {
     ///
     /// # Errors
     /// Any I/O error, or that there is no TLS.
-    pub(super) fn http(&self, url: &str, is_external: bool) -> anyhow::Result<HttpRelay> {
+    pub(super) fn http_relay(&self, url: &str, is_external: bool) -> anyhow::Result<HttpRelay> {
         let addresses = reqwest::Url::parse(url)?.socket_addrs(|| None)?;
         let to = *addresses.first().context("no address")?;
         let path = self.folder.join(format!("check-{}", to.port()));
@@ -168,7 +168,7 @@ where
 }
 
 /// The network namespace of a process; `None` when it is the agent's own.
-fn namespace(pid: u32) -> io::Result<Option<File>> {
+fn open_foreign_namespace(pid: u32) -> io::Result<Option<File>> {
     let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
     let own_namespace = std::fs::metadata("/proc/self/ns/net")?;
     let is_own = namespace.metadata()?.ino() == own_namespace.ino();
@@ -176,7 +176,7 @@ fn namespace(pid: u32) -> io::Result<Option<File>> {
 }
 
 /// Relays every incoming connection to `to`, indefinitely. `_folder` stays open to keep the socket's short path valid.
-async fn relay(listener: UnixListener, _folder: File, network: Network, to: SocketAddr) {
+async fn relay(listener: UnixListener, _folder: File, network: ContainerNetwork, to: SocketAddr) {
     let mut connections = JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         while connections.try_join_next().is_some() {}
@@ -192,7 +192,7 @@ async fn relay(listener: UnixListener, _folder: File, network: Network, to: Sock
 
 async fn relay_connection(
     mut stream: UnixStream,
-    network: &Network,
+    network: &ContainerNetwork,
     to: SocketAddr,
 ) -> io::Result<()> {
     let mut target = network.connect(to).await?;

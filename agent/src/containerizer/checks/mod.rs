@@ -23,7 +23,7 @@ use prost::Message;
 use regency_agent_core::{CheckResult, CheckStatus, ContainerId, Input, Launch, LaunchId};
 use regency_types::AgentId;
 use regency_wire::check_options::CheckOptions;
-use regency_wire::v1::TaskInfo;
+use regency_wire::v1::{CommandInfo, TaskInfo};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -31,23 +31,24 @@ use crate::containerizer::docker;
 use crate::containerizer::launcher::{LaunchContext, ShimFolder};
 use crate::containerizer::tasks::{TaskEvent, check_spec};
 use crate::metrics;
+use crate::shim::protocol::spec::CommandSpec;
 use crate::store::work_dir::container_name;
 
-use combined_health::CombinedHealth;
-use docker_network::Network;
+use combined_health::{CombinedHealth, HealthReport};
+use docker_network::ContainerNetwork;
 pub(crate) use plan::CheckPlans;
 use plan::{CheckPlan, Probe};
 use probe::ProbeResult;
-use route::{Clients, Route};
+use route::{HttpClients, ProbeRoute};
 
 /// All checks of this agent.
 #[derive(Debug)]
 pub(crate) struct Checks {
     context: Arc<LaunchContext>,
     events: mpsc::Sender<TaskEvent>,
-    clients: Clients,
+    clients: HttpClients,
     /// Dropping a set ends its checks, and kills what they run.
-    going_on: BTreeMap<LaunchId, JoinSet<()>>,
+    loops_by_launch: BTreeMap<LaunchId, JoinSet<()>>,
 }
 
 /// The task that a check probes.
@@ -90,13 +91,12 @@ impl Checks {
         Ok(Self {
             context,
             events,
-            clients: Clients::new(hostname)?,
-            going_on: BTreeMap::new(),
+            clients: HttpClients::new(hostname)?,
+            loops_by_launch: BTreeMap::new(),
         })
     }
 
-    /// Checks a task that has run for `age`, until [`Self::end`]. One that is being checked is
-    /// left as it is.
+    /// Checks a task that has run for `age`, until [`Self::end`]. Does nothing if its checks already run.
     pub(crate) fn begin(
         &mut self,
         agent_id: AgentId,
@@ -104,7 +104,7 @@ impl Checks {
         framework_info: Bytes,
         age: Duration,
     ) {
-        if self.going_on.contains_key(&launch.id) {
+        if self.loops_by_launch.contains_key(&launch.id) {
             return;
         }
         let task = TaskInfo::decode(launch.task_info.clone());
@@ -118,24 +118,28 @@ impl Checks {
             }
             Err(error) => return tracing::error!(launch = %launch.id, %error, "cannot start check"),
         };
-        let health = plans.health.map(|(plan, _)| plan).into_iter();
-        let health: Vec<_> = health
-            .chain(plans.more_health)
-            .zip((0..).map(CheckKind::Health))
-            .collect();
-        let check = plans
-            .check
-            .map(|(plan, status)| (plan, CheckKind::Check(status)));
+        let mut checks = Vec::new();
+        if let Some((plan, _rule)) = plans.health {
+            checks.push((plan, CheckKind::Health(0)));
+        }
+        for plan in plans.more_health_checks {
+            let index = checks.len();
+            checks.push((plan, CheckKind::Health(index)));
+        }
+        let n_health_checks = checks.len();
+        if let Some((plan, empty_status)) = plans.check {
+            checks.push((plan, CheckKind::Check(empty_status)));
+        }
         let id = launch.id.clone();
         let target = CheckedTask {
             agent_id,
             launch,
             framework_info,
-            health: Arc::new(CombinedHealth::new(health.len())),
+            health: Arc::new(CombinedHealth::new(n_health_checks)),
             explains_failures: plans.explains_failures,
         };
         let mut set = JoinSet::new();
-        for (plan, kind) in health.into_iter().chain(check) {
+        for (plan, kind) in checks {
             let context = Arc::clone(&self.context);
             let events = self.events.clone();
             let clients = self.clients.clone();
@@ -144,19 +148,19 @@ impl Checks {
                 run_check_loop(context, clients, target, plan, kind, age, events).await;
             });
         }
-        self.going_on.insert(id, set);
+        self.loops_by_launch.insert(id, set);
     }
 
     /// Ends the checks of a task.
     pub(crate) fn end(&mut self, id: &LaunchId) {
-        self.going_on.remove(id);
+        self.loops_by_launch.remove(id);
     }
 }
 
 /// Probes periodically, until dropped or the driver is gone.
 async fn run_check_loop(
     context: Arc<LaunchContext>,
-    clients: Clients,
+    clients: HttpClients,
     target: CheckedTask,
     plan: CheckPlan,
     kind: CheckKind,
@@ -171,19 +175,7 @@ async fn run_check_loop(
     let mark = process_mark(kind, container);
     let spec = match &plan.probe {
         Probe::Command(command) => {
-            let context = Arc::clone(&context);
-            let command = command.clone();
-            let mark = mark.clone();
-            let building = tokio::task::spawn_blocking(move || {
-                let CheckedTask {
-                    agent_id,
-                    launch,
-                    framework_info,
-                    ..
-                } = &target;
-                check_spec(&context, agent_id, launch, framework_info, &command, &mark)
-            });
-            match building.await.map_err(anyhow::Error::from).flatten() {
+            match build_command_spec(&context, target, command, &mark).await {
                 Ok(spec) => Some(spec),
                 Err(error) => {
                     tracing::warn!(launch = %id, error = format!("{error:#}"), "cannot run check");
@@ -194,12 +186,12 @@ async fn run_check_loop(
         Probe::Http(_) | Probe::Tcp(_) => None,
     };
     // Set only for a command check of a task that runs in Docker.
-    let in_docker = match spec {
+    let docker_spec = match spec {
         Some(_) => docker::read_spec(&ShimFolder::for_task(&context, container)).await,
         None => None,
     };
-    let network = Network::for_container(&context, container).await;
-    let route = match Route::new(clients, network, &plan) {
+    let network = ContainerNetwork::for_container(&context, container).await;
+    let route = match ProbeRoute::new(clients, network, &plan) {
         Ok(route) => route,
         Err(error) => {
             let error = format!("{error:#}");
@@ -208,8 +200,8 @@ async fn run_check_loop(
     };
     loop {
         let probing = probe::probe(&plan.probe, &route, &context, container, spec.as_ref());
-        let (found, why) = match tokio::time::timeout(plan.timeout, probing).await {
-            Ok(Ok(found)) => (Some(found), found.to_string()),
+        let (probe_result, why) = match tokio::time::timeout(plan.timeout, probing).await {
+            Ok(Ok(probe_result)) => (Some(probe_result), probe_result.to_string()),
             Ok(Err(error)) => {
                 tracing::info!(launch = %id, error = format!("{error:#}"), "check failed");
                 // Not a warning: it is normal that a task does not listen yet.
@@ -220,29 +212,29 @@ async fn run_check_loop(
                 (None, format!("no result within {:?}", plan.timeout))
             }
         };
-        let has_passed = found.is_some_and(ProbeResult::is_healthy);
+        let has_passed = probe_result.is_some_and(ProbeResult::is_healthy);
         // `docker exec` also fails when the daemon does, which says nothing about the task.
-        if !has_passed && let Some(docker) = &in_docker {
-            let is_conclusive = docker::checks::is_conclusive(docker).await;
+        if !has_passed && let Some(docker) = &docker_spec {
+            let is_container_running = docker::checks::is_container_running(docker).await;
             // A command that timed out may still run in the container.
-            if found.is_none() {
+            if probe_result.is_none() {
                 docker::checks::kill(docker, &mark).await;
             }
-            if !is_conclusive {
+            if !is_container_running {
                 tracing::info!(launch = %id, "check ignored: Docker does not answer, or the container has ended");
-                count(kind, None);
+                count_probe(kind, None);
                 tokio::time::sleep(plan.interval).await;
                 continue;
             }
         }
-        count(kind, found);
-        if let Some(finding) = finding(kind, found, &health) {
-            let input = match finding {
+        count_probe(kind, probe_result);
+        if let Some(check_result) = result_to_report(kind, probe_result, &health) {
+            let input = match check_result {
                 CheckResult::Health(false) if explains_failures => Input::HealthCheckFailed(
                     id.clone(),
                     format!("{}{why:.200}", CheckOptions::FAILURE_PREFIX),
                 ),
-                _ => Input::CheckCompleted(id.clone(), finding),
+                _ => Input::CheckCompleted(id.clone(), check_result),
             };
             if events.send(TaskEvent::Input(input)).await.is_err() {
                 return;
@@ -250,6 +242,28 @@ async fn run_check_loop(
         }
         tokio::time::sleep(plan.interval).await;
     }
+}
+
+/// Builds the spec of a command check on a thread that may block.
+async fn build_command_spec(
+    context: &Arc<LaunchContext>,
+    target: CheckedTask,
+    command: &CommandInfo,
+    mark: &str,
+) -> anyhow::Result<CommandSpec> {
+    let context = Arc::clone(context);
+    let command = command.clone();
+    let mark = mark.to_owned();
+    let building = tokio::task::spawn_blocking(move || {
+        let CheckedTask {
+            agent_id,
+            launch,
+            framework_info,
+            ..
+        } = &target;
+        check_spec(&context, agent_id, launch, framework_info, &command, &mark)
+    });
+    building.await?
 }
 
 /// Returns the name by which the processes of one check are found in a Docker container.
@@ -262,28 +276,34 @@ fn process_mark(kind: CheckKind, container: ContainerId) -> String {
 }
 
 /// Converts the outcome of a probe into the result for the state machine; `None` if there is nothing to report.
-fn finding(
+fn result_to_report(
     kind: CheckKind,
-    found: Option<ProbeResult>,
+    probe_result: Option<ProbeResult>,
     health: &CombinedHealth,
 ) -> Option<CheckResult> {
-    Some(match (kind, found) {
-        (CheckKind::Health(number), found) => {
-            let has_passed = found.is_some_and(ProbeResult::is_healthy);
-            CheckResult::Health(health.note(number, has_passed)?)
+    match kind {
+        CheckKind::Health(index) => {
+            let has_passed = probe_result.is_some_and(ProbeResult::is_healthy);
+            let report = health.record_result(index, has_passed)?;
+            Some(CheckResult::Health(report == HealthReport::Healthy))
         }
-        (CheckKind::Check(_), Some(found)) => CheckResult::Check(found.status()),
-        // For a TCP check, a failed connection is a result too.
-        (CheckKind::Check(CheckStatus::Tcp(_)), None) => {
-            CheckResult::Check(CheckStatus::Tcp(Some(false)))
+        CheckKind::Check(empty_status) => {
+            let status = match probe_result {
+                Some(probe_result) => probe_result.status(),
+                // For a TCP check, a failed connection is a result too.
+                None if matches!(empty_status, CheckStatus::Tcp(_)) => {
+                    CheckStatus::Tcp(Some(false))
+                }
+                None => empty_status,
+            };
+            Some(CheckResult::Check(status))
         }
-        (CheckKind::Check(empty_status), None) => CheckResult::Check(empty_status),
-    })
+    }
 }
 
-fn count(kind: CheckKind, found: Option<ProbeResult>) {
-    let result = match found {
-        Some(found) if found.is_healthy() => "passed",
+fn count_probe(kind: CheckKind, probe_result: Option<ProbeResult>) {
+    let result = match probe_result {
+        Some(probe_result) if probe_result.is_healthy() => "passed",
         Some(_) => "failed",
         None => "error",
     };

@@ -52,7 +52,7 @@ pub(crate) struct CheckPlan {
 pub(crate) struct CheckPlans {
     pub(crate) health: Option<(CheckPlan, HealthRule)>,
     /// Further health checks, under the same rule.
-    pub(crate) more_health: Vec<CheckPlan>,
+    pub(crate) more_health_checks: Vec<CheckPlan>,
     /// The general check, with its status before the first result.
     pub(crate) check: Option<(CheckPlan, CheckStatus)>,
     /// Whether status updates say why a health check fails.
@@ -75,7 +75,7 @@ impl CheckPlans {
         // The task's `health_check` has the index 0, and the further ones count from 1.
         let plan_health_check = |index, definition| {
             let is_external = options.external_health_checks.contains(&index);
-            health(definition, is_external)
+            parse_health_check(definition, is_external)
         };
         let further_checks = (1..).zip(&options.more_health_checks);
         Ok(Self {
@@ -84,7 +84,7 @@ impl CheckPlans {
                 .as_deref()
                 .map(|it| plan_health_check(0, it))
                 .transpose()?,
-            more_health: further_checks
+            more_health_checks: further_checks
                 .map(|(index, definition)| {
                     plan_health_check(index, definition).map(|(plan, _rule)| plan)
                 })
@@ -92,14 +92,17 @@ impl CheckPlans {
             check: task
                 .check
                 .as_deref()
-                .map(|it| check(it, &options))
+                .map(|it| parse_general_check(it, &options))
                 .transpose()?,
             explains_failures: options.explain_failures,
         })
     }
 }
 
-fn health(health: &HealthCheck, is_external: bool) -> anyhow::Result<(CheckPlan, HealthRule)> {
+fn parse_health_check(
+    health: &HealthCheck,
+    is_external: bool,
+) -> anyhow::Result<(CheckPlan, HealthRule)> {
     let missing = || anyhow!("the health check is not complete");
     let probe = match validate::health_check(health)? {
         health_check::Type::Unknown => return Err(missing()),
@@ -112,7 +115,7 @@ fn health(health: &HealthCheck, is_external: bool) -> anyhow::Result<(CheckPlan,
             let scheme = http.scheme.as_deref().unwrap_or("http");
             Probe::Http(format!(
                 "{scheme}://{address}{}",
-                path(http.path.as_deref())
+                path_or_root(http.path.as_deref())
             ))
         }
         health_check::Type::Tcp => {
@@ -120,7 +123,7 @@ fn health(health: &HealthCheck, is_external: bool) -> anyhow::Result<(CheckPlan,
             Probe::Tcp(loopback(tcp.protocol(), tcp.port))
         }
     };
-    let grace = seconds(health.grace_period_seconds, GRACE_SECONDS);
+    let grace = duration_or_default(health.grace_period_seconds, GRACE_SECONDS);
     let rule = HealthRule {
         consecutive_failures: health.consecutive_failures.unwrap_or(CONSECUTIVE_FAILURES),
         grace: DurationMs(u64::try_from(grace.as_millis()).unwrap_or(u64::MAX)),
@@ -128,14 +131,17 @@ fn health(health: &HealthCheck, is_external: bool) -> anyhow::Result<(CheckPlan,
     let plan = CheckPlan {
         probe,
         is_external,
-        delay: seconds(health.delay_seconds, DELAY_SECONDS),
-        interval: seconds(health.interval_seconds, INTERVAL_SECONDS),
+        delay: duration_or_default(health.delay_seconds, DELAY_SECONDS),
+        interval: duration_or_default(health.interval_seconds, INTERVAL_SECONDS),
         timeout: probe_timeout(health.timeout_seconds),
     };
     Ok((plan, rule))
 }
 
-fn check(check: &CheckInfo, options: &CheckOptions) -> anyhow::Result<(CheckPlan, CheckStatus)> {
+fn parse_general_check(
+    check: &CheckInfo,
+    options: &CheckOptions,
+) -> anyhow::Result<(CheckPlan, CheckStatus)> {
     let missing = || anyhow!("the check is not complete");
     let (probe, status) = match validate::check(check)? {
         check_info::Type::Unknown => return Err(missing()),
@@ -150,7 +156,7 @@ fn check(check: &CheckInfo, options: &CheckOptions) -> anyhow::Result<(CheckPlan
             let http = check.http.as_ref().ok_or_else(missing)?;
             let address = loopback(Protocol::IPv4, http.port);
             let scheme = if options.https_check { "https" } else { "http" };
-            let url = format!("{scheme}://{address}{}", path(http.path.as_deref()));
+            let url = format!("{scheme}://{address}{}", path_or_root(http.path.as_deref()));
             (Probe::Http(url), CheckStatus::Http(None))
         }
         check_info::Type::Tcp => {
@@ -162,8 +168,8 @@ fn check(check: &CheckInfo, options: &CheckOptions) -> anyhow::Result<(CheckPlan
     let plan = CheckPlan {
         probe,
         is_external: options.external_check,
-        delay: seconds(check.delay_seconds, DELAY_SECONDS),
-        interval: seconds(check.interval_seconds, INTERVAL_SECONDS),
+        delay: duration_or_default(check.delay_seconds, DELAY_SECONDS),
+        interval: duration_or_default(check.interval_seconds, INTERVAL_SECONDS),
         timeout: probe_timeout(check.timeout_seconds),
     };
     Ok((plan, status))
@@ -178,19 +184,19 @@ fn loopback(protocol: Protocol, port: u32) -> SocketAddr {
     SocketAddr::new(ip, u16::try_from(port).unwrap_or_default())
 }
 
-fn path(path: Option<&str>) -> &str {
+fn path_or_root(path: Option<&str>) -> &str {
     path.unwrap_or("/")
 }
 
 /// Returns the timeout of one probe: zero means unlimited, as in Mesos.
 fn probe_timeout(value: Option<f64>) -> Duration {
-    match seconds(value, TIMEOUT_SECONDS) {
+    match duration_or_default(value, TIMEOUT_SECONDS) {
         Duration::ZERO => Duration::MAX,
         limit => limit,
     }
 }
 
-fn seconds(value: Option<f64>, default: f64) -> Duration {
+fn duration_or_default(value: Option<f64>, default: f64) -> Duration {
     Duration::try_from_secs_f64(value.unwrap_or(default)).unwrap_or(Duration::MAX)
 }
 

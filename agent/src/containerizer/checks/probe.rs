@@ -10,7 +10,7 @@ use regency_agent_core::{CheckStatus, ContainerId, Exit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::plan::Probe;
-use super::route::Route;
+use super::route::ProbeRoute;
 use crate::containerizer::launcher::{EnvMarkers, LaunchContext, shim_command};
 use crate::shim::protocol::constants::CHECK_FLAG;
 use crate::shim::protocol::exit_file;
@@ -25,7 +25,7 @@ pub(super) enum ProbeResult {
     /// The command exited with this status.
     Exited(i32),
     /// This was the status of the answer.
-    Answered(u16),
+    HttpStatus(u16),
     /// There was a connection.
     Connected,
 }
@@ -34,7 +34,7 @@ impl std::fmt::Display for ProbeResult {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Exited(status) => write!(f, "exit status {status}"),
-            Self::Answered(status) => write!(f, "HTTP status {status}"),
+            Self::HttpStatus(status) => write!(f, "HTTP status {status}"),
             Self::Connected => f.write_str("connected"),
         }
     }
@@ -45,7 +45,7 @@ impl ProbeResult {
     pub(super) fn is_healthy(self) -> bool {
         match self {
             Self::Exited(status) => status == 0,
-            Self::Answered(status) => (200..400).contains(&status),
+            Self::HttpStatus(status) => (200..400).contains(&status),
             Self::Connected => true,
         }
     }
@@ -54,7 +54,7 @@ impl ProbeResult {
     pub(super) fn status(self) -> CheckStatus {
         match self {
             Self::Exited(status) => CheckStatus::Command(Some(status)),
-            Self::Answered(status) => CheckStatus::Http(Some(u32::from(status))),
+            Self::HttpStatus(status) => CheckStatus::Http(Some(u32::from(status))),
             Self::Connected => CheckStatus::Tcp(Some(true)),
         }
     }
@@ -64,7 +64,7 @@ impl ProbeResult {
 /// behind.
 pub(super) async fn probe(
     probe: &Probe,
-    route: &Route,
+    route: &ProbeRoute,
     context: &Arc<LaunchContext>,
     container: ContainerId,
     spec: Option<&CommandSpec>,
@@ -74,7 +74,7 @@ pub(super) async fn probe(
             .connect(*address)
             .await
             .map(|()| ProbeResult::Connected),
-        Probe::Http(url) => route.get(url).await.map(ProbeResult::Answered),
+        Probe::Http(url) => route.get(url).await.map(ProbeResult::HttpStatus),
         Probe::Command(_) => {
             let spec = spec.context("the check's command cannot be run")?;
             run(context, container, spec).await
@@ -91,9 +91,9 @@ async fn run(
 ) -> anyhow::Result<ProbeResult> {
     let (ours, theirs) = UnixStream::pair().context("no socket")?;
     ours.set_nonblocking(true)?;
-    let marks = EnvMarkers::for_task(context, container);
+    let markers = EnvMarkers::for_task(context, container);
     // The `Command` is dropped after this statement, so only the child holds the other end of the socket.
-    let mut child = tokio::process::Command::from(shim_command(context, &marks))
+    let mut child = tokio::process::Command::from(shim_command(context, &markers))
         .arg(CHECK_FLAG)
         .stdin(OwnedFd::from(theirs))
         .stdout(Stdio::null())
@@ -124,10 +124,10 @@ mod tests {
         for (found, healthy) in [
             (ProbeResult::Exited(0), true),
             (ProbeResult::Exited(1), false),
-            (ProbeResult::Answered(200), true),
-            (ProbeResult::Answered(399), true),
-            (ProbeResult::Answered(199), false),
-            (ProbeResult::Answered(404), false),
+            (ProbeResult::HttpStatus(200), true),
+            (ProbeResult::HttpStatus(399), true),
+            (ProbeResult::HttpStatus(199), false),
+            (ProbeResult::HttpStatus(404), false),
             (ProbeResult::Connected, true),
         ] {
             assert_eq!(found.is_healthy(), healthy, "{found:?}");

@@ -13,19 +13,19 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, Url};
 use tokio::net::TcpStream;
 
-use super::docker_network::{HttpRelay, Network};
+use super::docker_network::{ContainerNetwork, HttpRelay};
 use super::plan::{CheckPlan, Probe};
 
 /// The HTTP clients that all checks share.
 #[derive(Debug, Clone)]
-pub(super) struct Clients {
+pub(super) struct HttpClients {
     following_redirects: Client,
     external: Client,
     /// The agent's host name.
     hostname: String,
 }
 
-impl Clients {
+impl HttpClients {
     pub(super) fn new(hostname: String) -> reqwest::Result<Self> {
         let direct_client = |is_external| http_client(None, is_external);
         Ok(Self {
@@ -57,21 +57,21 @@ pub(super) fn http_client(socket: Option<&Path>, is_external: bool) -> reqwest::
 /// A check tries loopback in the network of its task. An external one then tries the address that others use: that of
 /// the container if it has a network, or else the agent's host name.
 #[derive(Debug)]
-pub(super) struct Route {
-    clients: Clients,
-    network: Option<Network>,
+pub(super) struct ProbeRoute {
+    clients: HttpClients,
+    network: Option<ContainerNetwork>,
     relay: Option<HttpRelay>,
     is_external: bool,
 }
 
-impl Route {
+impl ProbeRoute {
     pub(super) fn new(
-        clients: Clients,
-        network: Option<Network>,
+        clients: HttpClients,
+        network: Option<ContainerNetwork>,
         plan: &CheckPlan,
     ) -> anyhow::Result<Self> {
         let relay = match (&plan.probe, &network) {
-            (Probe::Http(url), Some(network)) => Some(network.http(url, plan.is_external)?),
+            (Probe::Http(url), Some(network)) => Some(network.http_relay(url, plan.is_external)?),
             _ => None,
         };
         Ok(Self {
@@ -83,27 +83,29 @@ impl Route {
     }
 
     /// Returns the host to try when loopback fails. Only an external check has one.
-    fn outer_host(&self) -> Option<String> {
-        let host = match &self.network {
-            Some(network) => network.address?.to_string(),
-            None => self.clients.hostname.clone(),
-        };
-        self.is_external.then_some(host)
+    fn fallback_host(&self) -> Option<String> {
+        if !self.is_external {
+            return None;
+        }
+        match &self.network {
+            Some(network) => Some(network.address?.to_string()),
+            None => Some(self.clients.hostname.clone()),
+        }
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> anyhow::Result<()> {
-        let inner = match &self.network {
+        let loopback_result = match &self.network {
             Some(network) => network.connect(to).await,
             None => TcpStream::connect(to).await,
         };
         // The first result is final if it is a success, or if there is no other host to try.
-        let (Err(error), Some(host)) = (&inner, self.outer_host()) else {
-            return inner
+        let (Err(error), Some(host)) = (&loopback_result, self.fallback_host()) else {
+            return loopback_result
                 .map(drop)
                 .with_context(|| format!("cannot connect to {to}"));
         };
-        let outer = TcpStream::connect((host.as_str(), to.port())).await;
-        outer
+        let fallback_result = TcpStream::connect((host.as_str(), to.port())).await;
+        fallback_result
             .map(drop)
             .with_context(|| format!("cannot connect to {to} ({error}), nor to {host}"))
     }
@@ -114,12 +116,15 @@ impl Route {
         let mut url = Url::parse(url)?;
         let mut context = format!("no answer of {url}");
         let port = url.port_or_known_default().unwrap_or_default();
-        let send = |client: &Client, url: &Url| match self.is_external {
-            true => client
-                .get(url.clone())
-                .header(HOST, format!("{}:{port}", in_url(&clients.hostname)))
-                .send(),
-            false => client.get(url.clone()).send(),
+        let send = |client: &Client, url: &Url| {
+            if self.is_external {
+                client
+                    .get(url.clone())
+                    .header(HOST, format!("{}:{port}", url_host(&clients.hostname)))
+                    .send()
+            } else {
+                client.get(url.clone()).send()
+            }
         };
         let direct = if self.is_external {
             &clients.external
@@ -128,8 +133,10 @@ impl Route {
         };
         let loopback_client = self.relay.as_ref().map_or(direct, |relay| &relay.client);
         let mut answer = send(loopback_client, &url).await;
-        if let Some(host) = self.outer_host().filter(|_| answer.is_err()) {
-            url.set_host(Some(&in_url(&host)))?;
+        if answer.is_err()
+            && let Some(host) = self.fallback_host()
+        {
+            url.set_host(Some(&url_host(&host)))?;
             context = format!("{context}, nor of {url}");
             answer = send(direct, &url).await;
         }
@@ -138,7 +145,7 @@ impl Route {
 }
 
 /// Formats a host for a URL, in which an IPv6 address needs brackets.
-fn in_url(host: &str) -> String {
+fn url_host(host: &str) -> String {
     match host.parse() {
         Ok(IpAddr::V6(address)) => format!("[{address}]"),
         _ => host.to_owned(),

@@ -20,7 +20,7 @@ use crate::state::discovery::DiscoveryStatus;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The timeout for adding a gateway. It is short, because a container without upstreams may never call a VIP.
-const VIP_TIMEOUT: Duration = Duration::from_secs(3);
+const ADD_GATEWAY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The reason that the discovery did not confirm a request.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +40,7 @@ pub(crate) struct DiscoveryClient {
     timeout: Duration,
     has_vips: AtomicBool,
     /// Cleared by each launch with upstreams. While it is set, the watcher need not look at the tasks.
-    pub(super) is_unused: AtomicBool,
+    pub(super) is_known_unneeded: AtomicBool,
 }
 
 impl DiscoveryClient {
@@ -73,9 +73,9 @@ impl DiscoveryClient {
         if upstreams.is_empty() {
             return Ok(());
         }
-        self.is_unused.store(false, Ordering::SeqCst);
+        self.is_known_unneeded.store(false, Ordering::SeqCst);
         let ports = upstreams.values().map(|upstream| upstream.port).collect();
-        self.confirm(&Request { ports, gateway }, self.timeout)
+        self.repeat_until_accepted(&Request { ports, gateway }, self.timeout)
             .await
     }
 
@@ -89,11 +89,16 @@ impl DiscoveryClient {
         self.query(&request)
             .await
             .map_err(UpstreamError::Unreachable)?;
-        self.confirm(&request, VIP_TIMEOUT).await
+        self.repeat_until_accepted(&request, ADD_GATEWAY_TIMEOUT)
+            .await
     }
 
     /// Repeats `request` until the discovery accepts it. Returns the last error after `timeout`.
-    async fn confirm(&self, request: &Request, timeout: Duration) -> Result<(), UpstreamError> {
+    async fn repeat_until_accepted(
+        &self,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<(), UpstreamError> {
         let start = Instant::now();
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {

@@ -12,15 +12,15 @@ use regency_forwarder::link::{LinkError, Response, UNBOUND_PORTS_MAX};
 use crate::state::discovery::{DiscoveryReport, NoticeKind};
 
 /// How long a discovery may be silent, or stale although the agent has a leader.
-const GRACE: Duration = Duration::from_secs(10);
+const OUTAGE_GRACE: Duration = Duration::from_secs(10);
 
-pub(super) struct Tracker {
+pub(super) struct ReportTracker {
     report: DiscoveryReport,
     responded_at: Instant,
     stale_since: Option<Instant>,
 }
 
-impl Tracker {
+impl ReportTracker {
     pub(super) fn new(report: DiscoveryReport, now: Instant) -> Self {
         Self {
             report,
@@ -38,7 +38,7 @@ impl Tracker {
     ) -> DiscoveryReport {
         match poll {
             Ok(response) => self.observe_response(response, is_attached, now),
-            Err(_) if now - self.responded_at < GRACE => {}
+            Err(_) if now - self.responded_at < OUTAGE_GRACE => {}
             Err(error) => {
                 let text = format!("tasks with upstreams need regency discovery: {error}");
                 self.stale_since = None;
@@ -72,7 +72,7 @@ impl Tracker {
             Some(_) if !is_attached => self.stale_since = None,
             Some(reason) => {
                 let stale_since = *self.stale_since.get_or_insert(now);
-                if now - stale_since >= GRACE {
+                if now - stale_since >= OUTAGE_GRACE {
                     report.unbound_ports = None;
                     report
                         .notices
@@ -98,7 +98,7 @@ mod tests {
             })
         };
         let start = Instant::now();
-        let mut tracker = Tracker::new(DiscoveryReport::default(), start);
+        let mut tracker = ReportTracker::new(DiscoveryReport::default(), start);
         for (second, poll, is_attached, notice) in [
             (0, fresh(), true, None),
             (9, frozen(), true, None),

@@ -18,7 +18,7 @@ use regency_wire::{upstreams, v1};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::record;
-use super::tracker::Tracker;
+use super::tracker::ReportTracker;
 use crate::containerizer::docker::{arguments, gateway};
 use crate::containerizer::launcher::LaunchContext;
 use crate::metrics;
@@ -32,8 +32,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 struct Watcher {
     context: Arc<LaunchContext>,
     view_requests: mpsc::Sender<ViewRequest>,
-    /// Notified when a new discovery process responds.
-    replaced: Notify,
+    /// Notified when a new discovery process responds, and to retry gateways that were not accepted.
+    gateways_outdated: Notify,
 }
 
 /// Restores the last report immediately, and returns a task that runs until the agent ends.
@@ -51,7 +51,7 @@ pub(crate) fn watch(
     let watcher = Watcher {
         context,
         view_requests,
-        replaced: Notify::new(),
+        gateways_outdated: Notify::new(),
     };
     async move {
         tokio::join!(watcher.poll(), watcher.restore_gateways());
@@ -61,7 +61,7 @@ pub(crate) fn watch(
 impl Watcher {
     async fn poll(&self) {
         let client = &self.context.discovery;
-        let mut tracker = Tracker::new(client.status.report(), Instant::now());
+        let mut tracker = ReportTracker::new(client.status.report(), Instant::now());
         let mut last_instance = None;
         loop {
             let poll = client.query(&Request::default()).await;
@@ -69,12 +69,14 @@ impl Watcher {
                 && last_instance != Some(response.instance)
             {
                 last_instance = Some(response.instance);
-                self.replaced.notify_one();
+                self.gateways_outdated.notify_one();
             }
             let is_attached = client.status.attachment().is_attached;
             let mut report = tracker.observe(poll, is_attached, Instant::now());
             // Notices report problems to operators. A missing discovery is no problem while no task needs it.
-            if report.notices.contains_key(&NoticeKind::Missing) && !self.is_needed().await {
+            if report.notices.contains_key(&NoticeKind::Missing)
+                && !self.any_task_has_upstreams().await
+            {
                 report.notices.clear();
             }
             self.publish(report).await;
@@ -106,22 +108,23 @@ impl Watcher {
                 tracing::warn!(%error, "cannot store the status of discovery");
             }
             // The request wakes the agent's event loop, which sends the change to the masters.
-            self.view().await;
+            self.request_view().await;
         }
     }
 
     /// Whether any task has upstreams.
-    async fn is_needed(&self) -> bool {
-        // `is_unused` caches a negative result until a launch with upstreams clears it. It is set before the search, so
+    async fn any_task_has_upstreams(&self) -> bool {
+        // The flag caches a negative result until a launch with upstreams clears it. It is set before the search, so
         // that a launch during the search is not overlooked.
-        let is_unused = &self.context.discovery.is_unused;
-        let was_unused = is_unused.swap(true, Ordering::SeqCst);
+        let is_known_unneeded = &self.context.discovery.is_known_unneeded;
+        let was_unused = is_known_unneeded.swap(true, Ordering::SeqCst);
         if was_unused {
             return false;
         }
-        let is_needed = self.tasks().await.any(|task| has_upstreams(&task));
-        // This clears the flag if a task was found, and otherwise leaves it as it is.
-        is_unused.fetch_and(!is_needed, Ordering::SeqCst);
+        let is_needed = self.active_tasks().await.any(|task| has_upstreams(&task));
+        if is_needed {
+            is_known_unneeded.store(false, Ordering::SeqCst);
+        }
         is_needed
     }
 
@@ -133,27 +136,28 @@ impl Watcher {
         };
         let client = &self.context.discovery;
         loop {
-            self.replaced.notified().await;
+            self.gateways_outdated.notified().await;
             let tasks = self
-                .tasks()
+                .active_tasks()
                 .await
                 .filter(|task| client.has_vips() || has_upstreams(task));
             let networks = BTreeSet::from_iter(tasks.filter_map(arguments::network_name));
             let mut is_complete = true;
             for network in networks {
-                is_complete &= gateway::request(client, &docker.client, &network).await;
+                is_complete &=
+                    gateway::register_with_discovery(client, &docker.client, &network).await;
             }
             if !is_complete {
                 tokio::time::sleep(RETRY_INTERVAL).await;
-                self.replaced.notify_one();
+                self.gateways_outdated.notify_one();
             }
         }
     }
 
     /// The tasks that have not ended. One that cannot be decoded never starts.
-    async fn tasks(&self) -> impl Iterator<Item = v1::TaskInfo> {
+    async fn active_tasks(&self) -> impl Iterator<Item = v1::TaskInfo> {
         let tasks = self
-            .view()
+            .request_view()
             .await
             .map(|view| view.durable.tasks)
             .unwrap_or_default();
@@ -164,7 +168,7 @@ impl Watcher {
     }
 
     /// Requests a snapshot of the state from the agent's event loop; `None` when the agent ends.
-    async fn view(&self) -> Option<View> {
+    async fn request_view(&self) -> Option<View> {
         let (request, view) = oneshot::channel();
         self.view_requests.send(request).await.ok()?;
         view.await.ok()

@@ -20,8 +20,8 @@ const KILL_SCRIPT: &str = r#"for p in /proc/[0-9]*; do
     done <"$p/environ"
 done 2>/dev/null; true"#;
 
-/// Whether a check that has just failed reflects on the task. The client fails in the same way without a daemon.
-pub(crate) async fn is_conclusive(spec: &DockerSpec) -> bool {
+/// Whether the daemon confirms that the container runs. Otherwise a failed check says nothing about the task.
+pub(crate) async fn is_container_running(spec: &DockerSpec) -> bool {
     let inspection = tokio::time::timeout(ANSWER_TIMEOUT, inspect(spec)).await;
     matches!(inspection, Ok(Ok(Some(container))) if container.phase == Phase::Running)
 }
@@ -30,7 +30,7 @@ pub(crate) async fn is_conclusive(spec: &DockerSpec) -> bool {
 pub(crate) async fn kill(spec: &DockerSpec, mark: &str) {
     let inspection = tokio::time::timeout(ANSWER_TIMEOUT, inspect(spec)).await;
     let Ok(Ok(Some(container))) = inspection else {
-        // They are killed with the next check that times out, which has the same mark.
+        // The processes are killed with the next check that times out, which has the same mark.
         return;
     };
     let can_kill_from_host = nix::unistd::geteuid().is_root() && container.cgroups().is_some();

@@ -12,7 +12,7 @@ use regency_wire::upstreams::BoundUpstreams;
 
 use super::Docker;
 use super::arguments::{Arguments, MesosImage};
-use super::image::{self, PullPolicy, get_image};
+use super::image::{self, PullPolicy, pull_if_needed};
 use super::{gateway, log_limit};
 use crate::containerizer::launcher::{LaunchContext, SetupError, ShimFolder};
 use crate::containerizer::volumes::VolumePlan;
@@ -98,7 +98,7 @@ async fn create_when_reachable(
     let client = &docker.client;
     let mut is_first_attempt = true;
     loop {
-        let result = match get_image(context, docker, folder, launch).await {
+        let result = match pull_if_needed(context, docker, folder, launch).await {
             Ok(()) => create_once(context, docker, folder, launch, upstreams).await,
             Err(error) => Err(error),
         };
@@ -163,7 +163,7 @@ async fn create_once(
         .args(list)
         .envs(arguments.secrets.environment.iter().cloned());
     let output = client.finish(command, CREATE_TIMEOUT).await?;
-    id(&output).context("'docker create' gave no container id")
+    parse_container_id(&output).context("'docker create' gave no container id")
 }
 
 /// Whether the daemon responds.
@@ -195,13 +195,13 @@ pub(super) async fn read_spec_in(folder: &Path) -> Option<DockerSpec> {
 }
 
 /// Returns the `docker inspect` output recorded when the container of the shim in `folder` started running.
-pub(crate) async fn inspected(folder: &ShimFolder) -> Option<Vec<u8>> {
+pub(crate) async fn read_inspect_output(folder: &ShimFolder) -> Option<Vec<u8>> {
     let output = tokio::fs::read(folder.path().join(INSPECTED_FILE)).await;
     output.ok().filter(|output| !output.is_empty())
 }
 
 /// Extracts the id from the client's output: the last line, which warnings may precede.
-fn id(output: &[u8]) -> Option<String> {
+fn parse_container_id(output: &[u8]) -> Option<String> {
     let output = std::str::from_utf8(output).ok()?;
     let id = output
         .lines()
@@ -218,9 +218,12 @@ mod tests {
     #[test]
     fn an_id_may_stand_below_warnings() {
         let whole = "0123456789abcdef".repeat(4);
-        assert_eq!(id(format!("warning\n{whole}\n").as_bytes()), Some(whole));
+        assert_eq!(
+            parse_container_id(format!("warning\n{whole}\n").as_bytes()),
+            Some(whole)
+        );
         for bad in ["", "0123456789ab\n", "busybox\n"] {
-            assert_eq!(id(bad.as_bytes()), None, "{bad}");
+            assert_eq!(parse_container_id(bad.as_bytes()), None, "{bad}");
         }
     }
 }

@@ -35,10 +35,10 @@ pub(crate) async fn watch(
     let mut answered_at: Option<Instant> = None;
     loop {
         let poll = poll_daemon(&context, &docker, &mut collector, &view_requests).await;
-        report(&docker, &poll);
-        let is_lasting = answered_at.is_none_or(|at| at.elapsed() >= FAULT_AFTER);
+        record_reachability(&docker, &poll);
+        let is_outage_long = answered_at.is_none_or(|at| at.elapsed() >= FAULT_AFTER);
         let cause = match &poll {
-            Err(error) if is_lasting && docker.is_required => Some(error.to_string()),
+            Err(error) if is_outage_long && docker.is_required => Some(error.to_string()),
             _ => None,
         };
         context.faults.set(Fault::DockerUnreachable, cause);
@@ -71,7 +71,7 @@ async fn poll_daemon(
 }
 
 /// Records whether the daemon is reachable, and logs a change.
-fn report(docker: &Docker, poll: &Result<(), CallError>) {
+fn record_reachability(docker: &Docker, poll: &Result<(), CallError>) {
     let was_unreachable = docker.is_unreachable.swap(poll.is_err(), Ordering::Relaxed);
     ::metrics::gauge!(metrics::DOCKER_UNREACHABLE).set(u8::from(poll.is_err()));
     match poll {

@@ -9,7 +9,7 @@ use regency_wire::v1;
 use regency_wire::v1::network_info::{IpAddress, Protocol};
 use serde_json::Value;
 
-use crate::containerizer::launcher::environment::secret;
+use crate::containerizer::launcher::environment::secret_variables;
 use crate::shim::docker::inspect::InspectedContainer;
 
 /// Encodes a `mesos.v1.TaskStatus` that has only `data` and `container_status`, as Mesos fills them (docker/executor.cpp).
@@ -28,10 +28,11 @@ pub(crate) fn describe(task_info: &[u8], inspect_output: Vec<u8>) -> Bytes {
         ip_addresses: addresses.into_iter().map(address).collect(),
         ..requested.cloned().unwrap_or_default()
     };
-    let networks = match network.ip_addresses.is_empty() {
+    let networks = if network.ip_addresses.is_empty() {
         // The container uses the host network.
-        true => Vec::new(),
-        false => vec![network],
+        Vec::new()
+    } else {
+        vec![network]
     };
     v1::TaskStatus {
         data: Some(without_secrets(inspect_output, &task).into()),
@@ -46,9 +47,10 @@ pub(crate) fn describe(task_info: &[u8], inspect_output: Vec<u8>) -> Bytes {
 }
 
 fn address(text: String) -> IpAddress {
-    let protocol = match text.contains(':') {
-        true => Protocol::IPv6,
-        false => Protocol::IPv4,
+    let protocol = if text.contains(':') {
+        Protocol::IPv6
+    } else {
+        Protocol::IPv4
     };
     IpAddress {
         protocol: Some(protocol as i32),
@@ -58,7 +60,7 @@ fn address(text: String) -> IpAddress {
 
 /// Returns Docker's output without the values of secret variables.
 fn without_secrets(inspect_output: Vec<u8>, task: &v1::TaskInfo) -> Vec<u8> {
-    let secrets = task.command.iter().flat_map(secret);
+    let secrets = task.command.iter().flat_map(secret_variables);
     let secrets: BTreeSet<String> = secrets.map(|(name, _)| name).collect();
     if secrets.is_empty() {
         return inspect_output;

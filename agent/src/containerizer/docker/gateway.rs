@@ -76,7 +76,10 @@ impl Network {
 }
 
 /// Looks up the gateway of a Docker network; `None` for the host's network, which needs none.
-async fn find(docker: &DockerClient, network: &str) -> Result<Option<Gateway>, GatewayError> {
+async fn find_gateway(
+    docker: &DockerClient,
+    network: &str,
+) -> Result<Option<Gateway>, GatewayError> {
     let unsupported = || GatewayError::Unsupported(network.to_owned());
     let name = match network {
         "host" => return Ok(None),
@@ -106,7 +109,7 @@ pub(crate) async fn upstream_hosts(
     if upstreams.is_empty() {
         return Ok(Vec::new());
     }
-    let gateway = find(docker, network).await?;
+    let gateway = find_gateway(docker, network).await?;
     Ok(upstreams
         .keys()
         .filter_map(|name| Some((format!("{name}_HOST"), gateway?.address().to_string())))
@@ -115,12 +118,12 @@ pub(crate) async fn upstream_hosts(
 
 /// Asks the discovery to listen at the gateway of `network`, if it has one. Logs a warning and returns false if that
 /// failed.
-pub(crate) async fn request(
+pub(crate) async fn register_with_discovery(
     discovery: &DiscoveryClient,
     docker: &DockerClient,
     network: &str,
 ) -> bool {
-    let result = match find(docker, network).await {
+    let result = match find_gateway(docker, network).await {
         Ok(Some(gateway)) => discovery
             .add_gateway(gateway)
             .await
@@ -150,7 +153,7 @@ pub(super) async fn connect_upstreams(
 ) -> anyhow::Result<Vec<String>> {
     let mut list = arguments.list.clone();
     if !upstreams.is_empty() {
-        let gateway = find(docker, &arguments.network).await?;
+        let gateway = find_gateway(docker, &arguments.network).await?;
         discovery.confirm_ports(upstreams, gateway).await?;
         if let Some(gateway) = gateway {
             for name in upstreams.keys() {
@@ -158,7 +161,7 @@ pub(super) async fn connect_upstreams(
             }
         }
     } else if discovery.has_vips() {
-        request(discovery, docker, &arguments.network).await;
+        register_with_discovery(discovery, docker, &arguments.network).await;
     }
     Ok(list)
 }
@@ -175,7 +178,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::containerizer::docker::arguments::Variables;
+    use crate::containerizer::docker::arguments::EnvOptions;
 
     #[test]
     fn the_gateway_is_the_address_of_this_machine_on_a_bridge() {
@@ -214,7 +217,7 @@ mod tests {
 
     #[test]
     fn only_the_hosts_of_upstreams_become_the_gateway() {
-        let mut variables = Variables::default();
+        let mut variables = EnvOptions::default();
         for name in ["BIND_HOST", "DB_HOST"] {
             variables.add(name.to_owned(), LOOPBACK_HOST.to_owned(), false);
         }

@@ -11,7 +11,7 @@ use std::process::Stdio;
 
 use anyhow::Context;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::create::DockerLaunch;
 use super::{Docker, config};
@@ -19,6 +19,7 @@ use crate::containerizer::launcher::LaunchContext;
 use crate::os::{files, removal};
 use crate::shim::docker::spec::DockerClient;
 use crate::shim::open_stderr;
+use crate::shim::protocol::spec::OutputLimits;
 
 /// The private directory for the credentials of a pull, within the agent's `folder` for that container.
 const CONFIG_FOLDER: &str = "pull";
@@ -64,7 +65,7 @@ struct PreparedPull {
 ///
 /// # Errors
 /// When there is no such image, or Docker does not respond.
-pub(super) async fn get_image(
+pub(super) async fn pull_if_needed(
     context: &LaunchContext,
     docker: &Docker,
     folder: &Path,
@@ -80,40 +81,25 @@ pub(super) async fn get_image(
     let config_dir = directory.clone();
     let sandbox = launch.sandbox.clone();
     let operator_config = docker.config.clone();
-    let image_config = launch
+    let secret_config = launch
         .mesos_image
         .as_ref()
         .and_then(|it| it.pull_config.clone());
     let owner = launch.owner;
     let limits = context.output;
     let preparation = tokio::task::spawn_blocking(move || {
-        let image_config = image_config
-            .map(|bytes| config::parse(&bytes).context("cannot use 'image.docker.config'"));
-        let task_config = image_config
-            .or_else(|| config::read_from_sandbox(&sandbox).transpose())
-            .transpose()?;
-        let (config, ignored_helpers) = match task_config {
-            Some(task_config) => config::restrict(&task_config, operator_config.as_ref()),
-            // Without other credentials, the agent's own DOCKER_CONFIG applies.
-            None if operator_config.is_none() && std::env::var_os("DOCKER_CONFIG").is_some() => {
-                return anyhow::Ok(PreparedPull {
-                    progress: open_stderr(&sandbox, owner, limits)?,
-                    has_config: false,
-                    ignored_helpers: Vec::new(),
-                });
-            }
-            None => (operator_config.unwrap_or_else(|| json!({})), Vec::new()),
+        let task_config = match secret_config {
+            Some(bytes) => Some(config::parse(&bytes).context("cannot use 'image.docker.config'")?),
+            None => config::read_from_sandbox(&sandbox)?,
         };
-        files::create_private_directory(&config_dir)?;
-        write!(
-            files::create_private(&config_dir.join("config.json"))?,
-            "{config}"
-        )?;
-        Ok(PreparedPull {
-            progress: open_stderr(&sandbox, owner, limits)?,
-            has_config: true,
-            ignored_helpers,
-        })
+        prepare_pull(
+            task_config,
+            operator_config,
+            &config_dir,
+            &sandbox,
+            owner,
+            limits,
+        )
     });
     let pull = preparation
         .await?
@@ -135,13 +121,48 @@ pub(super) async fn get_image(
         tracing::warn!(%error, "cannot remove the credentials of a pull");
     }
     let helpers = pull.ignored_helpers;
-    result.with_context(|| match helpers.is_empty() {
-        true => format!("cannot pull the image '{}'", launch.image),
-        false => format!(
-            "cannot pull the image '{}' without the credential helpers {helpers:?}, which --docker-config of the agent \
-             does not name",
-            launch.image
-        ),
+    result.with_context(|| {
+        let image = &launch.image;
+        if helpers.is_empty() {
+            return format!("cannot pull the image '{image}'");
+        }
+        format!(
+            "cannot pull the image '{image}' without the credential helpers {helpers:?}, which --docker-config of the \
+             agent does not name"
+        )
     })?;
     Ok(())
+}
+
+/// Writes the credentials of a pull into `config_dir`, and opens the file for its progress output. Blocks.
+fn prepare_pull(
+    task_config: Option<Value>,
+    operator_config: Option<Value>,
+    config_dir: &Path,
+    sandbox: &Path,
+    owner: Option<(u32, u32)>,
+    limits: OutputLimits,
+) -> anyhow::Result<PreparedPull> {
+    let (config, ignored_helpers) = match task_config {
+        Some(task_config) => config::restrict(&task_config, operator_config.as_ref()),
+        // Without other credentials, the agent's own DOCKER_CONFIG applies.
+        None if operator_config.is_none() && std::env::var_os("DOCKER_CONFIG").is_some() => {
+            return Ok(PreparedPull {
+                progress: open_stderr(sandbox, owner, limits)?,
+                has_config: false,
+                ignored_helpers: Vec::new(),
+            });
+        }
+        None => (operator_config.unwrap_or_else(|| json!({})), Vec::new()),
+    };
+    files::create_private_directory(config_dir)?;
+    write!(
+        files::create_private(&config_dir.join("config.json"))?,
+        "{config}"
+    )?;
+    Ok(PreparedPull {
+        progress: open_stderr(sandbox, owner, limits)?,
+        has_config: true,
+        ignored_helpers,
+    })
 }

@@ -41,7 +41,7 @@ use regency_wire::v1::ResourceStatistics;
 use tokio::sync::SetOnce;
 
 use create::read_spec_in;
-pub(crate) use create::{DockerLaunch, create, inspected, read_spec, write_spec};
+pub(crate) use create::{DockerLaunch, create, read_inspect_output, read_spec, write_spec};
 pub(crate) use describe::describe;
 pub(crate) use grace::set_default_grace;
 pub(crate) use image::PullPolicy;
@@ -110,7 +110,7 @@ impl Docker {
             return Ok(None);
         }
         let client = DockerClient {
-            program: find(&flags.docker)?,
+            program: find_client_program(&flags.docker)?,
             socket: flags.docker_socket.clone(),
             environment,
         };
@@ -138,7 +138,7 @@ impl Docker {
 
     /// Returns the resource usage of the container of the shim in `folder`, while it runs. Blocks.
     pub(crate) fn usage(&self, folder: &Path) -> Option<ResourceStatistics> {
-        let cgroups = inspected_in(folder)?.cgroups()?;
+        let cgroups = recorded_inspection(folder)?.cgroups()?;
         Some(isolation::cgroup_usage(&self.cgroups, &cgroups))
     }
 
@@ -177,13 +177,15 @@ fn warn_if_unrestricted(flags: &DockerFlags, limits_host_paths: bool) {
 }
 
 /// Returns the Docker name of a container, with the same prefix as in Mesos.
-pub(crate) fn name(container: ContainerId) -> String {
+pub(crate) fn docker_name(container: ContainerId) -> String {
     format!("mesos-{}", container_name(container))
 }
 
 /// Whether the running container of the shim in `folder` has these volumes. Blocks.
 pub(crate) fn has_mounted(folder: &Path, volumes: &[Volume]) -> bool {
-    let mounts = inspected_in(folder).map(|it| it.mounts).unwrap_or_default();
+    let mounts = recorded_inspection(folder)
+        .map(|it| it.mounts)
+        .unwrap_or_default();
     volumes.iter().all(|volume| {
         let target = Path::new(arguments::SANDBOX).join(&volume.container_path);
         volume
@@ -194,12 +196,12 @@ pub(crate) fn has_mounted(folder: &Path, volumes: &[Volume]) -> bool {
 }
 
 /// The `docker inspect` output that the shim in `folder` recorded at the container's start. Blocks.
-fn inspected_in(folder: &Path) -> Option<InspectedContainer> {
+fn recorded_inspection(folder: &Path) -> Option<InspectedContainer> {
     InspectedContainer::read(std::fs::read(folder.join(INSPECTED_FILE)).ok()?).ok()
 }
 
 /// The absolute path of the client: shims have another PATH and directory.
-fn find(program: &Path) -> anyhow::Result<PathBuf> {
+fn find_client_program(program: &Path) -> anyhow::Result<PathBuf> {
     let missing = || {
         format!(
             "cannot find the Docker client '{}' (--docker)",

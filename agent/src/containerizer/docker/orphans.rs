@@ -51,10 +51,10 @@ pub(super) async fn remove_predecessors(
 ) -> Result<(), CallError> {
     let client = &docker.client;
     let epoch = context.epoch.to_string();
-    let own_ids = list(client, EPOCH, &epoch).await?;
+    let own_ids = ids_with_label(client, EPOCH, &epoch).await?;
     for (label, value) in location_labels(context) {
         let network = loopback_network(context).filter(|_| label == ADDRESS);
-        let others = list(client, label, &value).await?;
+        let others = ids_with_label(client, label, &value).await?;
         // With `--docker-kill-orphans` off, none is removed.
         let others: Vec<&String> = others
             .difference(&own_ids)
@@ -62,12 +62,16 @@ pub(super) async fn remove_predecessors(
             .collect();
         for container in inspect_all(client, &others).await? {
             // Agents in different network namespaces can have the same loopback address.
-            let is_elsewhere = network
-                .as_ref()
-                .zip(container.labels.get(NETWORK))
-                .is_some_and(|(own_network, other_network)| own_network != other_network);
-            let is_of_predecessor = container.labels.get(EPOCH) != Some(&epoch) && !is_elsewhere;
-            if is_of_predecessor && let Err(error) = remove(client, &container.id).await {
+            let is_in_other_network = match (&network, container.labels.get(NETWORK)) {
+                (Some(own_network), Some(other_network)) => own_network != other_network,
+                _ => false,
+            };
+            let is_of_predecessor =
+                container.labels.get(EPOCH) != Some(&epoch) && !is_in_other_network;
+            if !is_of_predecessor {
+                continue;
+            }
+            if let Err(error) = remove(client, &container.id).await {
                 if container.phase == inspect::Phase::Running {
                     return Err(error);
                 }
@@ -90,7 +94,7 @@ impl OrphanCollector {
         view_requests: &mpsc::Sender<ViewRequest>,
     ) -> Result<(), CallError> {
         let client = &docker.client;
-        let ids = list(client, EPOCH, &context.epoch.to_string()).await?;
+        let ids = ids_with_label(client, EPOCH, &context.epoch.to_string()).await?;
         self.containers.retain(|id, _| ids.contains(id));
         let may_have_changed = |id: &&String| {
             self.containers
@@ -100,7 +104,7 @@ impl OrphanCollector {
         let stale_ids: Vec<&String> = ids.iter().filter(may_have_changed).collect();
         match inspect_all(client, &stale_ids).await {
             Ok(containers) => containers.into_iter().for_each(|it| self.track(it)),
-            // One may have been removed since the list was made.
+            // A container may have been removed since the list was made.
             Err(error) => {
                 tracing::debug!(%error, "cannot inspect Docker containers");
                 return Ok(());
@@ -114,7 +118,7 @@ impl OrphanCollector {
             // The agent ends.
             return Ok(());
         };
-        let needed = needed(&view.durable);
+        let needed = needed_containers(&view.durable);
         for (id, container) in &mut self.containers {
             if needed.contains(&container.name) {
                 continue;
@@ -126,7 +130,10 @@ impl OrphanCollector {
                 Some(at) => at.elapsed().unwrap_or_default() >= docker.remove_delay,
                 None => was_unneeded && docker.removes_orphans,
             };
-            if is_due && let Err(error) = remove(client, id).await {
+            if !is_due {
+                continue;
+            }
+            if let Err(error) = remove(client, id).await {
                 tracing::warn!(container = id, %error, "cannot remove Docker container");
             }
         }
@@ -151,7 +158,7 @@ impl OrphanCollector {
 }
 
 /// The containers of launches and executors that run, or may.
-fn needed(durable: &DurableState) -> BTreeSet<String> {
+fn needed_containers(durable: &DurableState) -> BTreeSet<String> {
     let tasks = durable
         .tasks
         .values()
@@ -168,7 +175,7 @@ fn needed(durable: &DurableState) -> BTreeSet<String> {
 }
 
 /// The ids of all containers whose label `name` is `value`. It uses no `--format` template, since Podman's differ.
-async fn list(
+async fn ids_with_label(
     client: &DockerClient,
     name: &str,
     value: &str,

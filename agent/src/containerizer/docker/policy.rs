@@ -102,11 +102,12 @@ impl DockerPolicy {
 
     /// Refuses the name of a volume that the client would take for a path.
     pub(super) fn check_volume_name(&self, name: &str) -> anyhow::Result<()> {
-        match self.limits_host_paths && name.starts_with(['/', '.']) {
-            true => Err(anyhow!(
+        if self.limits_host_paths && name.starts_with(['/', '.']) {
+            Err(anyhow!(
                 "'container.volumes': the name '{name}' is a path, and this agent has --allowed-host-paths; give it as an absolute 'host_path'"
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -114,11 +115,12 @@ impl DockerPolicy {
     pub(super) fn check_network_name(&self, name: &str) -> anyhow::Result<()> {
         let joins_container = name.contains(':');
         let has_allowlist = self.parameters.is_some();
-        match joins_container && has_allowlist && self.refusal("network", name).is_some() {
-            true => Err(anyhow!(
+        if joins_container && has_allowlist && self.refusal("network", name).is_some() {
+            Err(anyhow!(
                 "'container.network_infos': '{name}' is refused: --docker-allowed-parameters of this agent does not allow that 'network'"
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 }

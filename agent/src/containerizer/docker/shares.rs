@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::arguments::limits;
-use super::{Docker, inspected_in, read_spec_in};
+use super::{Docker, read_spec_in, recorded_inspection};
 use crate::containerizer::isolation::ResourceLimits;
 use crate::containerizer::launcher::LaunchContext;
 use crate::shim::docker::follow::inspect;
@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Runs both updates until the agent exits.
 pub(crate) async fn run(context: Arc<LaunchContext>, docker: Arc<Docker>) {
     tokio::join!(
-        share_processors(&context, &docker),
+        keep_sharing_cpu_weight(&context, &docker),
         resize_executors(&context, &docker)
     );
 }
@@ -27,12 +27,16 @@ pub(crate) async fn run(context: Arc<LaunchContext>, docker: Arc<Docker>) {
 /// Raises the memory limit of an executor before it gets a task, as Mesos does (`DockerContainerizerProcess::update`).
 /// Where this agent cannot, `docker update` does within a second. Reads and writes some files of the kernel.
 pub(crate) fn raise_memory(context: &LaunchContext, name: &str) {
-    if let Some(docker) = &context.docker
-        && let Some(cgroups) =
-            inspected_in(&context.paths.shims().join(name)).and_then(|it| it.cgroups())
-        && let Err(error) = context
-            .isolation
-            .raise_docker(name, &docker.cgroups, &cgroups)
+    let Some(docker) = &context.docker else {
+        return;
+    };
+    let inspection = recorded_inspection(&context.paths.shims().join(name));
+    let Some(cgroups) = inspection.and_then(|container| container.cgroups()) else {
+        return;
+    };
+    if let Err(error) = context
+        .isolation
+        .raise_docker_memory_limit(name, &docker.cgroups, &cgroups)
     {
         tracing::debug!(
             container_id = name,
@@ -44,7 +48,7 @@ pub(crate) fn raise_memory(context: &LaunchContext, name: &str) {
 
 /// Keeps dividing the agent's CPU weight between Docker containers and other tasks. Logs only the first of a series of
 /// failures.
-async fn share_processors(context: &LaunchContext, docker: &Docker) {
+async fn keep_sharing_cpu_weight(context: &LaunchContext, docker: &Docker) {
     let Some(parent) = docker.cgroup_parent(context) else {
         return std::future::pending().await;
     };
@@ -53,7 +57,9 @@ async fn share_processors(context: &LaunchContext, docker: &Docker) {
     loop {
         let isolation = Arc::clone(&context.isolation);
         let names = names.clone();
-        let result = tokio::task::spawn_blocking(move || isolation.share_with_docker(&names)).await;
+        let result =
+            tokio::task::spawn_blocking(move || isolation.share_cpu_weight_with_docker(&names))
+                .await;
         let error = result.map_err(anyhow::Error::from).flatten().err();
         if !has_failed && let Some(error) = &error {
             tracing::warn!(
@@ -81,9 +87,10 @@ async fn resize_executors(context: &LaunchContext, docker: &Docker) {
             let same_attempt = old_attempts.get(&name).filter(|it| it.limits == limits);
             let is_first_attempt = same_attempt.is_none();
             let is_up_to_date = same_attempt.is_some_and(|attempt| !attempt.has_failed);
-            let error = match is_up_to_date {
-                true => None,
-                false => resize(context, docker, &name, &limits).await.err(),
+            let error = if is_up_to_date {
+                None
+            } else {
+                resize(context, docker, &name, &limits).await.err()
             };
             if is_first_attempt && let Some(error) = &error {
                 tracing::warn!(

@@ -76,7 +76,7 @@ pub(super) fn unpack(
     match unpacking {
         Unpacking::Archive => {
             let zip = file.try_clone()?;
-            match content(Box::new(BufReader::new(file)))? {
+            match detect_format(Box::new(BufReader::new(file)))? {
                 ArchiveContent::Empty => Ok(()),
                 ArchiveContent::Tar(reader) => untar(reader, &mut extractor),
                 ArchiveContent::Other { compressed: true } => {
@@ -88,13 +88,13 @@ pub(super) fn unpack(
         }
         Unpacking::Gunzip(stem) => {
             let mut reader = flate2::read::MultiGzDecoder::new(BufReader::new(file));
-            extractor.file(stem, &mut reader, FILE_MODE, None)
+            extractor.write_file(stem, &mut reader, FILE_MODE, None)
         }
     }
 }
 
 /// Makes `path` relative, without a leading `/` or `.`; `None` if it contains `..`.
-pub(super) fn beneath(path: &Path) -> Option<PathBuf> {
+pub(super) fn confined_path(path: &Path) -> Option<PathBuf> {
     let mut relative = PathBuf::new();
     for component in path.components() {
         match component {
@@ -117,7 +117,7 @@ enum ArchiveContent {
 }
 
 /// Finds the format of an archive by its first bytes, below all compression.
-fn content(mut reader: Box<dyn Read>) -> anyhow::Result<ArchiveContent> {
+fn detect_format(mut reader: Box<dyn Read>) -> anyhow::Result<ArchiveContent> {
     for compressions in 0..=COMPRESSIONS_MAX {
         let mut header = Vec::with_capacity(HEADER_BYTES);
         reader
@@ -176,7 +176,7 @@ struct Extractor<'a> {
 }
 
 impl Extractor<'_> {
-    fn file(
+    fn write_file(
         &mut self,
         path: &Path,
         content: &mut dyn Read,
@@ -184,7 +184,7 @@ impl Extractor<'_> {
         modified: Option<ModificationTime>,
     ) -> anyhow::Result<()> {
         let failure = || format!("cannot write {}", path.display());
-        make_way(self.dir, path)?;
+        prepare_new_path(self.dir, path)?;
         let file = self
             .dir
             .open_with(path, OpenOptions::new().write(true).create_new(true))
@@ -208,7 +208,7 @@ impl Extractor<'_> {
         }
     }
 
-    fn directory(
+    fn add_directory(
         &mut self,
         path: PathBuf,
         mode: u32,
@@ -219,14 +219,14 @@ impl Extractor<'_> {
         Ok(())
     }
 
-    fn link(
+    fn add_symlink(
         &mut self,
         path: &Path,
         target: &Path,
         modified: Option<ModificationTime>,
     ) -> anyhow::Result<()> {
         let failure = || format!("cannot link {}", path.display());
-        make_way(self.dir, path)?;
+        prepare_new_path(self.dir, path)?;
         // Any target is allowed, since `Dir` follows no symlink out of the directory.
         self.dir
             .symlink_contents(target, path)
@@ -273,19 +273,19 @@ fn untar(reader: impl Read, extractor: &mut Extractor<'_>) -> anyhow::Result<()>
         let modified = header.mtime().ok().and_then(from_unix_seconds);
         match kind {
             EntryType::Directory => {
-                extractor.directory(path, mode.unwrap_or(DIRECTORY_MODE), modified)?;
+                extractor.add_directory(path, mode.unwrap_or(DIRECTORY_MODE), modified)?;
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                extractor.file(&path, &mut entry, mode.unwrap_or(FILE_MODE), modified)?;
+                extractor.write_file(&path, &mut entry, mode.unwrap_or(FILE_MODE), modified)?;
             }
             EntryType::Symlink => {
                 let target = entry.link_name()?.context("it has a link to nothing")?;
-                extractor.link(&path, &target, modified)?;
+                extractor.add_symlink(&path, &target, modified)?;
             }
             EntryType::Link => {
                 let target = entry.link_name()?.context("it has a link to nothing")?;
                 let target = entry_path(&target)?.context("it has a link to nothing")?;
-                make_way(extractor.dir, &path)?;
+                prepare_new_path(extractor.dir, &path)?;
                 extractor
                     .dir
                     .hard_link(&target, extractor.dir, &path)
@@ -321,16 +321,16 @@ fn unzip(archive: std::fs::File, extractor: &mut Extractor<'_>) -> anyhow::Resul
         let mode = entry.unix_mode().map(|mode| mode & MODE_MASK);
         let modified = zip_time(&entry);
         if entry.is_dir() {
-            extractor.directory(path, mode.unwrap_or(DIRECTORY_MODE), modified)?;
+            extractor.add_directory(path, mode.unwrap_or(DIRECTORY_MODE), modified)?;
         } else if entry.is_symlink() {
             let mut target = String::new();
             entry
                 .by_ref()
                 .take(LINK_BYTES_MAX)
                 .read_to_string(&mut target)?;
-            extractor.link(&path, Path::new(&target), modified)?;
+            extractor.add_symlink(&path, Path::new(&target), modified)?;
         } else {
-            extractor.file(&path, &mut entry, mode.unwrap_or(FILE_MODE), modified)?;
+            extractor.write_file(&path, &mut entry, mode.unwrap_or(FILE_MODE), modified)?;
         }
     }
     Ok(())
@@ -362,13 +362,13 @@ fn zip_time<R: Read>(entry: &zip::read::ZipFile<'_, R>) -> Option<ModificationTi
 
 /// A path of an archive below the directory; `None` for the directory itself.
 fn entry_path(path: &Path) -> anyhow::Result<Option<PathBuf>> {
-    let relative =
-        beneath(path).with_context(|| format!("'{}' leads out of the sandbox", path.display()))?;
+    let relative = confined_path(path)
+        .with_context(|| format!("'{}' leads out of the sandbox", path.display()))?;
     Ok((!relative.as_os_str().is_empty()).then_some(relative))
 }
 
 /// Creates the parents of `path`, and removes any file there.
-pub(super) fn make_way(dir: &Dir, path: &Path) -> anyhow::Result<()> {
+pub(super) fn prepare_new_path(dir: &Dir, path: &Path) -> anyhow::Result<()> {
     if let Some(parent) = path.parent()
         && !parent.as_os_str().is_empty()
     {

@@ -17,7 +17,7 @@ use crate::os::removal;
 
 /// The cache key. It includes the user, since users must not share files that only one of them may read.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
+pub(super) struct CacheKey {
     /// User and group id; `None` for those of the agent.
     pub(super) owner: Option<(u32, u32)>,
     pub(super) uri: String,
@@ -28,15 +28,15 @@ pub(super) struct Key {
 pub(super) struct Cache {
     folder: PathBuf,
     bytes_max: u64,
-    inner: Mutex<Inner>,
+    index: Mutex<CacheIndex>,
 }
 
 #[derive(Debug, Default)]
-struct Inner {
-    entries: BTreeMap<Key, CacheEntry>,
+struct CacheIndex {
+    entries: BTreeMap<CacheKey, CacheEntry>,
     used_bytes: u64,
     /// A counter of uses, which orders the files for eviction.
-    clock: u64,
+    use_counter: u64,
 }
 
 /// The state of one key. It has no file until a fetch completes.
@@ -45,12 +45,12 @@ struct CacheEntry {
     /// Held while the file is fetched, so that other tasks wait instead of fetching it too.
     lock: Arc<tokio::sync::Mutex<()>>,
     file: Option<CachedFile>,
-    /// The value of the cache's `clock` when the entry was last used.
+    /// The value of the cache's `use_counter` when the entry was last used.
     last_use: u64,
 }
 
 /// Creates the directory. It is private, since it has files of all users.
-fn make(folder: &Path) -> io::Result<()> {
+fn create_private_folder(folder: &Path) -> io::Result<()> {
     std::fs::create_dir_all(folder)?;
     std::fs::set_permissions(folder, PermissionsExt::from_mode(0o700))
 }
@@ -73,8 +73,8 @@ impl Cache {
         if let Err(error) = removal::remove(&folder) {
             tracing::warn!(folder = %folder.display(), %error, "cannot empty the fetcher cache");
         }
-        match make(&folder) {
-            // `fill` creates the directory when it finds it missing.
+        match create_private_folder(&folder) {
+            // `create_pending` creates the directory when it finds it missing.
             Err(error) if files::is_disk_full(&error) => {
                 tracing::warn!(folder = %folder.display(), %error, "nothing is cached for now");
             }
@@ -84,21 +84,21 @@ impl Cache {
         Ok(Self {
             folder,
             bytes_max,
-            inner: Mutex::default(),
+            index: Mutex::default(),
         })
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn lock_index(&self) -> MutexGuard<'_, CacheIndex> {
         // The counts are consistent after each statement, so poisoning is harmless.
-        self.inner
+        self.index
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Returns the lock to hold while looking up or fetching a file.
-    pub(super) fn entry_lock(&self, key: &Key) -> Arc<tokio::sync::Mutex<()>> {
-        let mut inner = self.inner();
-        let entry = inner
+    pub(super) fn entry_lock(&self, key: &CacheKey) -> Arc<tokio::sync::Mutex<()>> {
+        let mut index = self.lock_index();
+        let entry = index
             .entries
             .entry(key.clone())
             .or_insert_with(|| CacheEntry {
@@ -110,11 +110,11 @@ impl Cache {
     }
 
     /// Returns the file, if it is cached. The caller must hold its entry lock.
-    pub(super) fn find(&self, key: &Key) -> Option<(File, Option<FileAttributes>)> {
-        let mut inner = self.inner();
-        inner.clock += 1;
-        let last_use = inner.clock;
-        let entry = inner.entries.get_mut(key)?;
+    pub(super) fn find(&self, key: &CacheKey) -> Option<(File, Option<FileAttributes>)> {
+        let mut index = self.lock_index();
+        index.use_counter += 1;
+        let last_use = index.use_counter;
+        let entry = index.entries.get_mut(key)?;
         entry.last_use = last_use;
         let cached = entry.file.as_ref()?;
         Some((File::open(&cached.path).ok()?, cached.attributes))
@@ -124,14 +124,17 @@ impl Cache {
     ///
     /// # Errors
     /// Any I/O error.
-    pub(super) fn fill(self: &Arc<Self>, key: Key) -> io::Result<(PendingFile, File)> {
+    pub(super) fn create_pending(
+        self: &Arc<Self>,
+        key: CacheKey,
+    ) -> io::Result<(PendingFile, File)> {
         let name = uuid::Uuid::new_v4().to_string();
         let path = self.folder.join(name);
         let mut options = File::options();
         options.read(true).write(true).create_new(true);
         let file = match options.open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                make(&self.folder)?;
+                create_private_folder(&self.folder)?;
                 options.open(&path)?
             }
             result => result?,
@@ -141,32 +144,32 @@ impl Cache {
             key,
             path,
             bytes: 0,
-            is_kept: false,
+            is_committed: false,
         };
         Ok((pending, file))
     }
 
     /// Reserves `bytes`, evicting files as needed; `false` if that does not free enough.
     fn reserve(&self, bytes: u64) -> bool {
-        let mut inner = self.inner();
-        while inner.used_bytes.saturating_add(bytes) > self.bytes_max {
-            let oldest = inner
+        let mut index = self.lock_index();
+        while index.used_bytes.saturating_add(bytes) > self.bytes_max {
+            let oldest = index
                 .entries
                 .iter()
                 .filter(|(_, entry)| entry.file.is_some())
                 .min_by_key(|(_, entry)| entry.last_use)
                 .map(|(key, _)| key.clone());
             let Some(cached) = oldest
-                .and_then(|key| inner.entries.remove(&key))
+                .and_then(|key| index.entries.remove(&key))
                 .and_then(|entry| entry.file)
             else {
                 return false;
             };
             remove(&cached.path);
-            inner.used_bytes -= cached.bytes;
+            index.used_bytes -= cached.bytes;
         }
-        inner.used_bytes += bytes;
-        ::metrics::gauge!(metrics::FETCH_CACHE_BYTES).set(inner.used_bytes as f64);
+        index.used_bytes += bytes;
+        ::metrics::gauge!(metrics::FETCH_CACHE_BYTES).set(index.used_bytes as f64);
         true
     }
 }
@@ -177,19 +180,19 @@ fn remove(path: &std::path::Path) {
     }
 }
 
-/// A file that is being written into the cache. Dropped before [`Self::keep`], it leaves nothing.
+/// A file that is being written into the cache. Dropped before [`Self::commit`], it leaves nothing.
 #[derive(Debug)]
 pub(super) struct PendingFile {
     cache: Arc<Cache>,
-    key: Key,
+    key: CacheKey,
     path: PathBuf,
     bytes: u64,
-    is_kept: bool,
+    is_committed: bool,
 }
 
 impl PendingFile {
     /// Reserves `bytes` more for this file; `false` if the cache cannot hold them.
-    pub(super) fn grow(&mut self, bytes: u64) -> bool {
+    pub(super) fn try_reserve(&mut self, bytes: u64) -> bool {
         let has_space = self.cache.reserve(bytes);
         if has_space {
             self.bytes += bytes;
@@ -198,12 +201,12 @@ impl PendingFile {
     }
 
     /// Adds the complete file to the cache.
-    pub(super) fn keep(mut self, attributes: Option<FileAttributes>) {
-        self.is_kept = true;
-        let mut inner = self.cache.inner();
-        inner.clock += 1;
-        let last_use = inner.clock;
-        let entry = inner
+    pub(super) fn commit(mut self, attributes: Option<FileAttributes>) {
+        self.is_committed = true;
+        let mut index = self.cache.lock_index();
+        index.use_counter += 1;
+        let last_use = index.use_counter;
+        let entry = index
             .entries
             .entry(self.key.clone())
             .or_insert_with(|| CacheEntry {
@@ -220,22 +223,22 @@ impl PendingFile {
         // The file was fetched twice, because the first fetch's entry was dropped in between.
         if let Some(old_file) = old_file {
             remove(&old_file.path);
-            inner.used_bytes = inner.used_bytes.saturating_sub(old_file.bytes);
+            index.used_bytes = index.used_bytes.saturating_sub(old_file.bytes);
         }
     }
 }
 
 impl Drop for PendingFile {
     fn drop(&mut self) {
-        if self.is_kept {
+        if self.is_committed {
             return;
         }
         remove(&self.path);
-        let mut inner = self.cache.inner();
-        inner.used_bytes = inner.used_bytes.saturating_sub(self.bytes);
-        ::metrics::gauge!(metrics::FETCH_CACHE_BYTES).set(inner.used_bytes as f64);
+        let mut index = self.cache.lock_index();
+        index.used_bytes = index.used_bytes.saturating_sub(self.bytes);
+        ::metrics::gauge!(metrics::FETCH_CACHE_BYTES).set(index.used_bytes as f64);
         // The key may never be requested again, so its entry must not stay behind.
-        inner.entries.remove(&self.key);
+        index.entries.remove(&self.key);
     }
 }
 
@@ -245,20 +248,20 @@ mod tests {
 
     use super::*;
 
-    fn key(uri: &str) -> Key {
-        Key {
+    fn key(uri: &str) -> CacheKey {
+        CacheKey {
             owner: None,
             uri: uri.to_owned(),
         }
     }
 
     fn put(cache: &Arc<Cache>, uri: &str, content: &str) -> bool {
-        let (mut pending, mut file) = cache.fill(key(uri)).expect("a file");
-        if !pending.grow(content.len() as u64) {
+        let (mut pending, mut file) = cache.create_pending(key(uri)).expect("a file");
+        if !pending.try_reserve(content.len() as u64) {
             return false;
         }
         file.write_all(content.as_bytes()).expect("a writable disk");
-        pending.keep(None);
+        pending.commit(None);
         true
     }
 
@@ -302,9 +305,9 @@ mod tests {
     fn what_is_given_up_leaves_nothing() {
         let folder = tempfile::tempdir().expect("a folder");
         let cache = Arc::new(Cache::open(folder.path().join("c"), 10).expect("a folder"));
-        let (mut pending, _) = cache.fill(key("a")).expect("a file");
-        assert!(pending.grow(10));
-        assert!(!pending.grow(1));
+        let (mut pending, _) = cache.create_pending(key("a")).expect("a file");
+        assert!(pending.try_reserve(10));
+        assert!(!pending.try_reserve(1));
         drop(pending);
         assert!(put(&cache, "b", "0123456789"));
     }

@@ -29,10 +29,10 @@ use crate::containerizer::launcher::ShimProgram;
 use crate::metrics;
 use crate::os::file_attributes::{FileAttributes, umask};
 use crate::shim::protocol::sandbox_path::SandboxPath;
-use cache::{Cache, Key};
-use reader::Reader;
+use cache::{Cache, CacheKey};
+use reader::HostFileReader;
 use sandbox::{chown_all, create, log_to_stderr};
-use source::{FetchItem, Source};
+use source::{FetchItem, FetchSource};
 use target::DownloadFile;
 
 /// Limit of tasks whose files are fetched concurrently; more would only share the same network and disk.
@@ -161,13 +161,13 @@ impl Fetcher {
         destination: &Destination,
     ) -> anyhow::Result<()> {
         let failure = || format!("Failed to fetch '{}'", uri.value);
-        let item = FetchItem::read(uri, self.limits.home.as_deref()).with_context(failure)?;
-        let cached = match uri.cache.unwrap_or(false) {
-            true => self
-                .cached(&item, sandbox, destination)
+        let item = FetchItem::parse(uri, self.limits.home.as_deref()).with_context(failure)?;
+        let cached = if uri.cache.unwrap_or(false) {
+            self.fetch_through_cache(&item, sandbox, destination)
                 .await
-                .with_context(failure)?,
-            false => None,
+                .with_context(failure)?
+        } else {
+            None
         };
         // Of a cached archive the sandbox gets only the content, as in Mesos.
         let archive_file = match (cached, &item.unpacking) {
@@ -203,13 +203,13 @@ impl Fetcher {
 
     /// Returns the cached file and its attributes, fetching it first if needed. `None` if it does not fit into the
     /// cache.
-    async fn cached(
+    async fn fetch_through_cache(
         &self,
         item: &FetchItem,
         sandbox: &Dir,
         destination: &Destination,
     ) -> anyhow::Result<Option<(File, Option<FileAttributes>)>> {
-        let key = Key {
+        let key = CacheKey {
             owner: destination.owner,
             uri: item.uri.value.clone(),
         };
@@ -219,17 +219,20 @@ impl Fetcher {
             log_to_stderr(sandbox, "Found it in the cache");
             return Ok(Some(hit));
         }
-        let (cache_entry, file) = self.cache.fill(key).context("cannot write in the cache")?;
+        let (cache_entry, file) = self
+            .cache
+            .create_pending(key)
+            .context("cannot write in the cache")?;
         let mut target = DownloadFile {
             file,
             bytes: 0,
             bytes_max: self.limits.bytes_max,
             cache_entry: Some(cache_entry),
-            had_no_room: false,
+            was_cache_full: false,
         };
         let attributes = match self.transfer(item, &mut target, destination).await {
             Ok(attributes) => attributes,
-            Err(_) if target.had_no_room => {
+            Err(_) if target.was_cache_full => {
                 log_to_stderr(sandbox, "The cache has no room for it");
                 return Ok(None);
             }
@@ -237,7 +240,7 @@ impl Fetcher {
         };
         let file = rewound(target.file)?;
         if let Some(cache_entry) = target.cache_entry {
-            cache_entry.keep(attributes);
+            cache_entry.commit(attributes);
         }
         Ok(Some((file, attributes)))
     }
@@ -254,7 +257,7 @@ impl Fetcher {
             bytes: 0,
             bytes_max: self.limits.bytes_max,
             cache_entry: None,
-            had_no_room: false,
+            was_cache_full: false,
         };
         if let Some(attributes) = self.transfer(item, &mut target, destination).await? {
             attributes.apply_to(&target.file, umask())?;
@@ -294,11 +297,11 @@ impl Fetcher {
         destination: &Destination,
     ) -> anyhow::Result<Option<FileAttributes>> {
         match &item.source {
-            Source::Web(url) => self.download(url.clone(), target).await.map(|()| None),
-            Source::File(path) => {
+            FetchSource::Web(url) => self.download(url.clone(), target).await.map(|()| None),
+            FetchSource::File(path) => {
                 let reader = match destination.owner {
-                    None => Reader::own(path)?,
-                    Some(owner) => Reader::other(&self.shim, path, owner)?,
+                    None => HostFileReader::open_as_agent(path)?,
+                    Some(owner) => HostFileReader::open_as_user(&self.shim, path, owner)?,
                 };
                 target.copy(reader).await.map(Some)
             }
@@ -309,7 +312,7 @@ impl Fetcher {
         let response = self.http.get(url).send().await.map_err(download_error)?;
         let mut response = response.error_for_status().map_err(download_error)?;
         if let Some(bytes) = response.content_length() {
-            target.expect(bytes)?;
+            target.check_size(bytes)?;
         }
         while let Some(chunk) = response.chunk().await.map_err(download_error)? {
             // This blocking write goes to the page cache. A disk that blocks holds up one download and little else.
@@ -323,9 +326,10 @@ impl Fetcher {
 fn download_error(error: reqwest::Error) -> anyhow::Error {
     let is_timeout = error.is_timeout();
     let error = anyhow::Error::from(error.without_url());
-    match is_timeout {
-        true => error.context("the server said nothing for too long (--fetcher-stall-timeout)"),
-        false => error,
+    if is_timeout {
+        error.context("the server said nothing for too long (--fetcher-stall-timeout)")
+    } else {
+        error
     }
 }
 

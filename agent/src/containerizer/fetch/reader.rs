@@ -17,29 +17,29 @@ use crate::shim::protocol::constants::COPY_FLAG;
 const COPY_BYTES: usize = 1 << 16;
 
 /// A file that the agent has opened itself, or a child process that reads it as another user.
-pub(super) enum Reader {
-    Own(File),
-    Other(Child),
+pub(super) enum HostFileReader {
+    Direct(File),
+    ChildProcess(Child),
 }
 
-impl Reader {
+impl HostFileReader {
     /// A file that the agent's own user reads.
     ///
     /// # Errors
     /// When it cannot be opened.
-    pub(super) fn own(path: &Path) -> anyhow::Result<Self> {
+    pub(super) fn open_as_agent(path: &Path) -> anyhow::Result<Self> {
         let metadata = std::fs::metadata(path).context("it cannot be opened")?;
         // Opening a FIFO would block.
         anyhow::ensure!(metadata.is_file(), "it is no file");
         let file = File::open(path).context("it cannot be opened")?;
-        Ok(Self::Own(file))
+        Ok(Self::Direct(file))
     }
 
     /// A file that the task's user reads: root must not read for others what they may not.
     ///
     /// # Errors
     /// When no process of that user can be started.
-    pub(super) fn other(
+    pub(super) fn open_as_user(
         shim: &ShimProgram,
         path: &Path,
         owner: (u32, u32),
@@ -55,7 +55,7 @@ impl Reader {
             .current_dir("/");
         let child = run_as(&mut command, owner).and_then(|()| command.spawn());
         let child = child.with_context(|| format!("cannot start {shim} as user {}", owner.0))?;
-        Ok(Self::Other(child))
+        Ok(Self::ChildProcess(child))
     }
 
     /// Sends the whole file to `chunks`, and returns its attributes. Blocks.
@@ -64,15 +64,15 @@ impl Reader {
     /// When the file cannot be read.
     pub(super) fn read_all(self, chunks: &Sender<Vec<u8>>) -> anyhow::Result<FileAttributes> {
         match self {
-            Self::Own(mut file) => {
+            Self::Direct(mut file) => {
                 send_chunks(&mut file, chunks)?;
                 Ok(FileAttributes::from_metadata(&file.metadata()?))
             }
-            Self::Other(mut child) => {
-                let mut line = String::new();
+            Self::ChildProcess(mut child) => {
+                let mut attributes_json = String::new();
                 let copy_result = child.stdout.take().map_or(Ok(()), |output| {
                     let mut output = BufReader::new(output);
-                    output.read_line(&mut line)?;
+                    output.read_line(&mut attributes_json)?;
                     send_chunks(&mut output, chunks)
                 });
                 // If the receiver stops early, the closed pipe ends the child.
@@ -87,7 +87,7 @@ impl Reader {
                     "the task's user cannot read it: {}",
                     stderr.trim()
                 );
-                serde_json::from_str(&line).context("nothing is known of its mode")
+                serde_json::from_str(&attributes_json).context("nothing is known of its mode")
             }
         }
     }

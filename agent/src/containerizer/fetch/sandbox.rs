@@ -12,12 +12,12 @@ use nix::unistd::{Gid, Uid, fchownat};
 use super::archive;
 use crate::os::files;
 
-/// Creates a new file.
+/// Creates a new file, in place of any file of that name.
 ///
 /// # Errors
-/// When the file cannot be written, or exists.
+/// When the file cannot be written.
 pub(super) fn create(sandbox: &Dir, name: &Path) -> anyhow::Result<File> {
-    archive::make_way(sandbox, name)?;
+    archive::prepare_new_path(sandbox, name)?;
     let mut options = OpenOptions::new();
     options.read(true).write(true).create_new(true);
     let file = sandbox
@@ -42,16 +42,16 @@ pub(super) fn chown_all(sandbox: &Dir, (user, group): (u32, u32)) -> io::Result<
     files::chown_directory(sandbox, (user, group))?;
     let user = Some(Uid::from_raw(user));
     let group = Some(Gid::from_raw(group));
-    let mut open = vec![PathBuf::from(".")];
-    while let Some(path) = open.pop() {
+    let mut unvisited = vec![PathBuf::from(".")];
+    while let Some(path) = unvisited.pop() {
         let folder = sandbox.open_dir(&path)?;
         for entry in folder.entries()? {
             let entry = entry?;
             let name = entry.file_name();
-            let itself = AtFlags::AT_SYMLINK_NOFOLLOW;
-            fchownat(&folder, name.as_os_str(), user, group, itself)?;
+            let no_follow = AtFlags::AT_SYMLINK_NOFOLLOW;
+            fchownat(&folder, name.as_os_str(), user, group, no_follow)?;
             if entry.file_type()?.is_dir() {
-                open.push(path.join(name));
+                unvisited.push(path.join(name));
             }
         }
     }
@@ -71,9 +71,10 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let me = std::fs::metadata(folder.path()).expect("a folder");
         // Only root can give to others.
-        let other = match nix::unistd::geteuid().is_root() {
-            true => (me.uid() + 7, me.gid() + 7),
-            false => (me.uid(), me.gid()),
+        let other = if nix::unistd::geteuid().is_root() {
+            (me.uid() + 7, me.gid() + 7)
+        } else {
+            (me.uid(), me.gid())
         };
         let outside = folder.path().join("outside");
         let sandbox = folder.path().join("sandbox");

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use regency_wire::path;
 use regency_wire::v1::command_info::Uri;
 
-use super::archive::{Unpacking, beneath};
+use super::archive::{Unpacking, confined_path};
 
 /// The origin of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum FetchSource {
     /// A web server.
     Web(reqwest::Url),
     /// This machine.
@@ -20,7 +20,7 @@ pub(super) enum Source {
 #[derive(Debug, Clone)]
 pub(super) struct FetchItem {
     pub(super) uri: Uri,
-    pub(super) source: Source,
+    pub(super) source: FetchSource,
     /// The file's path relative to the sandbox. It contains no `..`.
     pub(super) name: PathBuf,
     /// The extraction method, if the file is extracted.
@@ -32,8 +32,8 @@ impl FetchItem {
     ///
     /// # Errors
     /// If the URI or its `output_file` is invalid.
-    pub(super) fn read(uri: &Uri, home: Option<&Path>) -> anyhow::Result<Self> {
-        let source = source(uri.value.trim(), home)?;
+    pub(super) fn parse(uri: &Uri, home: Option<&Path>) -> anyhow::Result<Self> {
+        let source = parse_source(uri.value.trim(), home)?;
         let base_name = base_name(&source);
         let name = match uri.output_file.as_deref() {
             Some(name) => path::normalize_relative(Path::new(name))
@@ -44,9 +44,10 @@ impl FetchItem {
         };
         // A cached archive goes into the sandbox unpacked and not under its `output_file`, so only its own
         // name counts (Mesos, launcher/fetcher.cpp and Cache::nextFilename).
-        let archive_name = match uri.cache.unwrap_or(false) {
-            true => base_name.as_ref().unwrap_or(&name),
-            false => &name,
+        let archive_name = if uri.cache.unwrap_or(false) {
+            base_name.as_ref().unwrap_or(&name)
+        } else {
+            &name
         };
         let skips_extraction = uri.executable.unwrap_or(false) || !uri.extract.unwrap_or(true);
         Ok(Self {
@@ -58,36 +59,36 @@ impl FetchItem {
     }
 }
 
-fn source(value: &str, home: Option<&Path>) -> anyhow::Result<Source> {
+fn parse_source(value: &str, home: Option<&Path>) -> anyhow::Result<FetchSource> {
     if let Some(path) = value.strip_prefix("file://") {
         let path = path.strip_prefix("localhost").unwrap_or(path);
         anyhow::ensure!(path.starts_with('/'), "its path is not absolute");
-        return Ok(Source::File(path.into()));
+        return Ok(FetchSource::File(path.into()));
     }
     if let Some((scheme, _)) = value.split_once("://") {
         anyhow::ensure!(
             ["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()),
             "'{scheme}' cannot be fetched; http, https and file can"
         );
-        return Ok(Source::Web(value.parse()?));
+        return Ok(FetchSource::Web(value.parse()?));
     }
     if value.starts_with('/') {
-        return Ok(Source::File(value.into()));
+        return Ok(FetchSource::File(value.into()));
     }
     anyhow::ensure!(!value.is_empty(), "it is empty");
     match home {
-        Some(home) => Ok(Source::File(home.join(value))),
+        Some(home) => Ok(FetchSource::File(home.join(value))),
         None => anyhow::bail!("its path is relative, and the agent has no --frameworks-home"),
     }
 }
 
 /// The last part of the path, without a query.
-fn base_name(source: &Source) -> Option<PathBuf> {
+fn base_name(source: &FetchSource) -> Option<PathBuf> {
     let name = match source {
-        Source::Web(url) => url.path_segments()?.next_back()?.to_owned(),
-        Source::File(path) => path.file_name()?.to_str()?.to_owned(),
+        FetchSource::Web(url) => url.path_segments()?.next_back()?.to_owned(),
+        FetchSource::File(path) => path.file_name()?.to_str()?.to_owned(),
     };
-    let name = beneath(Path::new(&name))?;
+    let name = confined_path(Path::new(&name))?;
     (!name.as_os_str().is_empty()).then_some(name)
 }
 
@@ -101,11 +102,11 @@ mod tests {
             output_file: output_file.map(str::to_owned),
             ..Uri::default()
         };
-        let wanted = FetchItem::read(&uri, Some(Path::new("/home/of/frameworks")));
+        let wanted = FetchItem::parse(&uri, Some(Path::new("/home/of/frameworks")));
         let wanted = wanted.map_err(|error| format!("{error:#}"))?;
         let source = match wanted.source {
-            Source::Web(url) => url.to_string(),
-            Source::File(path) => path.display().to_string(),
+            FetchSource::Web(url) => url.to_string(),
+            FetchSource::File(path) => path.display().to_string(),
         };
         Ok(format!("{source} {}", wanted.name.display()))
     }
@@ -146,7 +147,7 @@ mod tests {
                 ..Uri::default()
             };
             let is_unpacked = |uri| {
-                let wanted = FetchItem::read(&uri, None).expect("a source");
+                let wanted = FetchItem::parse(&uri, None).expect("a source");
                 wanted.unpacking.is_some()
             };
             let what = format!("{value} {output_file:?} {cache}");
@@ -185,7 +186,7 @@ mod tests {
             value: "x".to_owned(),
             ..Uri::default()
         };
-        let error = FetchItem::read(&uri, None)
+        let error = FetchItem::parse(&uri, None)
             .expect_err("no home")
             .to_string();
         assert!(error.contains("--frameworks-home"), "{error}");

@@ -41,17 +41,18 @@ impl SandboxAges {
         let mut n_young = 0;
         for sandbox in sandboxes {
             let mtime_age = now.wall.duration_since(sandbox.mtime).unwrap_or_default();
-            let age = match old_samples.get(&sandbox.path) {
-                _ if needed.contains(&sandbox.container) => Duration::ZERO,
-                Some(sample) => sample.age + now.uptime.saturating_sub(sample.uptime),
+            let is_needed = needed.contains(&sandbox.container);
+            let age = if is_needed {
+                Duration::ZERO
+            } else if let Some(sample) = old_samples.get(&sandbox.path) {
+                sample.age + now.uptime.saturating_sub(sample.uptime)
+            } else if let Some(last_round) = self.last_round {
                 // A sandbox without a sample was created after the last round.
-                None => match self.last_round {
-                    Some(last_round) => mtime_age.min(now.uptime.saturating_sub(last_round)),
-                    None => mtime_age,
-                },
+                mtime_age.min(now.uptime.saturating_sub(last_round))
+            } else {
+                mtime_age
             };
             let uptime = now.uptime;
-            let is_needed = needed.contains(&sandbox.container);
             if !is_needed && age >= age_max {
                 // No sample is kept: if a mount prevents the removal, the remainder counts as new.
                 expired.push(sandbox);

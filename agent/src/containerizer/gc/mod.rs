@@ -57,7 +57,7 @@ pub(crate) async fn run(
             _ = period.tick() => {}
             () = disk_full.notified() => {}
         }
-        match round(&paths, policy, &view_requests, ages.clone()).await {
+        match remove_expired(&paths, policy, &view_requests, ages.clone()).await {
             Ok(next) => ages = next,
             Err(error) => {
                 let error = format!("{error:#}");
@@ -80,13 +80,13 @@ pub(crate) async fn remove_ended(
         headroom: 0.0,
         interval: Duration::ZERO,
     };
-    round(paths, no_delay, view_requests, SandboxAges::default())
+    remove_expired(paths, no_delay, view_requests, SandboxAges::default())
         .await
         .map(drop)
 }
 
 /// Removes the expired sandboxes that are not in use. Returns the updated `ages` for the next round.
-async fn round(
+async fn remove_expired(
     paths: &Paths,
     policy: GcPolicy,
     view_requests: &mpsc::Sender<ViewRequest>,
@@ -128,9 +128,10 @@ pub(crate) fn free_if_full(
     policy: GcPolicy,
     durable: &DurableState,
 ) -> anyhow::Result<()> {
-    match policy.age_max(used_fraction(paths.root())?).is_zero() {
-        true => free(paths, &in_use(durable)),
-        false => Ok(()),
+    if policy.age_max(used_fraction(paths.root())?).is_zero() {
+        free(paths, &in_use(durable))
+    } else {
+        Ok(())
     }
 }
 

@@ -57,7 +57,7 @@ impl GpuAllocator {
     /// Takes over the devices of the containers that an earlier run of the agent left `running`. Blocks.
     ///
     /// # Errors
-    /// When the devices of one are unknown.
+    /// When the devices of a running container are unknown.
     pub(crate) fn recover(
         &self,
         durable: &DurableState,
@@ -73,17 +73,21 @@ impl GpuAllocator {
     /// Frees the devices of ended containers, and assigns devices to waiting ones. Blocks.
     pub(crate) fn assign(&self, durable: &DurableState) {
         self.update(durable, |table| {
-            for container in table.waiting() {
-                // `None`: the container keeps waiting. `Some(Err(_))`: it is refused.
-                let mut assignment = table.choose(container);
-                if let Some(Ok(devices)) = &assignment
+            for container in table.unassigned_containers() {
+                let Some(mut assignment) = table.choose_devices(container) else {
+                    // The container keeps waiting.
+                    continue;
+                };
+                if let Ok(devices) = &assignment
                     && !devices.is_empty()
-                    && let Err(error) = record::write(&self.paths, container, devices)
                 {
-                    assignment = Some(Err(table::AssignmentError::NotRecorded(error.to_string())));
+                    let recorded = record::write(&self.paths, container, devices);
+                    if let Err(error) = recorded {
+                        assignment = Err(table::AssignmentError::NotRecorded(error.to_string()));
+                    }
                 }
                 if let Some(claim) = table.claims.get_mut(&container) {
-                    claim.assignment = assignment;
+                    claim.assignment = Some(assignment);
                 }
             }
         });
@@ -92,7 +96,7 @@ impl GpuAllocator {
     /// Brings the claims up to date with `durable`, applies `change`, and wakes the containers that wait.
     fn update(&self, durable: &DurableState, change: impl FnOnce(&mut GpuTable)) {
         self.table.send_modify(|table| {
-            table.follow(durable);
+            table.sync_claims(durable);
             change(table);
             ::metrics::gauge!(metrics::GPUS_ASSIGNED).set(table.holders().len() as f64);
         });
@@ -102,7 +106,7 @@ impl GpuAllocator {
     /// still have the `shutdown_grace` to end.
     ///
     /// # Errors
-    /// When it gets none.
+    /// When the container is refused its devices, or the wait times out.
     pub(crate) async fn wait(
         &self,
         container: ContainerId,
@@ -120,12 +124,12 @@ impl GpuAllocator {
                 humantime::format_duration(limit)
             );
         }
-        self.check(container)
+        self.fail_if_refused(container)
     }
 
     /// # Errors
     /// The reason why a container was refused its devices.
-    pub(crate) fn check(&self, container: ContainerId) -> anyhow::Result<()> {
+    pub(crate) fn fail_if_refused(&self, container: ContainerId) -> anyhow::Result<()> {
         let table = self.table.borrow();
         let claim = table.effective_claim(container);
         match claim.and_then(|claim| claim.assignment.as_ref()) {

@@ -3,8 +3,7 @@
 //! Other releases read it. It is written before the container starts. It needs no sync, because whatever loses it also ends
 //! the container.
 //!
-//! A *claim* is the entry of a task or executor in the table of GPUs. Its `executor` is the custom executor that runs
-//! the task, and its `parent` is the built-in executor of the task's group.
+//! A *claim* is the entry of a task or executor in the table of GPUs.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -32,11 +31,11 @@ pub(super) fn restore(
 ) -> anyhow::Result<()> {
     let running_groups: BTreeSet<_> = running
         .iter()
-        .filter_map(|it| table.claims.get(it)?.parent)
+        .filter_map(|it| table.claims.get(it)?.group_executor)
         .collect();
     for (container, claim) in &mut table.claims {
         // The task of a custom executor has no process of its own.
-        let process = claim.executor.unwrap_or(*container);
+        let process = claim.custom_executor.unwrap_or(*container);
         let is_running = running.contains(&process) || running_groups.contains(container);
         if !is_running {
             continue;

@@ -38,9 +38,9 @@ pub(super) struct GpuClaim {
     /// The `gpus` among its own resources.
     pub(super) count: usize,
     /// The custom executor that runs this task.
-    pub(super) executor: Option<ContainerId>,
+    pub(super) custom_executor: Option<ContainerId>,
     /// The built-in executor of this task's group.
-    pub(super) parent: Option<ContainerId>,
+    pub(super) group_executor: Option<ContainerId>,
     /// `None` while it waits. A custom executor has its own devices, followed by those for its tasks.
     pub(super) assignment: Option<Assignment>,
     numbering: DeviceNumbering,
@@ -60,8 +60,8 @@ impl GpuClaim {
             id: id.clone(),
             // The masters refuse fractions.
             count: model::sum(resources).scalar("gpus").to_f64().ceil() as usize,
-            executor: None,
-            parent: None,
+            custom_executor: None,
+            group_executor: None,
             assignment: None,
             numbering: DeviceNumbering::for_container(container),
             awaits_first_task: false,
@@ -79,8 +79,9 @@ impl GpuClaim {
         let info = v1::TaskInfo::decode(launch.task_info.clone()).unwrap_or_default();
         let custom_executor = launch.executor.as_ref().filter(|_| !launch.has_command());
         Self {
-            executor: custom_executor.and_then(|id| Some(durable.executors.get(id)?.container)),
-            parent: launch.parent,
+            custom_executor: custom_executor
+                .and_then(|id| Some(durable.executors.get(id)?.container)),
+            group_executor: launch.parent,
             ..Self::new(&launch.id, &info.resources, info.container.as_ref())
         }
     }
@@ -94,7 +95,7 @@ impl GpuClaim {
 
     /// The devices that no other container may get: the first `count`, since an executor's further ones are held by its
     /// tasks. A torn-down executor holds all, because its tasks have no claims any more.
-    fn held(&self) -> impl Iterator<Item = u32> {
+    fn exclusive_devices(&self) -> impl Iterator<Item = u32> {
         let count = if self.is_torn_down {
             usize::MAX
         } else {
@@ -113,7 +114,7 @@ pub(super) struct GpuTable {
 
 impl GpuTable {
     /// Adds the claims of new containers, and drops those of ended ones.
-    pub(super) fn follow(&mut self, durable: &DurableState) {
+    pub(super) fn sync_claims(&mut self, durable: &DurableState) {
         let mut old_claims = std::mem::take(&mut self.claims);
         for (id, executor) in durable.executors.iter().filter(|(_, it)| !it.is_ended()) {
             let old_claim = old_claims.remove(&executor.container);
@@ -135,11 +136,11 @@ impl GpuTable {
     }
 
     /// The containers without an assignment, oldest first, and each executor directly before its tasks.
-    pub(super) fn waiting(&self) -> Vec<ContainerId> {
+    pub(super) fn unassigned_containers(&self) -> Vec<ContainerId> {
         let mut waiting =
             Vec::from_iter(self.claims.iter().filter(|(_, it)| it.assignment.is_none()));
         waiting.sort_by_key(|(_, claim)| {
-            let executor = claim.executor.and_then(|it| self.claims.get(&it));
+            let executor = claim.custom_executor.and_then(|it| self.claims.get(&it));
             // A later launch has a higher generation.
             let executor_generation = executor.unwrap_or(claim).id.generation;
             let is_task_of_executor = executor.is_some();
@@ -156,20 +157,20 @@ impl GpuTable {
     }
 
     /// The assignment of a waiting container; `None` if it has to wait on.
-    pub(super) fn choose(&self, container: ContainerId) -> Option<Assignment> {
+    pub(super) fn choose_devices(&self, container: ContainerId) -> Option<Assignment> {
         let claim = self.claims.get(&container)?;
         if claim.awaits_first_task {
             return None;
         }
-        if let Some(executor) = claim.executor
+        if let Some(executor) = claim.custom_executor
             && claim.count > 0
         {
-            return self.choose_within(executor, claim.count);
+            return self.choose_from_executor(executor, claim.count);
         }
         let tasks = self
             .claims
             .values()
-            .filter(|task| task.executor == Some(container));
+            .filter(|task| task.custom_executor == Some(container));
         let count = claim.count + tasks.map(|task| task.count).sum::<usize>();
         let holders = self.holders();
         let mut free = Vec::from_iter(
@@ -188,7 +189,7 @@ impl GpuTable {
 
     /// Chooses a task's devices among those of its custom executor `container`, whose environment cannot change. `None`
     /// while the executor itself waits.
-    fn choose_within(&self, container: ContainerId, count: usize) -> Option<Assignment> {
+    fn choose_from_executor(&self, container: ContainerId, count: usize) -> Option<Assignment> {
         let executor = self
             .claims
             .get(&container)
@@ -199,7 +200,7 @@ impl GpuTable {
             match holders.get(device) {
                 None => free.push(*device),
                 // Another task of this executor has it.
-                Some(holder) if holder.executor == Some(container) => {}
+                Some(holder) if holder.custom_executor == Some(container) => {}
                 Some(_) => return Some(Err(AssignmentError::DeviceInUse(*device))),
             }
         }
@@ -212,15 +213,20 @@ impl GpuTable {
     pub(super) fn holders(&self) -> BTreeMap<u32, &GpuClaim> {
         let claims = self.claims.values();
         claims
-            .flat_map(|claim| claim.held().map(move |device| (device, claim)))
+            .flat_map(|claim| claim.exclusive_devices().map(move |device| (device, claim)))
             .collect()
     }
 
     /// The claim whose devices a container uses: a task of a group without `gpus` uses those of its executor.
     pub(super) fn effective_claim(&self, container: ContainerId) -> Option<&GpuClaim> {
         let claim = self.claims.get(&container)?;
-        let parent = claim.parent.filter(|_| claim.count == 0);
-        parent.and_then(|it| self.claims.get(&it)).or(Some(claim))
+        if claim.count == 0
+            && let Some(executor) = claim.group_executor
+            && let Some(executor_claim) = self.claims.get(&executor)
+        {
+            return Some(executor_claim);
+        }
+        Some(claim)
     }
 
     /// The devices of a container; none once it has ended.
@@ -229,7 +235,7 @@ impl GpuTable {
             return VisibleGpus::default();
         };
         let devices = self.effective_claim(container).unwrap_or(claim).devices();
-        match claim.executor.and_then(|it| self.claims.get(&it)) {
+        match claim.custom_executor.and_then(|it| self.claims.get(&it)) {
             Some(executor) => VisibleGpus::new(devices, executor.devices(), executor.numbering),
             None => VisibleGpus::new(devices, devices, claim.numbering),
         }

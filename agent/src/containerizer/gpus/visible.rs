@@ -32,9 +32,10 @@ impl DeviceNumbering {
         let docker = container.and_then(|it| it.docker.as_deref());
         let sees_only_own_devices =
             container.is_some_and(has_image) && !docker.is_some_and(is_privileged);
-        match sees_only_own_devices {
-            true => Self::Container,
-            false => Self::Host,
+        if sees_only_own_devices {
+            Self::Container
+        } else {
+            Self::Host
         }
     }
 }
@@ -47,12 +48,16 @@ pub(crate) struct VisibleGpus {
 }
 
 impl VisibleGpus {
-    /// `of_container` are all devices of the container that it runs in.
-    pub(crate) fn new(devices: &[u32], of_container: &[u32], numbering: DeviceNumbering) -> Self {
+    /// `container_devices` are all devices of the container that it runs in.
+    pub(crate) fn new(
+        devices: &[u32],
+        container_devices: &[u32],
+        numbering: DeviceNumbering,
+    ) -> Self {
         let index_in_container = |device: &u32| match numbering {
             DeviceNumbering::Host => device.to_string(),
             DeviceNumbering::Container => {
-                let lower_devices = of_container.iter().filter(|other| *other < device);
+                let lower_devices = container_devices.iter().filter(|other| *other < device);
                 lower_devices.count().to_string()
             }
         };

@@ -57,10 +57,13 @@ fn lock_directory(path: &Path, mode: FlockArg) -> Option<Flock<File>> {
 ///
 /// # Errors
 /// If the cgroup cannot be created.
-pub(super) fn make(root: &Cgroup, name: &str) -> anyhow::Result<(Cgroup, Option<CgroupLock>)> {
+pub(super) fn create_and_lock(
+    root: &Cgroup,
+    name: &str,
+) -> anyhow::Result<(Cgroup, Option<CgroupLock>)> {
     let start = Instant::now();
     loop {
-        let cgroup = root.make(name)?;
+        let cgroup = root.create_child(name)?;
         let lock = CgroupLock::for_use(&cgroup);
         if lock.is_some() {
             return Ok((cgroup, lock));
@@ -77,7 +80,7 @@ pub(super) fn make(root: &Cgroup, name: &str) -> anyhow::Result<(Cgroup, Option<
 }
 
 /// Removes the cgroups of agents that are not running, unless they contain processes.
-pub(super) fn sweep(root: &Cgroup) {
+pub(super) fn sweep_unused(root: &Cgroup) {
     for directory in root.directories() {
         for child in child_groups(&directory.path) {
             if let Some(name) = child.file_name().and_then(|name| name.to_str()) {
@@ -132,11 +135,12 @@ mod tests {
             for sweeper in choices {
                 let mount = tempfile::tempdir().expect("a directory");
                 let memory = mount.path().join("memory/agent");
-                let (_, lock) = make(&root(mount.path(), owner), "agent").expect("a cgroup");
-                sweep(&root(mount.path(), sweeper));
+                let (_, lock) =
+                    create_and_lock(&root(mount.path(), owner), "agent").expect("a cgroup");
+                sweep_unused(&root(mount.path(), sweeper));
                 assert!(memory.exists(), "{owner:?} {sweeper:?}");
                 drop(lock);
-                sweep(&root(mount.path(), sweeper));
+                sweep_unused(&root(mount.path(), sweeper));
                 assert!(!memory.exists(), "{owner:?} {sweeper:?}");
             }
         }
@@ -146,10 +150,10 @@ mod tests {
     fn an_agent_cannot_take_a_cgroup_in_the_middle_of_a_sweep() {
         let mount = tempfile::tempdir().expect("a directory");
         let root = root(mount.path(), &["cpu", "memory"]);
-        let cgroup = root.make("agent").expect("a cgroup");
+        let cgroup = root.create_child("agent").expect("a cgroup");
         let sweep_lock = CgroupLock::take(cgroup.directories(), FlockArg::LockExclusiveNonblock);
         std::fs::remove_dir(mount.path().join("cpu/agent")).expect("an empty directory");
-        root.make("agent").expect("a cgroup");
+        root.create_child("agent").expect("a cgroup");
         assert!(CgroupLock::for_use(&cgroup).is_none());
         drop(sweep_lock);
         assert!(CgroupLock::for_use(&cgroup).is_some());

@@ -5,7 +5,7 @@ use regency_resources::Milli;
 use regency_wire::v1::ResourceStatistics;
 
 use super::cgroups::CgroupDir;
-use super::limits::{Limit, PERIOD_US, bytes, quota_us};
+use super::limits::{Limit, PERIOD_US, memory_limit_bytes, quota_us};
 use crate::os::cgroup::members;
 
 const SHARES: &str = "cpu.shares";
@@ -46,20 +46,20 @@ pub(super) fn has_quota(group: &CgroupDir) -> bool {
     quota.is_some_and(|quota| quota.trim() != "-1")
 }
 
-/// Sets the memory limit, which includes swap if `swap` is set. `is_raised` means that it replaces a lower limit.
+/// Sets the memory limit. `is_raised` means that it replaces a lower limit.
 pub(super) fn limit_memory(
     group: &CgroupDir,
     request: Milli,
     limit: Limit,
     is_raised: bool,
-    swap: bool,
+    includes_swap: bool,
 ) -> anyhow::Result<()> {
     let text = match limit {
-        Limit::Of(limit) => bytes(limit).to_string(),
+        Limit::Finite(limit) => memory_limit_bytes(limit).to_string(),
         Limit::Infinite => "-1".to_owned(),
     };
-    group.write("memory.soft_limit_in_bytes", bytes(request))?;
-    let limits_swap = swap && group.has(MEMORY_AND_SWAP);
+    group.write("memory.soft_limit_in_bytes", memory_limit_bytes(request))?;
+    let limits_swap = includes_swap && group.has(MEMORY_AND_SWAP);
     // The kernel requires memory+swap >= memory at all times, which dictates the order of the writes.
     if limits_swap && is_raised {
         group.write(MEMORY_AND_SWAP, &text)?;

@@ -5,7 +5,7 @@ use regency_resources::Milli;
 use regency_wire::v1::ResourceStatistics;
 
 use super::cgroups::CgroupDir;
-use super::limits::{Limit, PERIOD_US, bytes, quota_us};
+use super::limits::{Limit, PERIOD_US, memory_limit_bytes, quota_us};
 use crate::os::cgroup::members;
 
 const WEIGHT: &str = "cpu.weight";
@@ -47,15 +47,19 @@ pub(super) fn has_quota(group: &CgroupDir) -> bool {
     quota.is_some_and(|quota| !quota.starts_with(MAX))
 }
 
-/// Sets the memory limit. v2 limits swap separately, so with `swap` a limited cgroup gets none.
-pub(super) fn limit_memory(group: &CgroupDir, limit: Limit, swap: bool) -> anyhow::Result<()> {
+/// Sets the memory limit. v2 limits swap separately, so with `includes_swap` a limited cgroup gets none.
+pub(super) fn limit_memory(
+    group: &CgroupDir,
+    limit: Limit,
+    includes_swap: bool,
+) -> anyhow::Result<()> {
     let (memory, swap_max) = match limit {
-        Limit::Of(limit) => (bytes(limit).to_string(), "0"),
+        Limit::Finite(limit) => (memory_limit_bytes(limit).to_string(), "0"),
         Limit::Infinite => (MAX.to_owned(), MAX),
     };
     group.write(MEMORY, memory)?;
     // The file is absent on hosts without swap accounting.
-    if swap && group.has(SWAP) {
+    if includes_swap && group.has(SWAP) {
         group.write(SWAP, swap_max)?;
     }
     Ok(())
@@ -65,9 +69,10 @@ pub(super) fn limit_memory(group: &CgroupDir, limit: Limit, swap: bool) -> anyho
 pub(super) fn enable_oom_group(group: &CgroupDir) -> anyhow::Result<()> {
     const OOM_GROUP: &str = "memory.oom.group";
     // Available since Linux 4.19.
-    match group.has(OOM_GROUP) {
-        true => group.write(OOM_GROUP, 1),
-        false => Ok(()),
+    if group.has(OOM_GROUP) {
+        group.write(OOM_GROUP, 1)
+    } else {
+        Ok(())
     }
 }
 

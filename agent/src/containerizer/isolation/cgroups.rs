@@ -84,7 +84,7 @@ impl CgroupDir {
     ///
     /// # Errors
     /// When a cgroup cannot be created or written.
-    pub(super) fn vacate(&self) -> anyhow::Result<bool> {
+    pub(super) fn move_processes_to_leaf(&self) -> anyhow::Result<bool> {
         // The root has no such file.
         if !self.has("cgroup.type") {
             return Ok(false);
@@ -153,10 +153,11 @@ impl Cgroup {
     /// Finds the root cgroup of each controller below the mount point.
     pub(super) fn find(mount: &Path) -> Self {
         let is_unified = mount.join(CONTROLLERS).exists();
-        let unified = match is_unified {
-            true => mount.to_owned(),
+        let unified = if is_unified {
+            mount.to_owned()
+        } else {
             // systemd's hybrid layout.
-            false => mount.join("unified"),
+            mount.join("unified")
         };
         let controllers = fs::read_to_string(unified.join(CONTROLLERS)).unwrap_or_default();
         let find = |name: &str| {
@@ -204,9 +205,12 @@ impl Cgroup {
         } = Self::find(outermost.unwrap_or(mount));
         let descend = |group: Option<CgroupDir>, name: &str| {
             let group = group?;
-            let is_named = |controllers: &str| match group.unified {
-                true => controllers.is_empty(),
-                false => controllers.split(',').any(|controller| controller == name),
+            let is_named = |controllers: &str| {
+                if group.unified {
+                    controllers.is_empty()
+                } else {
+                    controllers.split(',').any(|controller| controller == name)
+                }
             };
             let (_, path) = lines
                 .iter()
@@ -254,7 +258,7 @@ impl Cgroup {
     ///
     /// # Errors
     /// When it cannot be created.
-    pub(super) fn make(&self, name: &str) -> anyhow::Result<Self> {
+    pub(super) fn create_child(&self, name: &str) -> anyhow::Result<Self> {
         let controllers = [
             ("cpu", &self.cpu),
             ("memory", &self.memory),

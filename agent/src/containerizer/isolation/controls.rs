@@ -7,7 +7,7 @@ use regency_resources::Milli;
 use regency_wire::v1::ResourceStatistics;
 
 use super::cgroups::{Cgroup, CgroupDir};
-use super::limits::{Limit, ResourceLimits, bytes};
+use super::limits::{Limit, ResourceLimits, memory_limit_bytes};
 use super::{Grant, cgroup_v1, cgroup_v2};
 use crate::os::cgroup::{child_groups, members};
 
@@ -15,9 +15,9 @@ use crate::os::cgroup::{child_groups, members};
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LimitPolicy {
     /// CPU time is limited even for tasks that set no limit.
-    pub(super) quota: bool,
+    pub(super) caps_cpu_at_request: bool,
     /// Swap counts toward the memory limit.
-    pub(super) swap: bool,
+    pub(super) includes_swap: bool,
     /// Processes and threads of a container; `None` without a limit.
     pub(super) pids_max: Option<u64>,
 }
@@ -26,7 +26,7 @@ pub(super) struct LimitPolicy {
 ///
 /// # Errors
 /// If a control file cannot be written.
-pub(super) fn limit(
+pub(super) fn set_initial_limits(
     cgroup: &Cgroup,
     limits: &ResourceLimits,
     policy: LimitPolicy,
@@ -34,7 +34,7 @@ pub(super) fn limit(
     if let Some(group) = &cgroup.cpu {
         set_cpu_weight(group, limits.weight)?;
         // A new cgroup is unlimited already.
-        if let Some(quota @ Limit::Of(_)) = quota(limits, policy) {
+        if let Some(quota @ Limit::Finite(_)) = quota(limits, policy) {
             limit_cpus(group, quota)?;
         }
     }
@@ -52,15 +52,17 @@ pub(super) fn limit(
 ///
 /// # Errors
 /// If a control file cannot be written.
-pub(super) fn limit_inner(
+pub(super) fn set_pod_task_limits(
     cgroup: &Cgroup,
     grant: &Grant,
     policy: LimitPolicy,
 ) -> anyhow::Result<()> {
-    match (&cgroup.cpu, grant.own_limits) {
-        (_, true) => limit(cgroup, &grant.resource_limits, policy),
-        (Some(group), false) => set_cpu_weight(group, grant.resource_limits.weight),
-        (None, false) => Ok(()),
+    if grant.has_own_limits {
+        return set_initial_limits(cgroup, &grant.resource_limits, policy);
+    }
+    match &cgroup.cpu {
+        Some(group) => set_cpu_weight(group, grant.resource_limits.weight),
+        None => Ok(()),
     }
 }
 
@@ -69,7 +71,7 @@ pub(super) fn limit_inner(
 ///
 /// # Errors
 /// If a control file cannot be written.
-pub(super) fn adjust(
+pub(super) fn update_limits(
     cgroup: &Cgroup,
     limits: &ResourceLimits,
     policy: LimitPolicy,
@@ -84,39 +86,45 @@ pub(super) fn adjust(
     let Some(group) = &cgroup.memory else {
         return Ok(());
     };
-    let current_limit = match group.unified {
-        true => cgroup_v2::memory_limit(group),
-        false => cgroup_v1::memory_limit(group),
+    let current_limit = if group.unified {
+        cgroup_v2::memory_limit(group)
+    } else {
+        cgroup_v1::memory_limit(group)
     };
     let maximum = match limits.mem.effective_limit() {
-        Limit::Of(maximum) => bytes(maximum),
+        Limit::Finite(maximum) => memory_limit_bytes(maximum),
         Limit::Infinite => u64::MAX,
     };
     // An unreadable limit is written anyway, so that the write reports the cause.
     let is_raised = current_limit.is_none_or(|current_limit| maximum > current_limit);
-    match is_raised {
-        true => set_memory(group, limits, is_raised, policy),
-        false => Ok(()),
+    if is_raised {
+        set_memory(group, limits, is_raised, policy)
+    } else {
+        Ok(())
     }
 }
 
 /// The CFS quota in CPUs, if one applies.
 fn quota(limits: &ResourceLimits, policy: LimitPolicy) -> Option<Limit> {
-    let default_limit = policy.quota.then_some(Limit::Of(limits.cpus.request));
+    let default_limit = policy
+        .caps_cpu_at_request
+        .then_some(Limit::Finite(limits.cpus.request));
     limits.cpus.limit.or(default_limit)
 }
 
 fn has_quota(group: &CgroupDir) -> bool {
-    match group.unified {
-        true => cgroup_v2::has_quota(group),
-        false => cgroup_v1::has_quota(group),
+    if group.unified {
+        cgroup_v2::has_quota(group)
+    } else {
+        cgroup_v1::has_quota(group)
     }
 }
 
 fn limit_cpus(group: &CgroupDir, quota: Limit) -> anyhow::Result<()> {
-    match group.unified {
-        true => cgroup_v2::limit_cpus(group, quota),
-        false => cgroup_v1::limit_cpus(group, quota),
+    if group.unified {
+        cgroup_v2::limit_cpus(group, quota)
+    } else {
+        cgroup_v1::limit_cpus(group, quota)
     }
 }
 
@@ -128,11 +136,16 @@ fn set_memory(
     policy: LimitPolicy,
 ) -> anyhow::Result<()> {
     let maximum = limits.mem.effective_limit();
-    match group.unified {
-        true => cgroup_v2::limit_memory(group, maximum, policy.swap),
-        false => {
-            cgroup_v1::limit_memory(group, limits.mem.request, maximum, is_raised, policy.swap)
-        }
+    if group.unified {
+        cgroup_v2::limit_memory(group, maximum, policy.includes_swap)
+    } else {
+        cgroup_v1::limit_memory(
+            group,
+            limits.mem.request,
+            maximum,
+            is_raised,
+            policy.includes_swap,
+        )
     }
 }
 
@@ -143,9 +156,10 @@ fn set_memory(
 pub(super) fn enable_memory_hierarchy(group: &CgroupDir) -> anyhow::Result<()> {
     const HIERARCHY: &str = "memory.use_hierarchy";
     let is_enabled = group.unified || !group.has(HIERARCHY) || group.read(HIERARCHY)?.trim() == "1";
-    match is_enabled {
-        true => Ok(()),
-        false => group.write(HIERARCHY, 1),
+    if is_enabled {
+        Ok(())
+    } else {
+        group.write(HIERARCHY, 1)
     }
 }
 
@@ -154,9 +168,10 @@ pub(super) fn enable_memory_hierarchy(group: &CgroupDir) -> anyhow::Result<()> {
 /// # Errors
 /// If a control file cannot be written.
 pub(super) fn set_cpu_weight(group: &CgroupDir, cpus: Milli) -> anyhow::Result<()> {
-    match group.unified {
-        true => cgroup_v2::set_weight(group, cgroup_v2::weight_of(cpus)),
-        false => cgroup_v1::set_weight(group, cgroup_v1::weight_of(cpus)),
+    if group.unified {
+        cgroup_v2::set_weight(group, cgroup_v2::weight_of(cpus))
+    } else {
+        cgroup_v1::set_weight(group, cgroup_v1::weight_of(cpus))
     }
 }
 
@@ -164,20 +179,21 @@ pub(super) fn set_cpu_weight(group: &CgroupDir, cpus: Milli) -> anyhow::Result<(
 ///
 /// # Errors
 /// If a control file cannot be written.
-pub(super) fn set_weight_of_children(group: &CgroupDir) -> anyhow::Result<()> {
+pub(super) fn set_weight_to_sum_of_children(group: &CgroupDir) -> anyhow::Result<()> {
     let children = child_groups(&group.path).into_iter().map(|path| CgroupDir {
         path,
         unified: group.unified,
     });
-    match group.unified {
-        true => cgroup_v2::set_weight(
+    if group.unified {
+        cgroup_v2::set_weight(
             group,
             children.filter_map(|child| cgroup_v2::weight(&child)).sum(),
-        ),
-        false => cgroup_v1::set_weight(
+        )
+    } else {
+        cgroup_v1::set_weight(
             group,
             children.filter_map(|child| cgroup_v1::weight(&child)).sum(),
-        ),
+        )
     }
 }
 
@@ -186,9 +202,10 @@ pub(super) fn usage(cgroup: &Cgroup) -> ResourceStatistics {
     let mut usage = ResourceStatistics::default();
     if let Some(group) = cgroup.directories().first() {
         let processes = members(&group.path, "cgroup.procs").len();
-        let threads = match group.unified {
-            true => cgroup_v2::threads(group),
-            false => cgroup_v1::threads(group),
+        let threads = if group.unified {
+            cgroup_v2::threads(group)
+        } else {
+            cgroup_v1::threads(group)
         };
         usage.processes = u32::try_from(processes).ok();
         usage.threads = u32::try_from(threads).ok();
@@ -212,7 +229,7 @@ fn measure(cgroup: &Cgroup, usage: &mut ResourceStatistics) {
 }
 
 /// The CPU seconds that a cgroup has used, and its current memory in bytes.
-pub(super) fn sums(cgroup: &Cgroup) -> (f64, u64) {
+pub(super) fn cpu_seconds_and_memory_bytes(cgroup: &Cgroup) -> (f64, u64) {
     let mut usage = ResourceStatistics::default();
     measure(cgroup, &mut usage);
     let times = [usage.cpus_user_time_secs, usage.cpus_system_time_secs];

@@ -40,7 +40,7 @@ pub(crate) fn features(
         confinement.pid_namespace = is_shared != Some(true);
     }
     if has(Isolator::NamespacesIpc) {
-        ipc(linux, &mut confinement)?;
+        configure_ipc(linux, &mut confinement)?;
     }
     if has(Isolator::LinuxCapabilities)
         && let Some(linux) = linux
@@ -51,7 +51,7 @@ pub(crate) fn features(
 }
 
 /// Returns the reason why this agent cannot use one of the isolators that [`features`] handles, if any.
-pub(super) fn missing(isolator: Isolator) -> Option<String> {
+pub(super) fn why_unavailable(isolator: Isolator) -> Option<String> {
     let is_root = nix::unistd::geteuid().is_root();
     match isolator {
         Isolator::NamespacesPid
@@ -91,7 +91,10 @@ fn rlimit(limit: &v1::r_limit_info::RLimit) -> anyhow::Result<Rlimit> {
 
 /// Sets the IPC namespace and `/dev/shm`. Without an `ipc_mode`, the container gets its own namespace, but shares
 /// `/dev/shm` with the machine (Mesos, isolators/namespaces/ipc.cpp).
-fn ipc(linux: Option<&v1::LinuxInfo>, confinement: &mut Confinement) -> anyhow::Result<()> {
+fn configure_ipc(
+    linux: Option<&v1::LinuxInfo>,
+    confinement: &mut Confinement,
+) -> anyhow::Result<()> {
     let mode = linux.and_then(|linux| linux.ipc_mode);
     let mode = mode.map(|mode| IpcMode::try_from(mode).unwrap_or(IpcMode::Unknown));
     let megabytes = linux.and_then(|linux| linux.shm_size);
@@ -121,9 +124,9 @@ fn capabilities(linux: &v1::LinuxInfo) -> anyhow::Result<Option<Capabilities>> {
         }
         (old, new) => new.as_ref().or(old.as_ref()),
     };
-    let effective = effective.map(bits).transpose()?;
+    let effective = effective.map(capability_mask).transpose()?;
     let bounding = linux.bounding_capabilities.as_ref();
-    let bounding = bounding.map(bits).transpose()?;
+    let bounding = bounding.map(capability_mask).transpose()?;
     let Some(bounding) = bounding.or(effective) else {
         return Ok(None);
     };
@@ -139,7 +142,7 @@ fn capabilities(linux: &v1::LinuxInfo) -> anyhow::Result<Option<Capabilities>> {
 }
 
 /// Converts a list of capabilities to the kernel's bit mask.
-fn bits(info: &v1::CapabilityInfo) -> anyhow::Result<u64> {
+fn capability_mask(info: &v1::CapabilityInfo) -> anyhow::Result<u64> {
     let mut mask = 0_u64;
     for &number in &info.capabilities {
         mask |= capability_bit(number)

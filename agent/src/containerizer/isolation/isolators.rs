@@ -114,7 +114,7 @@ impl Isolator {
     }
 
     /// Whether it is a control group.
-    pub(crate) fn is_group(self) -> bool {
+    pub(crate) fn uses_cgroups(self) -> bool {
         matches!(
             self,
             Self::CgroupsCpu | Self::CgroupsMem | Self::CgroupsPids
@@ -128,16 +128,18 @@ impl fmt::Display for Isolator {
     }
 }
 
-/// Parses the comma-separated names of `--isolation`. `missing` returns why this host cannot provide an isolator.
+/// Parses the comma-separated names of `--isolation`. `why_unavailable` is `None` for isolators that this host has.
 ///
 /// # Errors
 /// When a name is unknown, or its isolator is unavailable.
-pub(crate) fn read(
+pub(crate) fn parse(
     text: &str,
-    missing: impl Fn(Isolator) -> Option<String>,
+    why_unavailable: impl Fn(Isolator) -> Option<String>,
 ) -> Result<BTreeSet<Isolator>, NameError> {
     let all_isolators = NAMES.iter().map(|(_, isolator)| *isolator);
-    let available: BTreeSet<_> = all_isolators.filter(|it| missing(*it).is_none()).collect();
+    let available: BTreeSet<_> = all_isolators
+        .filter(|it| why_unavailable(*it).is_none())
+        .collect();
     let mut selection = BTreeSet::new();
     for name in text
         .split(',')
@@ -147,36 +149,40 @@ pub(crate) fn read(
         let groups = available
             .iter()
             .copied()
-            .filter(|isolator| isolator.is_group());
+            .filter(|isolator| isolator.uses_cgroups());
         let groups: Vec<_> = groups.collect();
         let alias = ALIASES.iter().find(|(alias, _)| *alias == name);
         let single = NAMES
             .iter()
             .find(|(isolator_name, _)| *isolator_name == name);
-        let expansion: &[Isolator] = match (alias, single) {
-            // If no cgroup isolator is available, the name maps to the first, which is then refused.
-            _ if name == ALL_GROUPS && groups.is_empty() => &[Isolator::CgroupsCpu],
-            _ if name == ALL_GROUPS => &groups,
-            (Some((_, isolators)), _) => isolators,
-            (None, Some((_, isolator))) => std::slice::from_ref(isolator),
-            (None, None) if matches!(name, "gpu/nvidia" | "cgroups/devices") => {
-                return Err(NameError::Missing {
-                    name: name.to_owned(),
-                    reason:
-                        "devices are not isolated, and --nvidia-gpu-devices assigns GPUs without it"
-                            .to_owned(),
-                    available: AvailableIsolators(available),
-                });
-            }
-            (None, None) => {
-                let name = name.to_owned();
-                return Err(NameError::Unknown {
-                    name,
-                    available: AvailableIsolators(available),
-                });
-            }
+        let expansion: &[Isolator] = if name == ALL_GROUPS && groups.is_empty() {
+            // No cgroup isolator is available. This one is refused below, with the reason.
+            &[Isolator::CgroupsCpu]
+        } else if name == ALL_GROUPS {
+            &groups
+        } else if let Some((_, isolators)) = alias {
+            isolators
+        } else if let Some((_, isolator)) = single {
+            std::slice::from_ref(isolator)
+        } else if matches!(name, "gpu/nvidia" | "cgroups/devices") {
+            return Err(NameError::Missing {
+                name: name.to_owned(),
+                reason:
+                    "devices are not isolated, and --nvidia-gpu-devices assigns GPUs without it"
+                        .to_owned(),
+                available: AvailableIsolators(available),
+            });
+        } else {
+            let name = name.to_owned();
+            return Err(NameError::Unknown {
+                name,
+                available: AvailableIsolators(available),
+            });
         };
-        if let Some(reason) = expansion.iter().find_map(|isolator| missing(*isolator)) {
+        if let Some(reason) = expansion
+            .iter()
+            .find_map(|isolator| why_unavailable(*isolator))
+        {
             let name = name.to_owned();
             return Err(NameError::Missing {
                 name,
@@ -213,9 +219,9 @@ mod tests {
             (" linux/nnp , cgroups/mem,", "cgroups/mem,linux/nnp"),
             ("", ""),
         ] {
-            let isolators = read(given, no_pids).expect(given);
+            let isolators = parse(given, no_pids).expect(given);
             assert_eq!(text(&isolators), expect, "{given}");
-            assert_eq!(read(&text(&isolators), no_pids), Ok(isolators));
+            assert_eq!(parse(&text(&isolators), no_pids), Ok(isolators));
         }
         for (name, isolator) in NAMES {
             assert_eq!(isolator.name(), name);
@@ -224,19 +230,19 @@ mod tests {
 
     #[test]
     fn what_is_unknown_or_missing_is_named_with_what_there_is() {
-        let unknown = read("cgroups/cpus", no_pids).expect_err("no such name");
+        let unknown = parse("cgroups/cpus", no_pids).expect_err("no such name");
         let unknown = unknown.to_string();
         assert!(unknown.contains("'cgroups/cpus'"), "{unknown}");
         assert!(
             unknown.contains("cgroups/cpu, cgroups/mem, posix/cpu"),
             "{unknown}"
         );
-        let missing = read("cgroups/cpu,cgroups/pids", no_pids).expect_err("not here");
+        let missing = parse("cgroups/cpu,cgroups/pids", no_pids).expect_err("not here");
         let missing = missing.to_string();
         assert!(missing.contains("'cgroups/pids'"), "{missing}");
         assert!(missing.contains("no pids here"), "{missing}");
-        let nothing = |isolator: Isolator| isolator.is_group().then(|| "no groups".to_owned());
-        let none = read("cgroups/all", nothing).expect_err("not here");
+        let nothing = |isolator: Isolator| isolator.uses_cgroups().then(|| "no groups".to_owned());
+        let none = parse("cgroups/all", nothing).expect_err("not here");
         assert!(none.to_string().contains("'cgroups/all'"), "{none}");
     }
 }

@@ -24,16 +24,16 @@ const BYTES_PER_MB: u64 = 1 << 20;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ResourceLimits {
     /// The CPU request and limit.
-    pub(crate) cpus: Amount,
+    pub(crate) cpus: RequestAndLimit,
     /// The CPU weight under contention, in CPUs.
     pub(crate) weight: Milli,
     /// The memory request and limit, in megabytes.
-    pub(crate) mem: Amount,
+    pub(crate) mem: RequestAndLimit,
 }
 
 /// The request and the limit for one resource.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Amount {
+pub(crate) struct RequestAndLimit {
     pub(crate) request: Milli,
     /// The limit from `TaskInfo.limits`; `None` when none is set.
     pub(crate) limit: Option<Limit>,
@@ -43,7 +43,7 @@ pub(crate) struct Amount {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Limit {
     /// A finite limit.
-    Of(Milli),
+    Finite(Milli),
     /// No limit.
     Infinite,
 }
@@ -61,18 +61,21 @@ impl ResourceLimits {
     /// limit, and without cpus it counts as one CPU (the kernel's default).
     pub(crate) fn for_standalone(resources: &Resources) -> Self {
         let has = |name| resources.names().any(|resource_name| resource_name == name);
-        let amount = |name, default| match has(name) {
-            true => Amount {
-                request: resources.scalar(name),
-                limit: None,
-            },
-            false => default,
+        let amount = |name, default| {
+            if has(name) {
+                RequestAndLimit {
+                    request: resources.scalar(name),
+                    limit: None,
+                }
+            } else {
+                default
+            }
         };
-        let one_cpu = Amount {
+        let one_cpu = RequestAndLimit {
             request: Milli::from_units(1),
             limit: Some(Limit::Infinite),
         };
-        let any_memory = Amount {
+        let any_memory = RequestAndLimit {
             request: Milli::ZERO,
             limit: Some(Limit::Infinite),
         };
@@ -94,7 +97,7 @@ impl ResourceLimits {
     ) -> Result<Self, LimitError> {
         let amount = |name: &'static str| {
             let limit = limits.get(name).map(|limit| parse_limit(name, limit.value));
-            Ok(Amount {
+            Ok(RequestAndLimit {
                 request: resources.scalar(name),
                 limit: limit.transpose()?,
             })
@@ -122,7 +125,7 @@ pub(crate) fn oom_score(request: u64, memory: u64) -> u64 {
 pub(super) fn quota_us(cpus: Limit) -> Option<i64> {
     match cpus {
         Limit::Infinite => None,
-        Limit::Of(cpus) => {
+        Limit::Finite(cpus) => {
             let quota = cpus.0.saturating_mul(PERIOD_US) / 1000;
             Some(quota.max(QUOTA_US_MIN))
         }
@@ -130,7 +133,7 @@ pub(super) fn quota_us(cpus: Limit) -> Option<i64> {
 }
 
 /// Converts megabytes to bytes, at least [`MEM_MIN_BYTES`].
-pub(super) fn bytes(megabytes: Milli) -> u64 {
+pub(super) fn memory_limit_bytes(megabytes: Milli) -> u64 {
     exact_bytes(megabytes).max(MEM_MIN_BYTES)
 }
 
@@ -147,8 +150,8 @@ fn cpus_of_machine() -> f64 {
 impl ResourceLimits {
     /// See [`oom_score`]; `None` if the limit does not exceed the request.
     pub(super) fn oom_score(&self) -> Option<u64> {
-        let may_use_more = self.mem.effective_limit() > Limit::Of(self.mem.request);
-        may_use_more.then(|| oom_score(bytes(self.mem.request), memory_bytes()))
+        let may_use_more = self.mem.effective_limit() > Limit::Finite(self.mem.request);
+        may_use_more.then(|| oom_score(memory_limit_bytes(self.mem.request), memory_bytes()))
     }
 
     /// Adds the limits to a container's statistics. An infinite limit is reported as the size of the host (Mesos,
@@ -157,12 +160,12 @@ impl ResourceLimits {
         usage.cpus_soft_limit = Some(self.cpus.request.to_f64());
         usage.cpus_limit = match self.cpus.limit {
             None => quota.then_some(self.cpus.request.to_f64()),
-            Some(Limit::Of(maximum)) => Some(maximum.to_f64()),
+            Some(Limit::Finite(maximum)) => Some(maximum.to_f64()),
             Some(Limit::Infinite) => Some(cpus_of_machine()),
         };
         usage.mem_soft_limit_bytes = Some(exact_bytes(self.mem.request));
         usage.mem_limit_bytes = match self.mem.effective_limit() {
-            Limit::Of(maximum) => Some(exact_bytes(maximum)),
+            Limit::Finite(maximum) => Some(exact_bytes(maximum)),
             Limit::Infinite => Some(memory_bytes()).filter(|bytes| *bytes > 0),
         };
     }
@@ -176,13 +179,13 @@ fn parse_limit(name: &'static str, value: f64) -> Result<Limit, LimitError> {
         name,
         value: value.to_string(),
     });
-    amount.map(Limit::Of)
+    amount.map(Limit::Finite)
 }
 
-impl Amount {
+impl RequestAndLimit {
     /// Returns the effective limit: the request, unless a limit is set.
     pub(crate) fn effective_limit(self) -> Limit {
-        self.limit.unwrap_or(Limit::Of(self.request))
+        self.limit.unwrap_or(Limit::Finite(self.request))
     }
 
     /// The sum of two amounts. It has a limit if either has one; the other then contributes its request (Mesos,
@@ -191,7 +194,7 @@ impl Amount {
         let limit = match (self.limit, other.limit) {
             (None, None) => None,
             _ => Some(match (self.effective_limit(), other.effective_limit()) {
-                (Limit::Of(own), Limit::Of(other)) => Limit::Of(own + other),
+                (Limit::Finite(own), Limit::Finite(other)) => Limit::Finite(own + other),
                 _ => Limit::Infinite,
             }),
         };
@@ -233,12 +236,12 @@ mod tests {
         assert_eq!(twice.mem.limit, None);
         assert_eq!(
             twice.mem.effective_limit(),
-            Limit::Of(Milli::from_units(128))
+            Limit::Finite(Milli::from_units(128))
         );
         let both: ResourceLimits = [plain, limited].into_iter().sum();
         assert_eq!(both.cpus.request, Milli(1500));
         assert_eq!(both.cpus.limit, Some(Limit::Infinite));
-        assert_eq!(both.mem.limit, Some(Limit::Of(Milli::from_units(192))));
+        assert_eq!(both.mem.limit, Some(Limit::Finite(Milli::from_units(192))));
         assert_eq!(plain.oom_score(), None);
         assert!(limited.oom_score() > Some(0));
     }
@@ -260,10 +263,10 @@ mod tests {
 
     #[test]
     fn limits_are_never_below_the_minimum() {
-        assert_eq!(bytes(Milli::from_units(1)), 32 << 20);
-        assert_eq!(bytes(Milli(100_500)), 105_381_888);
-        assert_eq!(quota_us(Limit::Of(Milli(1500))), Some(150_000));
-        assert_eq!(quota_us(Limit::Of(Milli(1))), Some(1_000));
+        assert_eq!(memory_limit_bytes(Milli::from_units(1)), 32 << 20);
+        assert_eq!(memory_limit_bytes(Milli(100_500)), 105_381_888);
+        assert_eq!(quota_us(Limit::Finite(Milli(1500))), Some(150_000));
+        assert_eq!(quota_us(Limit::Finite(Milli(1))), Some(1_000));
         assert_eq!(quota_us(Limit::Infinite), None);
     }
 

@@ -52,7 +52,7 @@ pub(crate) use selection::IsolatorSelection;
 pub(crate) struct Isolation {
     isolators: BTreeSet<Isolator>,
     /// Whether an operator named the isolators, instead of leaving the default.
-    is_chosen: bool,
+    has_explicit_isolators: bool,
     /// The processors that this agent offers.
     cpus: Milli,
     table: CgroupTable,
@@ -91,7 +91,7 @@ pub(crate) struct Grant {
     pub(crate) cgroup_name: CgroupName,
     pub(crate) resource_limits: ResourceLimits,
     /// Whether a task of a pod has limits of its own, besides those of the pod.
-    pub(crate) own_limits: bool,
+    pub(crate) has_own_limits: bool,
     /// The role that the resources were allocated to.
     pub(crate) role: Option<String>,
 }
@@ -109,22 +109,23 @@ impl Isolation {
     ) -> anyhow::Result<Self> {
         let IsolatorSelection {
             mut isolators,
-            is_chosen,
-            top,
+            has_explicit_isolators,
+            controller_roots,
         } = selection;
-        let top = used_hierarchies(top, &isolators);
-        let agent_cgroup = match create_agent_cgroup(&top, &flags.cgroups_root, epoch, cpus) {
-            Err(error) if !is_chosen => {
-                selection::warn_unlimited(&format!("{error:#}"));
-                isolators = BTreeSet::from(selection::MEASURING);
-                None
-            }
-            agent_cgroup => agent_cgroup?,
-        };
+        let controller_roots = used_hierarchies(controller_roots, &isolators);
+        let agent_cgroup =
+            match create_agent_cgroup(&controller_roots, &flags.cgroups_root, epoch, cpus) {
+                Err(error) if !has_explicit_isolators => {
+                    selection::warn_unlimited(&format!("{error:#}"));
+                    isolators = BTreeSet::from(selection::MEASURE_ONLY_ISOLATORS);
+                    None
+                }
+                agent_cgroup => agent_cgroup?,
+            };
         let (agent_cgroup, lock) = agent_cgroup.unzip();
         let policy = LimitPolicy {
-            quota: flags.cgroups_enable_cfs,
-            swap: flags.cgroups_limit_swap,
+            caps_cpu_at_request: flags.cgroups_enable_cfs,
+            includes_swap: flags.cgroups_limit_swap,
             pids_max: Some(flags.cgroups_pids_max as u64).filter(|maximum| *maximum > 0),
         };
         tracing::info!(
@@ -133,7 +134,7 @@ impl Isolation {
         );
         Ok(Self {
             isolators,
-            is_chosen,
+            has_explicit_isolators,
             cpus,
             table: CgroupTable::new(agent_cgroup, policy),
             _lock: lock.flatten(),
@@ -144,13 +145,13 @@ impl Isolation {
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn measuring() -> Self {
         let policy = LimitPolicy {
-            quota: false,
-            swap: true,
+            caps_cpu_at_request: false,
+            includes_swap: true,
             pids_max: None,
         };
         Self {
-            isolators: BTreeSet::from(selection::MEASURING),
-            is_chosen: false,
+            isolators: BTreeSet::from(selection::MEASURE_ONLY_ISOLATORS),
+            has_explicit_isolators: false,
             cpus: Milli::ZERO,
             table: CgroupTable::new(None, policy),
             _lock: None,
@@ -158,8 +159,8 @@ impl Isolation {
     }
 
     /// Whether an operator named the isolators (`--isolation`).
-    pub(crate) fn is_chosen(&self) -> bool {
-        self.is_chosen
+    pub(crate) fn has_explicit_isolators(&self) -> bool {
+        self.has_explicit_isolators
     }
 
     pub(crate) fn has(&self, isolator: Isolator) -> bool {
@@ -171,31 +172,31 @@ impl Isolation {
     ///
     /// # Errors
     /// If a cgroup cannot be created or written.
-    pub(crate) fn begin(
+    pub(crate) fn set_up_cgroups(
         &self,
         folder: &Path,
         grant: &Grant,
         confinement: &mut Confinement,
     ) -> anyhow::Result<()> {
-        self.table.begin(folder, grant, confinement)
+        self.table.set_up_cgroups(folder, grant, confinement)
     }
 
     /// Raises the limits of an executor by a task's resources, before the executor gets the task.
     ///
     /// # Errors
     /// If a control file cannot be written.
-    pub(crate) fn raise(&self, grant: &Grant) -> anyhow::Result<()> {
-        self.table.raise(grant)
+    pub(crate) fn add_grant(&self, grant: &Grant) -> anyhow::Result<()> {
+        self.table.add_grant(grant)
     }
 
     /// Counts a container whose control groups are Docker's.
-    pub(crate) fn add_docker(&self, grant: &Grant) {
-        self.table.add_docker(grant);
+    pub(crate) fn add_docker_grant(&self, grant: &Grant) {
+        self.table.add_docker_grant(grant);
     }
 
     /// Returns the resources allocated to a top-level container, including everything in it.
-    pub(crate) fn granted(&self, name: &str) -> Option<ResourceLimits> {
-        self.table.granted(name)
+    pub(crate) fn total_limits(&self, name: &str) -> Option<ResourceLimits> {
+        self.table.total_limits(name)
     }
 
     /// The Docker containers of executors that have tasks, with their summed limits.
@@ -208,7 +209,7 @@ impl Isolation {
     ///
     /// # Errors
     /// If a control file cannot be written.
-    pub(crate) fn raise_docker(
+    pub(crate) fn raise_docker_memory_limit(
         &self,
         name: &str,
         mount: &Path,
@@ -218,9 +219,9 @@ impl Isolation {
             memory: Cgroup::for_process(mount, cgroups).memory,
             ..Cgroup::default()
         };
-        let limits = self.granted(name);
+        let limits = self.total_limits(name);
         limits.map_or(Ok(()), |limits| {
-            controls::adjust(&memory, &limits, self.table.policy)
+            controls::update_limits(&memory, &limits, self.table.policy)
         })
     }
 
@@ -229,7 +230,7 @@ impl Isolation {
     ///
     /// # Errors
     /// If a control file cannot be written.
-    pub(crate) fn share_with_docker(&self, names: &[String]) -> anyhow::Result<()> {
+    pub(crate) fn share_cpu_weight_with_docker(&self, names: &[String]) -> anyhow::Result<()> {
         let agent_cgroup = self
             .table
             .agent_cgroup
@@ -242,23 +243,32 @@ impl Isolation {
             return Ok(());
         };
         // The weight is divided only while both kinds of containers run.
-        let (plain, docker) = self.table.weights();
-        let share = |part: Milli| match plain.0 > 0 && docker.0 > 0 {
-            true => Milli(self.cpus.0.saturating_mul(part.0) / (plain.0 + docker.0)),
-            false => self.cpus,
+        let (plain, docker) = self.table.plain_and_docker_weights();
+        let share = |part: Milli| {
+            if plain.0 > 0 && docker.0 > 0 {
+                Milli(self.cpus.0.saturating_mul(part.0) / (plain.0 + docker.0))
+            } else {
+                self.cpus
+            }
         };
         controls::set_cpu_weight(agent_cgroup, share(plain))?;
-        controls::set_weight_of_children(&common_parent)?;
+        controls::set_weight_to_sum_of_children(&common_parent)?;
         // The parent of the Docker containers is a sibling of the common parent of all agents' cgroups.
-        let parents = names
-            .iter()
-            .filter_map(|name| Some(common_parent.parent()?.child(name)));
-        let mut parents = parents.filter(|parent| docker.0 > 0 && parent.path.exists());
-        parents.try_for_each(|parent| controls::set_cpu_weight(&parent, share(docker)))
+        if docker.0 > 0
+            && let Some(root) = common_parent.parent()
+        {
+            for name in names {
+                let docker_parent = root.child(name);
+                if docker_parent.path.exists() {
+                    controls::set_cpu_weight(&docker_parent, share(docker))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Takes over a container, or a task in it, that an earlier run of the agent prepared. `folder` as for
-    /// [`Self::begin`].
+    /// [`Self::set_up_cgroups`].
     pub(crate) fn adopt(&self, folder: &Path, grant: &Grant) {
         self.table.adopt(folder, grant);
     }
@@ -271,7 +281,7 @@ impl Isolation {
     /// Returns a container's usage and limits, if its cgroups report usage. Reads some files.
     pub(crate) fn usage(&self, cgroup_name: &CgroupName) -> Option<ResourceStatistics> {
         let (mut usage, limits) = self.table.usage(cgroup_name)?;
-        limits.describe(self.table.policy.quota, &mut usage);
+        limits.describe(self.table.policy.caps_cpu_at_request, &mut usage);
         Some(usage)
     }
 
@@ -281,21 +291,25 @@ impl Isolation {
     }
 
     /// Releases the grant of an ended container or task, and kills and removes its cgroups. Blocks.
-    pub(crate) fn end(&self, name: &str) {
-        self.table.end(name);
+    pub(crate) fn release_container(&self, name: &str) {
+        self.table.release_container(name);
     }
 }
 
-/// Reduces `top`, the root cgroup of each controller, to the controllers that `isolators` use.
-fn used_hierarchies(top: Cgroup, isolators: &BTreeSet<Isolator>) -> Cgroup {
+/// Reduces the root cgroups to the controllers that `isolators` use.
+fn used_hierarchies(controller_roots: Cgroup, isolators: &BTreeSet<Isolator>) -> Cgroup {
     let has = |isolator| isolators.contains(&isolator);
-    let has_cgroups = isolators.iter().any(|isolator| isolator.is_group());
+    let has_cgroups = isolators.iter().any(|isolator| isolator.uses_cgroups());
     Cgroup {
-        cpu: top.cpu.filter(|_| has(Isolator::CgroupsCpu)),
-        cpuacct: top.cpuacct.filter(|_| has(Isolator::CgroupsCpu)),
-        memory: top.memory.filter(|_| has(Isolator::CgroupsMem)),
-        pids: top.pids.filter(|_| has(Isolator::CgroupsPids)),
-        freezer: top.freezer.filter(|_| has_cgroups),
+        cpu: controller_roots.cpu.filter(|_| has(Isolator::CgroupsCpu)),
+        cpuacct: controller_roots
+            .cpuacct
+            .filter(|_| has(Isolator::CgroupsCpu)),
+        memory: controller_roots
+            .memory
+            .filter(|_| has(Isolator::CgroupsMem)),
+        pids: controller_roots.pids.filter(|_| has(Isolator::CgroupsPids)),
+        freezer: controller_roots.freezer.filter(|_| has_cgroups),
     }
 }
 
@@ -306,16 +320,16 @@ fn used_hierarchies(top: Cgroup, isolators: &BTreeSet<Isolator>) -> Cgroup {
 /// Returns `None` if no controller is used. The lock keeps other agents from removing the cgroup, and is `None` if it
 /// could not be taken.
 fn create_agent_cgroup(
-    top: &Cgroup,
+    controller_roots: &Cgroup,
     root: &str,
     epoch: AgentEpoch,
     cpus: Milli,
 ) -> anyhow::Result<Option<(Cgroup, Option<CgroupLock>)>> {
-    if top.directories().is_empty() {
+    if controller_roots.directories().is_empty() {
         return Ok(None);
     }
-    for group in top.directories() {
-        let has_moved_processes = group.vacate()?;
+    for group in controller_roots.directories() {
+        let has_moved_processes = group.move_processes_to_leaf()?;
         let is_systemd_service = group.path.extension().is_some_and(|it| it == "service");
         if has_moved_processes && is_systemd_service {
             tracing::warn!(
@@ -325,16 +339,16 @@ fn create_agent_cgroup(
             );
         }
     }
-    let common_parent = top.make(root)?;
+    let common_parent = controller_roots.create_child(root)?;
     if let Some(memory) = &common_parent.memory {
         controls::enable_memory_hierarchy(memory)?;
     }
-    cgroup_lock::sweep(&common_parent);
-    let (agent_cgroup, lock) = cgroup_lock::make(&common_parent, &epoch.to_string())?;
+    cgroup_lock::sweep_unused(&common_parent);
+    let (agent_cgroup, lock) = cgroup_lock::create_and_lock(&common_parent, &epoch.to_string())?;
     // All tasks together get the weight of the offered CPUs, not the default weight of one service.
     if let (Some(common_parent), Some(agent_cgroup)) = (&common_parent.cpu, &agent_cgroup.cpu) {
         controls::set_cpu_weight(agent_cgroup, cpus)?;
-        controls::set_weight_of_children(common_parent)?;
+        controls::set_weight_to_sum_of_children(common_parent)?;
     }
     Ok(Some((agent_cgroup, lock)))
 }

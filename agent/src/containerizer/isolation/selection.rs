@@ -21,9 +21,9 @@ use crate::store::work_dir::HostFactFiles;
 /// The default of new work directories.
 const DEFAULT: &str = "cgroups/cpu,cgroups/mem,cgroups/pids";
 /// Added to the default where the host supports them, since they restrict no task.
-const WITH_DEFAULT: [Isolator; 2] = [Isolator::DiskDu, Isolator::FilesystemLinux];
+const OPTIONAL_DEFAULTS: [Isolator; 2] = [Isolator::DiskDu, Isolator::FilesystemLinux];
 /// Isolators that only measure (Mesos' default).
-pub(super) const MEASURING: [Isolator; 2] = [Isolator::PosixCpu, Isolator::PosixMem];
+pub(super) const MEASURE_ONLY_ISOLATORS: [Isolator; 2] = [Isolator::PosixCpu, Isolator::PosixMem];
 
 /// The reason that no isolators could be selected.
 #[derive(Debug, thiserror::Error)]
@@ -46,9 +46,9 @@ pub(crate) enum SelectionError {
 pub(crate) struct IsolatorSelection {
     pub(super) isolators: BTreeSet<Isolator>,
     /// Whether the operator named the isolators with `--isolation`.
-    pub(super) is_chosen: bool,
+    pub(super) has_explicit_isolators: bool,
     /// The root cgroup of each controller.
-    pub(super) top: Cgroup,
+    pub(super) controller_roots: Cgroup,
 }
 
 impl IsolatorSelection {
@@ -60,16 +60,16 @@ impl IsolatorSelection {
         flags: &IsolationFlags,
         stored: &HostFactFiles,
     ) -> Result<Self, SelectionError> {
-        let top = Cgroup::find(&flags.cgroups_hierarchy);
-        let missing = |isolator| missing(isolator, &top, flags);
+        let controller_roots = Cgroup::find(&flags.cgroups_hierarchy);
+        let why_unavailable = |isolator| why_unavailable(isolator, &controller_roots, flags);
         if let Some(names) = text::non_blank(flags.isolation.as_deref()) {
-            let isolators = isolators::read(names, missing)?;
+            let isolators = isolators::parse(names, why_unavailable)?;
             // A new work directory still stores the default, for a later start without the flag.
             stored_default(stored)?;
             return Ok(Self {
                 isolators,
-                is_chosen: true,
-                top,
+                has_explicit_isolators: true,
+                controller_roots,
             });
         }
         let isolators = match stored_default(stored)? {
@@ -80,10 +80,11 @@ impl IsolatorSelection {
                 );
                 None
             }
-            Some(names) => match isolators::read(&names, missing) {
+            Some(names) => match isolators::parse(&names, why_unavailable) {
                 Ok(mut isolators) => {
-                    let additions = WITH_DEFAULT.into_iter();
-                    isolators.extend(additions.filter(|isolator| missing(*isolator).is_none()));
+                    let additions = OPTIONAL_DEFAULTS.into_iter();
+                    isolators
+                        .extend(additions.filter(|isolator| why_unavailable(*isolator).is_none()));
                     Some(isolators)
                 }
                 // The operator did not name these isolators, so listing the available ones would not help.
@@ -98,9 +99,9 @@ impl IsolatorSelection {
             },
         };
         Ok(Self {
-            isolators: isolators.unwrap_or_else(|| BTreeSet::from(MEASURING)),
-            is_chosen: false,
-            top,
+            isolators: isolators.unwrap_or_else(|| BTreeSet::from(MEASURE_ONLY_ISOLATORS)),
+            has_explicit_isolators: false,
+            controller_roots,
         })
     }
 }
@@ -128,7 +129,11 @@ fn stored_default(stored: &HostFactFiles) -> Result<Option<String>, SelectionErr
 }
 
 /// Returns the reason why this agent cannot use `isolator`, if any.
-fn missing(isolator: Isolator, top: &Cgroup, flags: &IsolationFlags) -> Option<String> {
+fn why_unavailable(
+    isolator: Isolator,
+    controller_roots: &Cgroup,
+    flags: &IsolationFlags,
+) -> Option<String> {
     let cgroup_obstacle = |name: &str, group: &Option<CgroupDir>| {
         let Some(group) = group else {
             let mount = flags.cgroups_hierarchy.display();
@@ -147,9 +152,9 @@ fn missing(isolator: Isolator, top: &Cgroup, flags: &IsolationFlags) -> Option<S
         Isolator::PosixCpu | Isolator::PosixMem | Isolator::FilesystemPosix | Isolator::DiskDu => {
             None
         }
-        Isolator::CgroupsCpu => cgroup_obstacle("cpu", &top.cpu),
-        Isolator::CgroupsMem => cgroup_obstacle("memory", &top.memory),
-        Isolator::CgroupsPids => cgroup_obstacle("pids", &top.pids),
+        Isolator::CgroupsCpu => cgroup_obstacle("cpu", &controller_roots.cpu),
+        Isolator::CgroupsMem => cgroup_obstacle("memory", &controller_roots.memory),
+        Isolator::CgroupsPids => cgroup_obstacle("pids", &controller_roots.pids),
         Isolator::PosixRlimits
         | Isolator::NamespacesPid
         | Isolator::NamespacesIpc
@@ -157,7 +162,7 @@ fn missing(isolator: Isolator, top: &Cgroup, flags: &IsolationFlags) -> Option<S
         | Isolator::LinuxCapabilities
         | Isolator::FilesystemLinux
         | Isolator::VolumeHostPath
-        | Isolator::VolumeSandboxPath => features::missing(isolator),
+        | Isolator::VolumeSandboxPath => features::why_unavailable(isolator),
     }
 }
 
@@ -203,7 +208,7 @@ mod tests {
             let choice = IsolatorSelection::new(&flags, &remembered(folder.path(), is_new))
                 .expect("a choice");
             let choice = choice.isolators.iter().copied();
-            let chosen = choice.filter(|isolator| !WITH_DEFAULT.contains(isolator));
+            let chosen = choice.filter(|isolator| !OPTIONAL_DEFAULTS.contains(isolator));
             isolators::text(&chosen.collect())
         };
         assert_eq!(
@@ -226,7 +231,7 @@ mod tests {
         fs::remove_dir_all(mount.join("memory")).expect("it is there");
         let stored = remembered(folder.path(), true);
         let choice = IsolatorSelection::new(&isolation_flags, &stored).expect("a choice");
-        assert_eq!(choice.isolators, BTreeSet::from(MEASURING));
+        assert_eq!(choice.isolators, BTreeSet::from(MEASURE_ONLY_ISOLATORS));
         isolation_flags.isolation = Some("cgroups/cpu,cgroups/mem".to_owned());
         let error = IsolatorSelection::new(&isolation_flags, &stored)
             .expect_err("no such groups")

@@ -4,8 +4,7 @@
 //! one task or executor, and the limits of an outer cgroup are the sum of its grants. In a *pod*, the tasks of a
 //! built-in executor, each task also has an *inner* cgroup below the outer one.
 //!
-//! A `Cgroup` has a directory for each controller, so a single one is called `groups` here. A `Confinement` tells a new
-//! process which cgroups to join.
+//! A `Confinement` tells a new process which cgroups to join.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +17,7 @@ use super::cgroups::Cgroup;
 use super::controls::{self, LimitPolicy};
 use super::limits::ResourceLimits;
 use super::{CgroupName, Grant, cgroup_v2, cgroups_file};
-use crate::os::cgroup;
+use crate::os::cgroup::child_groups;
 use crate::shim::protocol::confinement::Confinement;
 
 /// All containers, by the name of the outermost one.
@@ -29,11 +28,11 @@ pub(super) struct CgroupTable {
     pub(super) policy: LimitPolicy,
     /// The CPU seconds counted for each role since the start of the agent.
     cpu_seconds_by_role: Mutex<BTreeMap<String, f64>>,
-    entries: Mutex<BTreeMap<String, Arc<Mutex<Entry>>>>,
+    entries: Mutex<BTreeMap<String, Arc<Mutex<ContainerEntry>>>>,
 }
 
 #[derive(Debug, Default)]
-struct Entry {
+struct ContainerEntry {
     cgroup: CgroupState,
     /// The resources allocated to the container and to each container or task in it, by name.
     grants: BTreeMap<String, ResourceLimits>,
@@ -65,8 +64,8 @@ enum CgroupState {
     Created(Cgroup),
 }
 
-impl Entry {
-    fn sum(&self) -> ResourceLimits {
+impl ContainerEntry {
+    fn total_limits(&self) -> ResourceLimits {
         self.grants.values().copied().sum()
     }
 
@@ -76,9 +75,9 @@ impl Entry {
         self.role = self.role.take().or_else(|| grant.role.clone());
     }
 
-    fn groups(&self) -> Option<&Cgroup> {
+    fn created_cgroup(&self) -> Option<&Cgroup> {
         match &self.cgroup {
-            CgroupState::Created(groups) => Some(groups),
+            CgroupState::Created(cgroup) => Some(cgroup),
             CgroupState::Pending | CgroupState::Absent | CgroupState::Docker => None,
         }
     }
@@ -94,90 +93,90 @@ impl CgroupTable {
         }
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Mutex<Entry>>>> {
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Mutex<ContainerEntry>>>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn entry(&self, outer: &str) -> Arc<Mutex<Entry>> {
+    fn entry_or_default(&self, outer: &str) -> Arc<Mutex<ContainerEntry>> {
         Arc::clone(self.entries().entry(outer.to_owned()).or_default())
     }
 
-    fn find(&self, outer: &str) -> Option<Arc<Mutex<Entry>>> {
+    fn find(&self, outer: &str) -> Option<Arc<Mutex<ContainerEntry>>> {
         self.entries().get(outer).cloned()
     }
 
     /// Adds a grant, creates or adjusts its cgroups, and names them in `confinement`. New outer cgroups are recorded in
     /// `folder`.
-    pub(super) fn begin(
+    pub(super) fn set_up_cgroups(
         &self,
         folder: &Path,
         grant: &Grant,
         confinement: &mut Confinement,
     ) -> anyhow::Result<()> {
-        let entry = self.entry(&grant.cgroup_name.outer);
+        let entry = self.entry_or_default(&grant.cgroup_name.outer);
         let mut entry = lock(&entry);
         entry.add(grant);
-        let sum = entry.sum();
-        let groups = match (&entry.cgroup, &self.agent_cgroup) {
+        let sum = entry.total_limits();
+        let cgroup = match (&entry.cgroup, &self.agent_cgroup) {
             (CgroupState::Absent | CgroupState::Docker, _) => return Ok(()),
             (CgroupState::Pending, None) => {
                 entry.cgroup = CgroupState::Absent;
                 return Ok(());
             }
-            (CgroupState::Created(groups), _) => {
-                controls::adjust(groups, &sum, self.policy)?;
-                groups.clone()
+            (CgroupState::Created(cgroup), _) => {
+                controls::update_limits(cgroup, &sum, self.policy)?;
+                cgroup.clone()
             }
             (CgroupState::Pending, Some(agent_cgroup)) => {
-                let groups = agent_cgroup.make(&grant.cgroup_name.outer)?;
-                entry.cgroup = CgroupState::Created(groups.clone());
-                cgroups_file::write(folder, &groups)?;
-                controls::limit(&groups, &sum, self.policy)?;
-                groups
+                let cgroup = agent_cgroup.create_child(&grant.cgroup_name.outer)?;
+                entry.cgroup = CgroupState::Created(cgroup.clone());
+                cgroups_file::write(folder, &cgroup)?;
+                controls::set_initial_limits(&cgroup, &sum, self.policy)?;
+                cgroup
             }
         };
         // An OOM kill ends the whole pod, unless its tasks have limits of their own.
-        let shared_memory_cgroup = groups.memory.clone().filter(|_| !grant.own_limits);
-        let (groups, limits) = match &grant.cgroup_name.inner {
-            None => (groups, sum),
+        let shared_memory_cgroup = cgroup.memory.clone().filter(|_| !grant.has_own_limits);
+        let (cgroup, limits) = match &grant.cgroup_name.inner {
+            None => (cgroup, sum),
             Some(name) => {
-                let inner = groups.make(name)?;
-                controls::limit_inner(&inner, grant, self.policy)?;
+                let inner = cgroup.create_child(name)?;
+                controls::set_pod_task_limits(&inner, grant, self.policy)?;
                 (inner, grant.resource_limits)
             }
         };
-        confinement.oom_score = limits.oom_score().filter(|_| groups.memory.is_some());
-        if let Some(memory) = groups.memory.as_ref().filter(|memory| memory.unified) {
+        confinement.oom_score = limits.oom_score().filter(|_| cgroup.memory.is_some());
+        if let Some(memory) = cgroup.memory.as_ref().filter(|memory| memory.unified) {
             cgroup_v2::enable_oom_group(memory)?;
         }
-        confinement.groups = directories(&groups);
-        let oom_cgroup = shared_memory_cgroup.as_ref().or(groups.memory.as_ref());
+        confinement.groups = directories(&cgroup);
+        let oom_cgroup = shared_memory_cgroup.as_ref().or(cgroup.memory.as_ref());
         confinement.memory = oom_cgroup.map(|group| group.path.clone());
-        confinement.kill = groups.kill_directory().map(|group| group.path.clone());
+        confinement.kill = cgroup.kill_directory().map(|group| group.path.clone());
         Ok(())
     }
 
     /// Adds a grant, and adjusts the limits of the outer cgroup if that exists already.
-    pub(super) fn raise(&self, grant: &Grant) -> anyhow::Result<()> {
-        let entry = self.entry(&grant.cgroup_name.outer);
+    pub(super) fn add_grant(&self, grant: &Grant) -> anyhow::Result<()> {
+        let entry = self.entry_or_default(&grant.cgroup_name.outer);
         let mut entry = lock(&entry);
         entry.add(grant);
-        match entry.groups() {
-            Some(groups) => controls::adjust(groups, &entry.sum(), self.policy),
+        match entry.created_cgroup() {
+            Some(cgroup) => controls::update_limits(cgroup, &entry.total_limits(), self.policy),
             None => Ok(()),
         }
     }
 
     /// Adds a grant of a container whose cgroups Docker creates.
-    pub(super) fn add_docker(&self, grant: &Grant) {
-        let entry = self.entry(&grant.cgroup_name.outer);
+    pub(super) fn add_docker_grant(&self, grant: &Grant) {
+        let entry = self.entry_or_default(&grant.cgroup_name.outer);
         let mut entry = lock(&entry);
         entry.cgroup = CgroupState::Docker;
         entry.add(grant);
     }
 
-    pub(super) fn granted(&self, outer: &str) -> Option<ResourceLimits> {
-        self.find(outer).map(|entry| lock(&entry).sum())
+    pub(super) fn total_limits(&self, outer: &str) -> Option<ResourceLimits> {
+        self.find(outer).map(|entry| lock(&entry).total_limits())
     }
 
     /// The names and summed limits of the Docker containers that have grants of tasks besides their own.
@@ -186,21 +185,21 @@ impl CgroupTable {
         let executors = entries.into_iter().filter_map(|(name, entry)| {
             let entry = lock(&entry);
             let has_tasks = matches!(entry.cgroup, CgroupState::Docker) && entry.grants.len() > 1;
-            has_tasks.then(|| (name, entry.sum()))
+            has_tasks.then(|| (name, entry.total_limits()))
         });
         executors.collect()
     }
 
     /// The summed CPU weights of the containers in the agent's cgroup, and of Docker containers.
-    pub(super) fn weights(&self) -> (Milli, Milli) {
+    pub(super) fn plain_and_docker_weights(&self) -> (Milli, Milli) {
         let entries: Vec<_> = self.entries().values().cloned().collect();
         let mut plain = Milli::ZERO;
         let mut docker = Milli::ZERO;
         for entry in entries {
             let entry = lock(&entry);
             match entry.cgroup {
-                CgroupState::Created(_) => plain.0 += entry.sum().weight.0,
-                CgroupState::Docker => docker.0 += entry.sum().weight.0,
+                CgroupState::Created(_) => plain.0 += entry.total_limits().weight.0,
+                CgroupState::Docker => docker.0 += entry.total_limits().weight.0,
                 CgroupState::Pending | CgroupState::Absent => {}
             }
         }
@@ -209,14 +208,14 @@ impl CgroupTable {
 
     /// Takes over a container, or one in it, that an earlier run of the agent prepared.
     pub(super) fn adopt(&self, folder: &Path, grant: &Grant) {
-        let entry = self.entry(&grant.cgroup_name.outer);
+        let entry = self.entry_or_default(&grant.cgroup_name.outer);
         let mut entry = lock(&entry);
         if matches!(entry.cgroup, CgroupState::Pending) {
             entry.cgroup =
                 cgroups_file::read(folder).map_or(CgroupState::Absent, CgroupState::Created);
             // The earlier run counted the usage so far.
-            entry.counted_cpu_seconds = entry.groups().map_or(0.0, |groups| {
-                let (cpu_seconds, _memory_bytes) = controls::sums(groups);
+            entry.counted_cpu_seconds = entry.created_cgroup().map_or(0.0, |cgroup| {
+                let (cpu_seconds, _memory_bytes) = controls::cpu_seconds_and_memory_bytes(cgroup);
                 cpu_seconds
             });
         }
@@ -228,36 +227,45 @@ impl CgroupTable {
         &self,
         cgroup_name: &CgroupName,
     ) -> Option<(ResourceStatistics, ResourceLimits)> {
-        let (groups, limits) = self.groups_of(cgroup_name)?;
-        Some((controls::usage(&groups), limits))
+        let (cgroup, limits) = self.cgroup_and_limits(cgroup_name)?;
+        Some((controls::usage(&cgroup), limits))
     }
 
-    fn groups_of(&self, cgroup_name: &CgroupName) -> Option<(Cgroup, ResourceLimits)> {
+    fn cgroup_and_limits(&self, cgroup_name: &CgroupName) -> Option<(Cgroup, ResourceLimits)> {
         let entry = self.find(&cgroup_name.outer)?;
         let entry = lock(&entry);
-        let groups = entry.groups()?;
+        let cgroup = entry.created_cgroup()?;
         match &cgroup_name.inner {
-            None => Some((groups.clone(), entry.sum())),
-            Some(inner) => Some((groups.child(inner), *entry.grants.get(inner)?)),
+            None => Some((cgroup.clone(), entry.total_limits())),
+            Some(inner) => Some((cgroup.child(inner), *entry.grants.get(inner)?)),
         }
     }
 
     /// Releases the grant of a top-level container or of a task in one, and kills and removes its cgroups. Blocks.
-    pub(super) fn end(&self, name: &str) {
+    pub(super) fn release_container(&self, name: &str) {
         let outer = self.entries().remove(name);
-        if let Some(entry) = outer {
-            let mut entry = lock(&entry);
-            self.count(&mut entry);
-            return match &entry.cgroup {
-                CgroupState::Created(groups) => remove(groups),
-                // A failed creation may have left some directories.
-                CgroupState::Pending => self
-                    .agent_cgroup
-                    .iter()
-                    .for_each(|agent_cgroup| remove(&agent_cgroup.child(name))),
-                CgroupState::Absent | CgroupState::Docker => {}
-            };
+        match outer {
+            Some(entry) => self.release_top_level(name, &entry),
+            None => self.release_task(name),
         }
+    }
+
+    fn release_top_level(&self, name: &str, entry: &Mutex<ContainerEntry>) {
+        let mut entry = lock(entry);
+        self.account_usage(&mut entry);
+        match &entry.cgroup {
+            CgroupState::Created(cgroup) => remove(cgroup),
+            CgroupState::Pending => {
+                // A failed creation may have left some directories.
+                if let Some(agent_cgroup) = &self.agent_cgroup {
+                    remove(&agent_cgroup.child(name));
+                }
+            }
+            CgroupState::Absent | CgroupState::Docker => {}
+        }
+    }
+
+    fn release_task(&self, name: &str) {
         let entries: Vec<_> = self.entries().values().cloned().collect();
         for entry in entries {
             let inner_cgroup = {
@@ -265,11 +273,11 @@ impl CgroupTable {
                 if !entry.grants.contains_key(name) {
                     continue;
                 }
-                entry.groups().map(|groups| groups.child(name))
+                entry.created_cgroup().map(|cgroup| cgroup.child(name))
             };
             // The cgroup goes before the grant: a parent's limit must not fall below a child's.
-            if let Some(groups) = &inner_cgroup {
-                remove(groups);
+            if let Some(cgroup) = &inner_cgroup {
+                remove(cgroup);
             }
             lock(&entry).grants.remove(name);
             return;
@@ -277,8 +285,8 @@ impl CgroupTable {
     }
 
     /// Adds a container's new CPU time to its role. Returns the role, and the container's memory in bytes.
-    fn count(&self, entry: &mut Entry) -> Option<(String, u64)> {
-        let (seconds, memory) = controls::sums(entry.groups()?);
+    fn account_usage(&self, entry: &mut ContainerEntry) -> Option<(String, u64)> {
+        let (seconds, memory) = controls::cpu_seconds_and_memory_bytes(entry.created_cgroup()?);
         let role = entry.role.clone()?;
         let mut totals = self
             .cpu_seconds_by_role
@@ -294,7 +302,7 @@ impl CgroupTable {
         let entries: Vec<_> = self.entries().values().cloned().collect();
         let mut roles = BTreeMap::<String, RoleUsage>::new();
         for entry in entries {
-            if let Some((role, memory)) = self.count(&mut lock(&entry)) {
+            if let Some((role, memory)) = self.account_usage(&mut lock(&entry)) {
                 roles.entry(role).or_default().memory_bytes += memory;
             }
         }
@@ -314,7 +322,7 @@ impl CgroupTable {
             return;
         };
         for directory in agent_cgroup.directories() {
-            for group in cgroup::child_groups(&directory.path) {
+            for group in child_groups(&directory.path) {
                 let name = group.file_name().and_then(|name| name.to_str());
                 if let Some(name) = name
                     && self.find(name).is_none()
@@ -327,17 +335,17 @@ impl CgroupTable {
     }
 }
 
-fn lock(entry: &Mutex<Entry>) -> MutexGuard<'_, Entry> {
+fn lock(entry: &Mutex<ContainerEntry>) -> MutexGuard<'_, ContainerEntry> {
     entry.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn directories(groups: &Cgroup) -> Vec<PathBuf> {
-    let directories = groups.directories().into_iter();
+fn directories(cgroup: &Cgroup) -> Vec<PathBuf> {
+    let directories = cgroup.directories().into_iter();
     directories.map(|group| group.path.clone()).collect()
 }
 
-fn remove(groups: &Cgroup) {
-    if let Err(error) = groups.remove() {
+fn remove(cgroup: &Cgroup) {
+    if let Err(error) = cgroup.remove() {
         tracing::warn!(
             error = format!("{error:#}"),
             "cannot remove control groups; a later start of the agent tries again"

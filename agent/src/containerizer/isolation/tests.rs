@@ -154,14 +154,14 @@ fn grant(outer: &str, inner: Option<&str>, resources: &str, limits: &[(&str, f64
             inner: inner.map(str::to_owned),
         },
         resource_limits: ResourceLimits::new(&resources, &limits.collect()).expect("good limits"),
-        own_limits: false,
+        has_own_limits: false,
         role: Some("eng".to_owned()),
     }
 }
 
 fn begin(isolation: &Isolation, folder: &Path, grant: &Grant) -> Confinement {
     let mut confinement = Confinement::default();
-    let begun = isolation.begin(folder, grant, &mut confinement);
+    let begun = isolation.set_up_cgroups(folder, grant, &mut confinement);
     begun.expect("control groups");
     confinement
 }
@@ -240,7 +240,7 @@ fn an_executor_gets_more_with_each_task_and_keeps_its_memory() {
         };
         // A task may come before the process of its executor is made.
         isolation
-            .raise(&grant("e", Some("t1"), "cpus:1;mem:100", &[]))
+            .add_grant(&grant("e", Some("t1"), "cpus:1;mem:100", &[]))
             .expect("nothing to write yet");
         let given = grant("e", None, "cpus:1;mem:50", &[]);
         begin(&isolation, &machine.shim("e"), &given);
@@ -248,12 +248,12 @@ fn an_executor_gets_more_with_each_task_and_keeps_its_memory() {
         assert_eq!(machine.read("e", memory), megabytes(150));
         let two_cpus = machine.read("e", shares);
         isolation
-            .raise(&grant("e", Some("t2"), "cpus:2;mem:200", &[]))
+            .add_grant(&grant("e", Some("t2"), "cpus:2;mem:200", &[]))
             .expect("a limit");
         assert_eq!(machine.read("e", memory), megabytes(350));
-        isolation.end("t2");
+        isolation.release_container("t2");
         isolation
-            .raise(&grant("e", Some("t3"), "mem:1", &[]))
+            .add_grant(&grant("e", Some("t3"), "mem:1", &[]))
             .expect("a limit");
         assert_eq!(machine.read("e", memory), megabytes(350), "never less");
         assert_eq!(machine.read("e", shares), two_cpus);
@@ -271,7 +271,7 @@ fn a_pod_shares_its_limit_among_groups_of_its_tasks() {
             "memory.limit_in_bytes"
         };
         isolation
-            .raise(&grant("p", None, "cpus:0.1;mem:32", &[]))
+            .add_grant(&grant("p", None, "cpus:0.1;mem:32", &[]))
             .expect("nothing to write yet");
         let untouched = machine.read("p/a", memory);
         let one = grant("p", Some("a"), "cpus:1;mem:100", &[]);
@@ -279,7 +279,7 @@ fn a_pod_shares_its_limit_among_groups_of_its_tasks() {
         assert!(confinement.groups.contains(&machine.path("memory", "p/a")));
         assert_eq!(confinement.memory, Some(machine.path("memory", "p")));
         let other = Grant {
-            own_limits: true,
+            has_own_limits: true,
             ..grant("p", Some("b"), "cpus:1;mem:50", &[])
         };
         let confinement = begin(&isolation, &machine.shim("p"), &other);
@@ -299,7 +299,7 @@ fn containers_keep_their_groups_when_the_flags_change() {
     let later = machine.isolation(&["--isolation=process"]);
     later.adopt(&folder, &given);
     later
-        .raise(&grant("e", Some("t"), "mem:50", &[]))
+        .add_grant(&grant("e", Some("t"), "mem:50", &[]))
         .expect("a limit");
     let limit = machine.read("e", "memory.limit_in_bytes");
     assert_eq!(limit, (100u64 << 20).to_string());
@@ -310,7 +310,7 @@ fn containers_keep_their_groups_when_the_flags_change() {
     let limiting = machine.isolation(&[]);
     limiting.adopt(&machine.shim("x"), &grant("x", None, "mem:50", &[]));
     limiting
-        .raise(&grant("x", Some("t"), "mem:50", &[]))
+        .add_grant(&grant("x", Some("t"), "mem:50", &[]))
         .expect("nothing to write");
     assert!(
         machine
@@ -353,7 +353,7 @@ fn what_cannot_be_written_is_named() {
     let file = machine.path("memory", "a").join("memory.limit_in_bytes");
     fs::remove_file(&file).expect("it is there");
     let given = grant("a", None, "cpus:1;mem:100", &[]);
-    let begun = isolation.begin(&machine.shim("a"), &given, &mut Confinement::default());
+    let begun = isolation.set_up_cgroups(&machine.shim("a"), &given, &mut Confinement::default());
     let error = format!("{:#}", begun.expect_err("no such file"));
     assert!(error.contains(file.to_str().expect("readable")), "{error}");
     assert!(error.contains("No such file"), "{error}");

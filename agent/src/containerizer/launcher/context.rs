@@ -29,7 +29,7 @@ pub(crate) struct LaunchContext {
     pub(crate) work_dir_id: String,
     pub(crate) faults: Arc<Faults>,
     pub(crate) discovery: DiscoveryClient,
-    /// Program that provides the hidden subcommand.
+    /// The executable of shims, the processes that supervise commands.
     pub(crate) shim: ShimProgram,
     pub(crate) fork_server: ForkServer,
     pub(crate) epoch: AgentEpoch,
@@ -48,14 +48,14 @@ pub(crate) struct LaunchContext {
     pub(crate) backoff_max: Duration,
     /// Signs the tokens of executors, if they get any.
     pub(crate) token_key: Option<TokenKey>,
-    /// Whether executors that are started now must send theirs.
+    /// Whether executors that are started now must send their token.
     pub(crate) requires_tokens: bool,
     /// Runs Docker tasks, when this agent does (`--containerizers`).
     pub(crate) docker: Option<Arc<Docker>>,
     /// The size limits of a command's output.
     pub(crate) output: OutputLimits,
     pub(crate) volumes: Arc<VolumeRules>,
-    /// For tasks of other users than root.
+    /// The capabilities that tasks of other users than root may have.
     pub(crate) capabilities: AllowedCapabilities,
     /// The measured disk usage of containers.
     pub(crate) disk: Arc<DiskUsages>,

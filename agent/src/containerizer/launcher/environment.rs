@@ -11,11 +11,11 @@ pub(crate) fn common_variables(
 ) -> impl Iterator<Item = (String, String)> + '_ {
     let ip = context.address.ip().to_string();
     let defaults = [("PATH", PATH_DEFAULT.to_owned()), ("LIBPROCESS_IP", ip)];
-    named(defaults).chain(context.environment.iter().cloned())
+    owned_variables(defaults).chain(context.environment.iter().cloned())
 }
 
 /// Converts pairs of name and value to owned variables.
-pub(crate) fn named<const N: usize>(
+pub(crate) fn owned_variables<const N: usize>(
     variables: [(&str, String); N],
 ) -> impl Iterator<Item = (String, String)> {
     variables
@@ -27,11 +27,13 @@ pub(crate) fn named<const N: usize>(
 pub(crate) fn command_variables(
     command: &v1::CommandInfo,
 ) -> impl Iterator<Item = (String, String)> + '_ {
-    secret(command).chain(plain(command))
+    secret_variables(command).chain(plain_variables(command))
 }
 
 /// The variables of a `CommandInfo` whose values are secrets.
-pub(crate) fn secret(command: &v1::CommandInfo) -> impl Iterator<Item = (String, String)> + '_ {
+pub(crate) fn secret_variables(
+    command: &v1::CommandInfo,
+) -> impl Iterator<Item = (String, String)> + '_ {
     variables(command).filter_map(|variable| {
         let value = variable.secret.as_ref()?.value.as_ref()?;
         // The task's validation has checked that the value is UTF-8.
@@ -41,7 +43,9 @@ pub(crate) fn secret(command: &v1::CommandInfo) -> impl Iterator<Item = (String,
 }
 
 /// The variables of a `CommandInfo` that are no secrets.
-pub(crate) fn plain(command: &v1::CommandInfo) -> impl Iterator<Item = (String, String)> + '_ {
+pub(crate) fn plain_variables(
+    command: &v1::CommandInfo,
+) -> impl Iterator<Item = (String, String)> + '_ {
     let plain = variables(command).filter(|variable| variable.secret.is_none());
     plain.map(|variable| {
         let value = variable.value.clone().unwrap_or_default();

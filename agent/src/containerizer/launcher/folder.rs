@@ -23,12 +23,12 @@ use crate::shim::protocol::{confinement_file, exit_file, limit_file};
 #[derive(Debug, Clone)]
 pub(crate) struct ShimFolder {
     path: PathBuf,
-    marks: EnvMarkers,
+    markers: EnvMarkers,
 }
 
 impl ShimFolder {
-    pub(crate) fn new(path: PathBuf, marks: EnvMarkers) -> Self {
-        Self { path, marks }
+    pub(crate) fn new(path: PathBuf, markers: EnvMarkers) -> Self {
+        Self { path, markers }
     }
 
     /// Returns the shim folder of a task or an executor.
@@ -43,8 +43,8 @@ impl ShimFolder {
         &self.path
     }
 
-    pub(crate) fn marks(&self) -> &EnvMarkers {
-        &self.marks
+    pub(crate) fn markers(&self) -> &EnvMarkers {
+        &self.markers
     }
 
     /// Returns the confinement that other commands in the same container join.
@@ -68,14 +68,15 @@ impl ShimFolder {
     /// Whether the command runs, or ran. Docker starts a container with a delay, so it counts only once it was
     /// inspected.
     pub(super) fn has_run(&self) -> bool {
-        match self.is_docker() {
-            true => self.path.join(INSPECTED_FILE).exists(),
-            false => self.was_started(),
+        if self.is_docker() {
+            self.path.join(INSPECTED_FILE).exists()
+        } else {
+            self.was_started()
         }
     }
 
     /// Whether its shim got SIGTERM, from whomever.
-    pub(super) fn was_terminated(&self) -> bool {
+    pub(super) fn has_received_sigterm(&self) -> bool {
         self.path.join(TERMINATED_FILE).exists()
     }
 
@@ -94,14 +95,15 @@ impl ShimFolder {
 
     /// Returns how the command ended, after its shim is gone. If the shim was killed before its command, kills the
     /// remaining processes. Blocks.
-    pub(crate) fn end(&self) -> Termination {
-        if let Some(end) = self.recorded_end() {
+    pub(crate) fn collect_termination(&self) -> Termination {
+        if let Some(end) = self.recorded_termination() {
             return end;
         }
-        strays::kill_marked(&self.marks);
-        let exit = match self.was_started() {
-            true => Exit::Lost,
-            false => Exit::NotStarted,
+        strays::kill_marked(&self.markers);
+        let exit = if self.was_started() {
+            Exit::Lost
+        } else {
+            Exit::NotStarted
         };
         // The shim may have recorded an exceeded limit before it was killed.
         let limitation = limit_file::read(&self.path);
@@ -109,7 +111,7 @@ impl ShimFolder {
     }
 
     /// Returns how the command ended, if its shim recorded that.
-    pub(super) fn recorded_end(&self) -> Option<Termination> {
+    pub(super) fn recorded_termination(&self) -> Option<Termination> {
         let exit = exit_file::read(&self.path)?;
         let limitation = limit_file::read(&self.path);
         Some(Termination { exit, limitation })

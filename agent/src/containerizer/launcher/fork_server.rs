@@ -47,24 +47,24 @@ impl ForkServer {
         }
     }
 
-    /// Forks the shim that `command` would start, with `theirs` as its socket, and returns its pid and start time.
+    /// Forks the shim that `command` would start, with `child_end` as its socket, and returns its pid and start time.
     /// `command` has the shim's folder as its only argument after the subcommand. Blocks for up to the reply timeout,
     /// after which the server is killed.
     ///
     /// # Errors
     /// If no shim was forked, or no reply came. A shim that was forked anyway ends without running anything once
-    /// `ours`, the agent's end of its socket, is closed.
+    /// `agent_end`, the agent's end of its socket, is closed.
     pub(super) fn fork(
         &self,
         program: &ShimProgram,
         command: &Command,
-        (ours, theirs): (&UnixStream, UnixStream),
+        (agent_end, child_end): (&UnixStream, UnixStream),
         log: &File,
     ) -> io::Result<(u32, u64)> {
-        let server = || self.process.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock_server = || self.process.lock().unwrap_or_else(PoisonError::into_inner);
         let title = title(program, command);
         {
-            let mut server = server();
+            let mut server = lock_server();
             let running = match server
                 .take()
                 .filter(|running| has_same_layout(&running.title, &title))
@@ -72,12 +72,16 @@ impl ForkServer {
                 Some(running) => running,
                 None => ServerProcess::start(program, command)?,
             };
-            fork_request::send(&running.requests, &title, theirs.as_fd(), log.as_fd())?;
+            fork_request::send(&running.requests, &title, child_end.as_fd(), log.as_fd())?;
             *server = Some(running);
         }
-        drop(theirs);
-        // Without a reply the server is dropped, which kills it.
-        self.read_reply(ours).inspect_err(|_| *server() = None)
+        drop(child_end);
+        let reply = self.read_reply(agent_end);
+        if reply.is_err() {
+            // Dropping the server kills it.
+            *lock_server() = None;
+        }
+        reply
     }
 
     fn read_reply(&self, socket: &UnixStream) -> io::Result<(u32, u64)> {
@@ -99,16 +103,16 @@ impl ForkServer {
 
 impl ServerProcess {
     fn start(program: &ShimProgram, shim: &Command) -> io::Result<Self> {
-        let (requests, theirs) = socketpair(
+        let (requests, child_end) = socketpair(
             AddressFamily::UNIX,
             SocketType::SEQPACKET,
             SocketFlags::CLOEXEC,
             None,
         )?;
-        let command = placeholder(program, shim);
+        let command = server_command(program, shim);
         let title = title(program, &command);
         let child = tokio::process::Command::from(command)
-            .stdin(theirs)
+            .stdin(child_end)
             .stdout(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
@@ -122,7 +126,7 @@ impl ServerProcess {
 
 /// The server's command: its arguments and variables are as long as those of `shim`, but have none of the markers by
 /// which shims and tasks are found.
-fn placeholder(program: &ShimProgram, shim: &Command) -> Command {
+fn server_command(program: &ShimProgram, shim: &Command) -> Command {
     let folder_bytes = shim.get_args().last().map_or(0, OsStr::len);
     let mut command = program.command();
     command
@@ -163,9 +167,9 @@ mod tests {
 
     #[test]
     fn a_server_that_does_not_reply_times_out_with_the_name_of_the_flag() {
-        let (ours, _theirs) = UnixStream::pair().expect("sockets");
+        let (agent_end, _theirs) = UnixStream::pair().expect("sockets");
         let server = ForkServer::new(Duration::from_millis(1));
-        let error = server.read_reply(&ours).expect_err("no reply");
+        let error = server.read_reply(&agent_end).expect_err("no reply");
         assert!(
             error.to_string().contains("1ms (--fork-server-timeout)"),
             "{error}"
@@ -183,7 +187,7 @@ mod tests {
             ("MARK", "1"),
             (LOG_FORMAT, "json"),
         ]);
-        let server = placeholder(&program, &shim);
+        let server = server_command(&program, &shim);
         assert!(has_same_layout(
             &title(&program, &shim),
             &title(&program, &server)

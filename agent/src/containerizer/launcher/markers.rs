@@ -18,52 +18,52 @@ pub(crate) const WORK_DIR_ID: &str = "REGENCY_AGENT_WORK_DIR_ID";
 /// The container of a task or an executor.
 pub(crate) const CONTAINER: &str = "REGENCY_CONTAINER_ID";
 /// The full name of a nested or standalone container.
-const LAUNCHED: &str = "REGENCY_LAUNCHED_CONTAINER_ID";
+const OPERATOR_CONTAINER: &str = "REGENCY_LAUNCHED_CONTAINER_ID";
 
 /// The markers of all processes in one container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EnvMarkers {
     /// The markers of the agent and of the enclosing container.
-    outer: Vec<(&'static str, String)>,
+    inherited: Vec<(&'static str, String)>,
     /// The marker unique to this container.
-    own: (&'static str, String),
+    unique: (&'static str, String),
 }
 
 impl EnvMarkers {
     /// Returns the markers of a task or an executor.
     pub(crate) fn for_task(context: &LaunchContext, container: ContainerId) -> Self {
         Self {
-            outer: agent_markers(context),
-            own: (CONTAINER, container_name(container)),
+            inherited: agent_markers(context),
+            unique: (CONTAINER, container_name(container)),
         }
     }
 
     /// Returns the markers of a container that an operator or executor launched: `name` is its full name, `root` that
     /// of its top-level container.
     pub(crate) fn for_operator_container(context: &LaunchContext, root: &str, name: &str) -> Self {
-        let mut outer = agent_markers(context);
-        outer.push((CONTAINER, root.to_owned()));
+        let mut inherited = agent_markers(context);
+        inherited.push((CONTAINER, root.to_owned()));
         Self {
-            outer,
-            own: (LAUNCHED, name.to_owned()),
+            inherited,
+            unique: (OPERATOR_CONTAINER, name.to_owned()),
         }
     }
 
     /// All markers, as environment variables.
     pub(crate) fn variables(&self) -> impl Iterator<Item = (String, String)> {
-        let markers = self.outer.iter().chain([&self.own]);
+        let markers = self.inherited.iter().chain([&self.unique]);
         markers.map(|(name, value)| ((*name).to_owned(), value.clone()))
     }
 
     /// Name and value of the marker that is unique to this container.
-    pub(super) fn own(&self) -> (&str, &str) {
-        (self.own.0, &self.own.1)
+    pub(super) fn unique_marker(&self) -> (&str, &str) {
+        (self.unique.0, &self.unique.1)
     }
 
     /// Returns the kind of workload, for log messages.
     pub(super) fn kind(&self) -> &'static str {
-        match self.own.0 {
-            LAUNCHED => "container",
+        match self.unique.0 {
+            OPERATOR_CONTAINER => "container",
             _ => "task",
         }
     }

@@ -89,16 +89,18 @@ impl Shim {
     ) -> io::Result<RecoveredShim> {
         if process.boot != context.boot {
             // The host has rebooted. A recorded exit counts, unless the shutdown caused it.
-            let end = folder.recorded_end().filter(|_| !folder.was_terminated());
+            let end = folder
+                .recorded_termination()
+                .filter(|_| !folder.has_received_sigterm());
             return Ok(RecoveredShim::Ended(end.unwrap_or(Exit::Lost.into())));
         }
         let pidfd = PidFd::open_same(process.pid, process.start_ticks)?;
         if pidfd.is_none() {
-            let end = folder.end();
+            let end = folder.collect_termination();
             // A Docker container does not end with its shim.
             let may_still_run = end.exit == Exit::Lost && folder.is_docker();
             if !may_still_run {
-                let is_own_exit = !folder.was_terminated();
+                let is_own_exit = !folder.has_received_sigterm();
                 return Ok(RecoveredShim::Ended(if is_own_exit {
                     end
                 } else {
@@ -125,7 +127,7 @@ impl Shim {
 
     /// The name of its container.
     pub(crate) fn container(&self) -> &str {
-        let (_, name) = self.folder.marks().own();
+        let (_, name) = self.folder.markers().unique_marker();
         name
     }
 
@@ -173,9 +175,12 @@ impl Shim {
         self.exited().await;
         let folder = Arc::clone(&self.folder);
         let was_term_sent = self.process.was_term_sent.load(Ordering::Relaxed);
-        let end = move || match !was_term_sent && folder.was_terminated() {
-            true => folder.end().interrupted(),
-            false => folder.end(),
+        let end = move || {
+            if !was_term_sent && folder.has_received_sigterm() {
+                folder.collect_termination().interrupted()
+            } else {
+                folder.collect_termination()
+            }
         };
         let end = tokio::task::spawn_blocking(end).await;
         // The blocking task fails only if it panics.
@@ -188,9 +193,9 @@ impl Shim {
         {
             // A shim that cannot be watched counts as exited, or its end would never be reported. How the command
             // ended is still read from the exit file.
-            let marks = self.folder.marks();
-            let kind = marks.kind();
-            let (_, name) = marks.own();
+            let markers = self.folder.markers();
+            let kind = markers.kind();
+            let (_, name) = markers.unique_marker();
             tracing::error!(container_id = name, %error, "cannot watch {kind} process");
         }
     }

@@ -85,9 +85,9 @@ fn ended_at_once() -> io::Error {
     io::Error::other("its process ended at once")
 }
 
-/// The command that starts a shim, still without its mode and folder. `marks` are the environment variables that
+/// The command that starts a shim, still without its mode and folder. `markers` are the environment variables that
 /// identify the processes of its container.
-pub(crate) fn shim_command(context: &LaunchContext, marks: &EnvMarkers) -> Command {
+pub(crate) fn shim_command(context: &LaunchContext, markers: &EnvMarkers) -> Command {
     let mut command = context.shim.command();
     command
         .env_clear()
@@ -95,7 +95,7 @@ pub(crate) fn shim_command(context: &LaunchContext, marks: &EnvMarkers) -> Comma
         .env(SHIM_MARK, "1")
         .env(dropped_file::VARIABLE, context.paths.dropped_output())
         .env(LOG_FORMAT, regency_telemetry::log_format().to_string())
-        .envs(marks.variables());
+        .envs(markers.variables());
     command
 }
 
@@ -115,17 +115,19 @@ pub(crate) fn start<S: ShimSpec>(
         .map_err(SetupError::file("write in", path))?;
     let mut line = serde_json::to_vec(spec)?;
     line.push(b'\n');
-    let mut command = shim_command(context, folder.marks());
+    let mut command = shim_command(context, folder.markers());
     command.args(S::FLAG).arg(path);
     // Only the shims of tasks and executors, whose mode has no flag, come from the fork server.
-    let forked = S::FLAG.is_none().then(|| fork(context, &command, &log));
-    let (process, mut socket) = match forked {
-        Some(Ok(forked)) => forked,
-        Some(Err(error)) => {
-            tracing::warn!(%error, "cannot fork a shim; starting the program instead");
-            spawn(context, command, log)?
+    let (process, mut socket) = if S::FLAG.is_none() {
+        match fork(context, &command, &log) {
+            Ok(forked) => forked,
+            Err(error) => {
+                tracing::warn!(%error, "cannot fork a shim; starting the program instead");
+                spawn(context, command, log)?
+            }
         }
-        None => spawn(context, command, log)?,
+    } else {
+        spawn(context, command, log)?
     };
     let result = socket
         .write_all(&line)

@@ -86,10 +86,10 @@ pub(crate) fn kill_children_first(name: &str, value: &str) {
 }
 
 /// Kills the processes of a container whose shim is gone, and waits for their exit.
-pub(crate) fn kill_marked(marks: &EnvMarkers) {
-    let (name, value) = marks.own();
+pub(crate) fn kill_marked(markers: &EnvMarkers) {
+    let (name, value) = markers.unique_marker();
     if let Err(error) = kill_all(|_, process| process.get(name) == Some(value)) {
-        let kind = marks.kind();
+        let kind = markers.kind();
         tracing::error!(container_id = value, %error, "cannot kill leftover {kind} processes");
     }
 }

@@ -14,35 +14,35 @@ use crate::shim::protocol::termination::Termination;
 
 /// The life-cycle phase of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum ContainerPhase {
     Preparing,
     Running(ProcessRef),
     Ended(Termination),
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct ContainerEntry {
     pub(super) name: ContainerName,
     pub(super) folder: ShimFolder,
     pub(super) resources: Resources,
-    pub(super) phase: watch::Sender<Phase>,
+    pub(super) phase: watch::Sender<ContainerPhase>,
     /// Cancels its preparation.
     pub(super) cancelled: Notify,
-    state: Mutex<State>,
+    state: Mutex<ContainerState>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct ContainerState {
     pub(super) shim: Option<Shim>,
     pub(super) container_io: Option<Arc<ContainerIo>>,
     pub(super) config: Option<ContainerConfig>,
     /// Whether a kill was requested, possibly before the shim existed.
-    pub(super) killed: bool,
+    pub(super) is_kill_requested: bool,
 }
 
-impl State {
+impl ContainerState {
     /// Drops what only a running container needs: its process, its socket, and its environment with any secrets.
-    pub(super) fn release(&mut self) {
+    pub(super) fn drop_runtime_handles(&mut self) {
         self.shim = None;
         self.container_io = None;
         if let Some(config) = &mut self.config {
@@ -51,35 +51,35 @@ impl State {
     }
 }
 
-impl Entry {
+impl ContainerEntry {
     pub(super) fn new(name: ContainerName, folder: ShimFolder, resources: Resources) -> Arc<Self> {
         Arc::new(Self {
             name,
             folder,
             resources,
-            phase: watch::Sender::new(Phase::Preparing),
+            phase: watch::Sender::new(ContainerPhase::Preparing),
             cancelled: Notify::new(),
             state: Mutex::default(),
         })
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, ContainerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn phase(&self) -> Phase {
+    pub(super) fn phase(&self) -> ContainerPhase {
         self.phase.borrow().clone()
     }
 
     pub(super) fn is_ended(&self) -> bool {
-        matches!(self.phase(), Phase::Ended(_))
+        matches!(self.phase(), ContainerPhase::Ended(_))
     }
 
     /// Kills the container, or cancels its preparation.
     pub(super) fn destroy(&self) {
         let shim = {
             let mut state = self.state();
-            state.killed = true;
+            state.is_kill_requested = true;
             state.shim.clone()
         };
         self.cancelled.notify_one();

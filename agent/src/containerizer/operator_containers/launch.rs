@@ -10,7 +10,7 @@ use anyhow::Context;
 use regency_agent_core::Exit;
 use tokio::sync::oneshot;
 
-use super::entry::{Entry, Phase};
+use super::entry::{ContainerEntry, ContainerPhase};
 use super::name::ContainerName;
 use super::record::{self, ContainerConfig, Record};
 use super::request::{LaunchError, LaunchOutcome, LaunchRequest, Placement};
@@ -45,10 +45,12 @@ impl Containers {
             if let Some(entry) = table.entries.get(&request.name) {
                 let name = request.name.to_string();
                 return match entry.phase() {
-                    Phase::Ended(_) => Err(LaunchError::Ended(name)),
+                    ContainerPhase::Ended(_) => Err(LaunchError::Ended(name)),
                     // The existing container's output belongs to another caller.
                     _ if request.output.is_some() => Err(LaunchError::Exists(name)),
-                    Phase::Preparing | Phase::Running(_) => Ok(LaunchOutcome::AlreadyRunning),
+                    ContainerPhase::Preparing | ContainerPhase::Running(_) => {
+                        Ok(LaunchOutcome::AlreadyRunning)
+                    }
                 };
             }
             let running = table.entries.len() - table.ended.len();
@@ -56,13 +58,14 @@ impl Containers {
                 return Err(LaunchError::Full);
             }
             let folder = self.folder(&request.name);
-            let entry = Entry::new(request.name.clone(), folder, request.resources.clone());
+            let entry =
+                ContainerEntry::new(request.name.clone(), folder, request.resources.clone());
             table
                 .entries
                 .insert(request.name.clone(), Arc::clone(&entry));
             entry
         };
-        self.gauge();
+        self.update_running_gauge();
         // The launch continues if the caller disconnects: a half-finished launch would be worse.
         let (sender, outcome) = oneshot::channel();
         let launch = Arc::clone(self).run_launch(entry, request);
@@ -86,7 +89,7 @@ impl Containers {
     /// Prepares the container, lets its command run, and starts to watch it. A failed launch is removed from the table.
     async fn run_launch(
         self: Arc<Self>,
-        entry: Arc<Entry>,
+        entry: Arc<ContainerEntry>,
         request: LaunchRequest,
     ) -> anyhow::Result<()> {
         let io = request.io;
@@ -99,28 +102,27 @@ impl Containers {
         let PreparedShim { shim, socket } = match prepared {
             Ok(prepared_shim) => prepared_shim,
             Err(error) => {
-                self.forget(&entry);
+                self.discard_unstarted(&entry);
                 return Err(error);
             }
         };
         let is_killed = {
             let mut state = entry.state();
             state.shim = Some(shim.clone());
-            state.killed
+            state.is_kill_requested
         };
-        let socket = match is_killed {
-            true => {
-                // Without `go` nothing runs.
-                drop(socket);
-                Err(anyhow::anyhow!("it was killed before it ran"))
-            }
-            false => go(socket).await,
+        let socket = if is_killed {
+            // Without `go` nothing runs.
+            drop(socket);
+            Err(anyhow::anyhow!("it was killed before it ran"))
+        } else {
+            start_command(socket).await
         };
         match socket {
             Ok(socket) => {
                 if !matches!(io, Io::Files) {
                     let messages = switchboard::messages_max(self.limits.output_bytes);
-                    let (container_io, io_loop) = ContainerIo::begin(socket, output, messages);
+                    let (container_io, io_loop) = ContainerIo::start(socket, output, messages);
                     entry.state().container_io = Some(container_io);
                     let io_entry = Arc::clone(&entry);
                     self.spawn(async move {
@@ -129,19 +131,23 @@ impl Containers {
                         io_entry.destroy();
                     });
                 }
-                entry.phase.send_replace(Phase::Running(shim.process()));
-                let watch = Arc::clone(&self).watch(entry, shim);
+                entry
+                    .phase
+                    .send_replace(ContainerPhase::Running(shim.process()));
+                let watch = Arc::clone(&self).wait_and_record_end(entry, shim);
                 self.spawn(watch);
                 Ok(())
             }
             Err(error) => {
                 // Wait for the end of the shim, whose exit may explain the failure.
-                Arc::clone(&self).watch(Arc::clone(&entry), shim).await;
+                Arc::clone(&self)
+                    .wait_and_record_end(Arc::clone(&entry), shim)
+                    .await;
                 let exit = match entry.phase() {
-                    Phase::Ended(end) => end.exit.message(),
-                    Phase::Preparing | Phase::Running(_) => String::new(),
+                    ContainerPhase::Ended(end) => end.exit.message(),
+                    ContainerPhase::Preparing | ContainerPhase::Running(_) => String::new(),
                 };
-                self.forget(&entry);
+                self.discard_unstarted(&entry);
                 Err(error.context(exit))
             }
         }
@@ -157,7 +163,8 @@ impl Containers {
         let uris = request.command.uris.clone();
         let context = Arc::clone(&self.context);
         let owned_folder = folder.clone();
-        let creation = tokio::task::spawn_blocking(move || make(&context, &owned_folder, request));
+        let creation =
+            tokio::task::spawn_blocking(move || set_up_container(&context, &owned_folder, request));
         let (spec, config) = creation.await??;
         on_sandbox_created(&config);
         let destination = Destination {
@@ -182,20 +189,25 @@ impl Containers {
     }
 
     /// Waits for the end of a container.
-    pub(super) async fn watch(self: Arc<Self>, entry: Arc<Entry>, shim: Shim) {
+    pub(super) async fn wait_and_record_end(
+        self: Arc<Self>,
+        entry: Arc<ContainerEntry>,
+        shim: Shim,
+    ) {
         let end = shim.ended().await;
         let exit = end.exit;
         let evicted = {
             let mut table = self.table();
-            entry.phase.send_replace(Phase::Ended(end));
-            entry.state().release();
+            entry.phase.send_replace(ContainerPhase::Ended(end));
+            entry.state().drop_runtime_handles();
             let is_known = table.entries.contains_key(&entry.name);
             if is_known {
                 table.ended.push_back(entry.name.clone());
             }
-            let old = match table.ended.len() > ENDED_MAX {
-                true => table.ended.pop_front(),
-                false => None,
+            let old = if table.ended.len() > ENDED_MAX {
+                table.ended.pop_front()
+            } else {
+                None
             };
             old.and_then(|name| table.entries.remove(&name))
         };
@@ -204,19 +216,19 @@ impl Containers {
             tokio::task::spawn_blocking(move || record::remove(folder.path()));
         }
         tracing::debug!(container_id = %entry.name, ?exit, "container exited");
-        self.gauge();
+        self.update_running_gauge();
         self.remove_cgroups(&entry);
     }
 
     /// Removes the cgroups of an ended container.
-    fn remove_cgroups(&self, entry: &Entry) {
+    fn remove_cgroups(&self, entry: &ContainerEntry) {
         let context = Arc::clone(&self.context);
         let name = entry.name.to_string();
-        tokio::task::spawn_blocking(move || context.isolation.end(&name));
+        tokio::task::spawn_blocking(move || context.isolation.release_container(&name));
     }
 
     /// Drops a container that never ran.
-    fn forget(&self, entry: &Entry) {
+    fn discard_unstarted(&self, entry: &ContainerEntry) {
         {
             let mut table = self.table();
             table.entries.remove(&entry.name);
@@ -229,26 +241,26 @@ impl Containers {
             tracing::warn!(container_id = %entry.name, %error, "cannot remove container directory");
         }
         entry.phase.send_if_modified(|phase| {
-            let is_live = !matches!(phase, Phase::Ended(_));
+            let is_live = !matches!(phase, ContainerPhase::Ended(_));
             if is_live {
-                *phase = Phase::Ended(Exit::NotStarted.into());
+                *phase = ContainerPhase::Ended(Exit::NotStarted.into());
             }
             is_live
         });
-        self.gauge();
+        self.update_running_gauge();
         self.remove_cgroups(entry);
     }
 }
 
 /// Lets the command run, and waits until it does.
-async fn go(mut socket: ShimSocket) -> anyhow::Result<tokio::net::UnixStream> {
+async fn start_command(mut socket: ShimSocket) -> anyhow::Result<tokio::net::UnixStream> {
     socket.go()?;
     let running = tokio::time::timeout(START_TIMEOUT, socket.running()).await;
     running.context("its process did not start in time")?
 }
 
 /// Creates the container's sandbox and writes its record. Returns the spec to run there.
-fn make(
+fn set_up_container(
     context: &LaunchContext,
     folder: &ShimFolder,
     request: LaunchRequest,
@@ -270,7 +282,9 @@ fn make(
     };
     let (config, parent) = sandbox::make(context, &name, &command, placement)?;
     let setup = write_record(context, folder.path(), &name, &config, &io, resources_json)
-        .and_then(|()| limits::begin(context, folder.path(), &name, &resources, &mut confinement))
+        .and_then(|()| {
+            limits::set_up_cgroups(context, folder.path(), &name, &resources, &mut confinement)
+        })
         .and_then(|()| Ok(program(command).ok_or(SpecError::NoCommand)?));
     let program = match setup {
         Ok(program) => program,
@@ -281,7 +295,7 @@ fn make(
         }
     };
     let mut environment = config.environment.clone();
-    environment.extend(folder.marks().variables());
+    environment.extend(folder.markers().variables());
     let spec = ContainerSpec {
         version: Version::default(),
         program,
@@ -323,5 +337,5 @@ fn write_record(
     };
     // Files left by an earlier container with this id would be mistaken for this one's exit.
     record::remove(folder)?;
-    record::begin(folder, &record).context("cannot note the container")
+    record::create(folder, &record).context("cannot note the container")
 }

@@ -13,19 +13,20 @@ use crate::shim::protocol::confinement::Confinement;
 ///
 /// # Errors
 /// If a cgroup cannot be created or written.
-pub(super) fn begin(
+pub(super) fn set_up_cgroups(
     context: &LaunchContext,
     folder: &Path,
     name: &ContainerName,
     resources: &Resources,
     confinement: &mut Confinement,
 ) -> anyhow::Result<()> {
-    match name.is_nested() {
-        true => Ok(()),
-        false => {
-            let grant = grant(name, resources);
-            context.isolation.begin(folder, &grant, confinement)
-        }
+    if name.is_nested() {
+        Ok(())
+    } else {
+        let grant = grant(name, resources);
+        context
+            .isolation
+            .set_up_cgroups(folder, &grant, confinement)
     }
 }
 
@@ -45,7 +46,7 @@ fn grant(name: &ContainerName, resources: &Resources) -> Grant {
     Grant {
         cgroup_name: CgroupName::top_level(name.root().to_owned()),
         resource_limits: ResourceLimits::for_standalone(resources),
-        own_limits: false,
+        has_own_limits: false,
         role: None,
     }
 }

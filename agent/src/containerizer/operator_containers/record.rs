@@ -69,9 +69,10 @@ pub(crate) struct ContainerConfig {
 impl ContainerConfig {
     /// The working directory.
     pub(crate) fn directory(&self) -> PathBuf {
-        match self.within == Path::new(".") {
-            true => self.base.clone(),
-            false => self.base.join(&self.within),
+        if self.within == Path::new(".") {
+            self.base.clone()
+        } else {
+            self.base.join(&self.within)
         }
     }
 }
@@ -84,7 +85,7 @@ pub(crate) struct RecoveredRecord {
 }
 
 /// Makes the folder of a container, with its configuration.
-pub(crate) fn begin(folder: &Path, record: &Record) -> io::Result<()> {
+pub(crate) fn create(folder: &Path, record: &Record) -> io::Result<()> {
     std::fs::create_dir_all(folder)?;
     let json = serde_json::to_vec(record)?;
     files::write_durably(&folder.join(RECORD_FILE), &json)
@@ -186,7 +187,7 @@ mod tests {
         let inner = name("inner", Some(outer.to_wire()));
         let orphan = name("x", Some(name("task", None).to_wire()));
         for one in [&inner, &outer, &orphan] {
-            begin(&one.folder(folder.path()), &record(one)).expect("written");
+            create(&one.folder(folder.path()), &record(one)).expect("written");
         }
         let process = ProcessRef {
             pid: 1,

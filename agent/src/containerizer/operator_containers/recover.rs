@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use regency_wire::v1;
 
-use super::entry::{Entry, Phase};
+use super::entry::{ContainerEntry, ContainerPhase};
 use super::table::{Containers, Limits};
 use super::{limits, record};
 use crate::containerizer::fetch::Fetcher;
@@ -29,14 +29,17 @@ impl Containers {
         if let Err(error) = std::fs::create_dir_all(&root) {
             tracing::warn!(folder = %root.display(), %error, "cannot create the directory of launched containers");
         }
-        let mut n_alive = 0;
+        let mut n_alive: usize = 0;
         for recovery in record::find(&root) {
-            n_alive += usize::from(containers.take_over(recovery)?);
+            let is_alive = containers.take_over(recovery)?;
+            if is_alive {
+                n_alive += 1;
+            }
         }
         if n_alive > 0 {
             tracing::info!(n_alive, "recovered running containers");
         }
-        containers.gauge();
+        containers.update_running_gauge();
         Ok(containers)
     }
 
@@ -56,8 +59,8 @@ impl Containers {
             _ => {
                 // A tied container exits automatically with the agent; this makes sure of it, and waits for its process
                 // to record the exit.
-                strays::kill_marked(folder.marks());
-                RecoveredShim::Ended(folder.end())
+                strays::kill_marked(folder.markers());
+                RecoveredShim::Ended(folder.collect_termination())
             }
         };
         let resources = serde_json::from_str::<Vec<v1::Resource>>(&record.resources);
@@ -68,9 +71,11 @@ impl Containers {
         let resources = resources.unwrap_or_default();
         limits::adopt(&self.context, folder.path(), &record.name, &resources);
         if let RecoveredShim::Ended(_) = recovery {
-            self.context.isolation.end(&record.name.to_string());
+            self.context
+                .isolation
+                .release_container(&record.name.to_string());
         }
-        let entry = Entry::new(record.name, folder, resources);
+        let entry = ContainerEntry::new(record.name, folder, resources);
         entry.state().config = Some(record.config);
         let mut table = self.table();
         table.entries.insert(entry.name.clone(), Arc::clone(&entry));
@@ -78,12 +83,14 @@ impl Containers {
             RecoveredShim::Alive(shim) => {
                 drop(table);
                 entry.state().shim = Some(shim.clone());
-                entry.phase.send_replace(Phase::Running(shim.process()));
-                self.spawn(Arc::clone(self).watch(entry, shim));
+                entry
+                    .phase
+                    .send_replace(ContainerPhase::Running(shim.process()));
+                self.spawn(Arc::clone(self).wait_and_record_end(entry, shim));
                 Ok(true)
             }
             RecoveredShim::Ended(end) => {
-                entry.phase.send_replace(Phase::Ended(end));
+                entry.phase.send_replace(ContainerPhase::Ended(end));
                 table.ended.push_back(entry.name.clone());
                 Ok(false)
             }

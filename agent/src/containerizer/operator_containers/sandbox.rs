@@ -17,7 +17,9 @@ use super::request::Placement;
 use crate::containerizer::gpus::GPU_VARIABLES;
 use crate::containerizer::launcher::LaunchContext;
 use crate::containerizer::launcher::command::{SpecError, owner};
-use crate::containerizer::launcher::environment::{command_variables, common_variables, named};
+use crate::containerizer::launcher::environment::{
+    command_variables, common_variables, owned_variables,
+};
 use crate::os::files;
 use crate::store::sandbox;
 
@@ -36,10 +38,10 @@ pub(super) fn make(
 ) -> anyhow::Result<(ContainerConfig, Option<ProcessRef>)> {
     match placement {
         Placement::Standalone => {
-            let owner = owner_within(context, command, None)?;
+            let owner = requested_or_parent_owner(context, command, None)?;
             let root = context.paths.standalone();
             files::create_passable(context.paths.root(), &root)?;
-            let config = config(
+            let config = own_sandbox_config(
                 context,
                 name,
                 command,
@@ -52,15 +54,16 @@ pub(super) fn make(
             Ok((config, None))
         }
         Placement::Within(parent) => {
-            let owner = owner_within(context, command, parent.config.owner)?;
+            let owner = requested_or_parent_owner(context, command, parent.config.owner)?;
             let base = parent.config.base;
-            let within = match parent.config.within == Path::new(".") {
-                true => Path::new(NESTED).join(name.own()),
-                false => parent.config.within.join(NESTED).join(name.own()),
+            let within = if parent.config.within == Path::new(".") {
+                Path::new(NESTED).join(name.own())
+            } else {
+                parent.config.within.join(NESTED).join(name.own())
             };
             sandbox::make(&base, &within, owner, context.volumes.mode)
                 .with_context(|| format!("cannot make the sandbox {}", within.display()))?;
-            let mut config = config(context, name, command, owner, base, within);
+            let mut config = own_sandbox_config(context, name, command, owner, base, within);
             if context.gpus.is_some() {
                 // The parent's GPU variables come first, so that the command can override them with fewer devices.
                 let mut inherited = parent.config.environment;
@@ -70,7 +73,7 @@ pub(super) fn make(
             Ok((config, Some(parent.process)))
         }
         Placement::Beside(parent) => {
-            let owner = owner_within(context, command, parent.config.owner)?;
+            let owner = requested_or_parent_owner(context, command, parent.config.owner)?;
             let mut config = parent.config;
             config.owner = owner;
             config.own = false;
@@ -98,7 +101,7 @@ pub(super) fn remove(config: &ContainerConfig) -> io::Result<()> {
 }
 
 /// Returns the configuration of a container with its own directory.
-fn config(
+fn own_sandbox_config(
     context: &LaunchContext,
     name: &ContainerName,
     command: &v1::CommandInfo,
@@ -119,7 +122,7 @@ fn config(
 
 /// Returns the user of a container that an operator or executor launched: the user that its command names, or else that
 /// of the parent container.
-fn owner_within(
+fn requested_or_parent_owner(
     context: &LaunchContext,
     command: &v1::CommandInfo,
     parent_owner: Option<(u32, u32)>,
@@ -138,7 +141,7 @@ fn environment(
     command: &v1::CommandInfo,
 ) -> Vec<(String, String)> {
     let sandbox = sandbox.to_string_lossy().into_owned();
-    let mesos_variables = named([
+    let mesos_variables = owned_variables([
         ("MESOS_CONTAINER_IP", context.address.ip().to_string()),
         ("MESOS_CONTAINER_ID", name.to_owned()),
         ("MESOS_SANDBOX", sandbox.clone()),

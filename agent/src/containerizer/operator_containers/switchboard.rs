@@ -24,7 +24,7 @@ pub(crate) type Output = mpsc::Receiver<ProcessIo>;
 pub(crate) struct ContainerIo {
     writer: tokio::sync::Mutex<OwnedWriteHalf>,
     /// One permit while the command may be given more input. It is closed when the output ends.
-    room: Semaphore,
+    input_credit: Semaphore,
     /// One permit: only one connection has the input.
     input: Arc<Semaphore>,
     listeners: Mutex<Vec<mpsc::Sender<ProcessIo>>>,
@@ -36,7 +36,7 @@ pub(crate) struct ContainerIo {
 #[derive(Debug)]
 pub(crate) struct Input {
     container_io: Arc<ContainerIo>,
-    _only: OwnedSemaphorePermit,
+    _exclusive: OwnedSemaphorePermit,
 }
 
 /// The container ended.
@@ -50,41 +50,41 @@ pub(crate) fn messages_max(bytes: u64) -> usize {
 }
 
 impl ContainerIo {
-    /// Returns the switchboard, and a future that reads the shim's frames until the shim ends. `first` is the
-    /// connection of a session.
-    pub(crate) fn begin(
+    /// Returns the switchboard, and a future that reads the shim's frames until the shim ends. Only a session
+    /// has a `session_client`.
+    pub(crate) fn start(
         socket: tokio::net::UnixStream,
-        first: Option<mpsc::Sender<ProcessIo>>,
+        session_client: Option<mpsc::Sender<ProcessIo>>,
         messages_max: usize,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + use<>) {
         let (reader, writer) = socket.into_split();
         let container_io = Arc::new(Self {
             writer: tokio::sync::Mutex::new(writer),
-            room: Semaphore::new(1),
+            input_credit: Semaphore::new(1),
             input: Arc::new(Semaphore::new(1)),
             listeners: Mutex::new(Vec::new()),
             messages_max: messages_max.max(1),
         });
-        let listening = Arc::clone(&container_io).listen(reader, first);
+        let listening = Arc::clone(&container_io).listen(reader, session_client);
         (container_io, listening)
     }
 
     async fn listen(
         self: Arc<Self>,
         mut reader: OwnedReadHalf,
-        first: Option<mpsc::Sender<ProcessIo>>,
+        session_client: Option<mpsc::Sender<ProcessIo>>,
     ) {
         loop {
-            let gone = async {
-                match &first {
-                    Some(first) => first.closed().await,
+            let client_disconnected = async {
+                match &session_client {
+                    Some(session_client) => session_client.closed().await,
                     None => std::future::pending().await,
                 }
             };
             let read = tokio::select! {
                 read = frame::read(&mut reader) => read,
                 // The client of the session has disconnected.
-                () = gone => break,
+                () = client_disconnected => break,
             };
             let frame = match read {
                 Ok(Some(frame)) => frame,
@@ -98,21 +98,21 @@ impl ContainerIo {
             let message = match frame.kind {
                 // The shim is ready for more input.
                 FrameKind::Taken => {
-                    self.room.add_permits(1);
+                    self.input_credit.add_permits(1);
                     continue;
                 }
-                FrameKind::Stdout => data(process_io::data::Type::Stdout, frame.data),
-                FrameKind::Stderr => data(process_io::data::Type::Stderr, frame.data),
+                FrameKind::Stdout => data_message(process_io::data::Type::Stdout, frame.data),
+                FrameKind::Stderr => data_message(process_io::data::Type::Stderr, frame.data),
                 // Only the agent sends these, so they are invalid from a shim.
                 FrameKind::Stdin | FrameKind::Size => break,
             };
             self.broadcast(&message);
-            if let Some(first) = &first {
+            if let Some(session_client) = &session_client {
                 // If the client has disconnected, the next round notices that.
-                let _ = first.send(message).await;
+                let _ = session_client.send(message).await;
             }
         }
-        self.room.close();
+        self.input_credit.close();
         self.listeners().clear();
     }
 
@@ -141,7 +141,7 @@ impl ContainerIo {
     pub(crate) fn attach_output(&self) -> Result<Output, ContainerEnded> {
         let (sender, output) = mpsc::channel(self.messages_max);
         let mut listeners = self.listeners();
-        if self.room.is_closed() {
+        if self.input_credit.is_closed() {
             return Err(ContainerEnded);
         }
         listeners.push(sender);
@@ -150,11 +150,11 @@ impl ContainerIo {
 
     /// Takes exclusive hold of the input; `None` while another client holds it.
     pub(crate) fn attach_input(self: &Arc<Self>) -> Option<Input> {
-        let only = Arc::clone(&self.input).try_acquire_owned().ok()?;
+        let permit = Arc::clone(&self.input).try_acquire_owned().ok()?;
         let container_io = Arc::clone(self);
         Some(Input {
             container_io,
-            _only: only,
+            _exclusive: permit,
         })
     }
 }
@@ -175,14 +175,14 @@ impl Input {
     }
 
     async fn send(&self, bytes: &[u8]) -> Result<(), ContainerEnded> {
-        let room = self
+        let input_credit = self
             .container_io
-            .room
+            .input_credit
             .acquire()
             .await
             .map_err(|_| ContainerEnded)?;
         // The permit is returned when the shim sends `Taken`.
-        room.forget();
+        input_credit.forget();
         self.send_frame(StdioFrame::new(FrameKind::Stdin, bytes.to_vec()))
             .await
     }
@@ -205,7 +205,7 @@ impl Input {
     }
 }
 
-fn data(kind: process_io::data::Type, data: Vec<u8>) -> ProcessIo {
+fn data_message(kind: process_io::data::Type, data: Vec<u8>) -> ProcessIo {
     ProcessIo {
         r#type: Some(process_io::Type::Data as i32),
         data: Some(process_io::Data {
@@ -222,7 +222,7 @@ mod tests {
 
     async fn pair() -> (Arc<ContainerIo>, tokio::net::UnixStream) {
         let (ours, theirs) = tokio::net::UnixStream::pair().expect("a socket");
-        let (container_io, listening) = ContainerIo::begin(ours, None, 2);
+        let (container_io, listening) = ContainerIo::start(ours, None, 2);
         regency_runtime::spawn(listening);
         (container_io, theirs)
     }

@@ -11,7 +11,7 @@ use regency_resources::Resources;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use super::entry::{Entry, Phase};
+use super::entry::{ContainerEntry, ContainerPhase};
 use super::name::ContainerName;
 use super::request::ParentContainer;
 use super::switchboard::{self, ContainerIo};
@@ -63,8 +63,8 @@ pub(crate) struct ContainerInfo {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Table {
-    pub(super) entries: BTreeMap<ContainerName, Arc<Entry>>,
+pub(super) struct ContainerTable {
+    pub(super) entries: BTreeMap<ContainerName, Arc<ContainerEntry>>,
     /// The names of ended containers, oldest first.
     pub(super) ended: VecDeque<ContainerName>,
 }
@@ -76,7 +76,7 @@ pub(crate) struct Containers {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) limits: Limits,
     attachments: Arc<Semaphore>,
-    table: Mutex<Table>,
+    table: Mutex<ContainerTable>,
     /// All background tasks, which run until [`ContainersGuard`] ends.
     tasks: Mutex<JoinSet<()>>,
 }
@@ -89,7 +89,7 @@ pub(crate) struct ContainersGuard(pub(crate) Arc<Containers>);
 impl Drop for ContainersGuard {
     fn drop(&mut self) {
         self.0.tasks().abort_all();
-        let entries: Vec<Arc<Entry>> = self.0.table().entries.values().cloned().collect();
+        let entries: Vec<Arc<ContainerEntry>> = self.0.table().entries.values().cloned().collect();
         for entry in entries {
             let state = entry.state();
             // A container is tied to the agent if its input and output go through it.
@@ -142,12 +142,12 @@ impl Containers {
     /// Returns the folder of a container's shim, with the markers that identify its processes.
     pub(super) fn folder(&self, name: &ContainerName) -> ShimFolder {
         let path = name.folder(&self.context.paths.launched());
-        let marks =
+        let markers =
             EnvMarkers::for_operator_container(&self.context, name.root(), &name.to_string());
-        ShimFolder::new(path, marks)
+        ShimFolder::new(path, markers)
     }
 
-    pub(super) fn table(&self) -> MutexGuard<'_, Table> {
+    pub(super) fn table(&self) -> MutexGuard<'_, ContainerTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -163,16 +163,17 @@ impl Containers {
         tasks.spawn(work);
     }
 
-    fn find(&self, name: &ContainerName) -> Result<Arc<Entry>, ContainerError> {
+    fn find(&self, name: &ContainerName) -> Result<Arc<ContainerEntry>, ContainerError> {
         let entry = self.table().entries.get(name).cloned();
         entry.ok_or_else(|| ContainerError::Unknown(name.to_string()))
     }
 
-    fn find_running(&self, name: &ContainerName) -> Result<Arc<Entry>, ContainerError> {
+    fn find_running(&self, name: &ContainerName) -> Result<Arc<ContainerEntry>, ContainerError> {
         let entry = self.find(name)?;
-        match entry.is_ended() {
-            true => Err(ContainerError::Unknown(name.to_string())),
-            false => Ok(entry),
+        if entry.is_ended() {
+            Err(ContainerError::Unknown(name.to_string()))
+        } else {
+            Ok(entry)
         }
     }
 
@@ -185,10 +186,10 @@ impl Containers {
         let mut phase = entry.phase.subscribe();
         // The channel cannot close, since `entry` owns the sender.
         let ended = phase
-            .wait_for(|phase| matches!(phase, Phase::Ended(_)))
+            .wait_for(|phase| matches!(phase, ContainerPhase::Ended(_)))
             .await;
         match ended.as_deref() {
-            Ok(Phase::Ended(end)) => Ok(end.clone()),
+            Ok(ContainerPhase::Ended(end)) => Ok(end.clone()),
             _ => Err(ContainerError::Unknown(name.to_string())),
         }
     }
@@ -201,7 +202,7 @@ impl Containers {
         let os_signal = rustix::process::Signal::from_named_raw(signal);
         let os_signal = os_signal.ok_or(ContainerError::NoSignal(signal))?;
         let entry = self.find_running(name)?;
-        if entry.phase() == Phase::Preparing {
+        if entry.phase() == ContainerPhase::Preparing {
             // Any signal cancels the preparation.
             entry.destroy();
             return Ok(());
@@ -302,7 +303,7 @@ impl Containers {
     /// A running container that others may be launched in.
     pub(crate) fn parent_container(&self, name: &ContainerName) -> Option<ParentContainer> {
         let entry = self.find_running(name).ok()?;
-        let Phase::Running(process) = entry.phase() else {
+        let ContainerPhase::Running(process) = entry.phase() else {
             return None;
         };
         let config = entry.state().config.clone()?;
@@ -338,8 +339,8 @@ impl Containers {
             .map(|entry| ContainerInfo {
                 name: entry.name.clone(),
                 process: match entry.phase() {
-                    Phase::Running(process) => Some(process),
-                    Phase::Preparing | Phase::Ended(_) => None,
+                    ContainerPhase::Running(process) => Some(process),
+                    ContainerPhase::Preparing | ContainerPhase::Ended(_) => None,
                 },
                 resources: entry.resources.clone(),
             })
@@ -350,7 +351,7 @@ impl Containers {
         switchboard::messages_max(self.limits.output_bytes).max(1)
     }
 
-    pub(super) fn gauge(&self) {
+    pub(super) fn update_running_gauge(&self) {
         let table = self.table();
         let running = table.entries.len() - table.ended.len();
         ::metrics::gauge!(metrics::LAUNCHED_CONTAINERS).set(running as f64);

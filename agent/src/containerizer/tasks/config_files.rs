@@ -13,7 +13,7 @@ use regency_wire::abilities::has_image;
 use regency_wire::config_files::{self, PathError, SANDBOX_VARIABLE, Token};
 use regency_wire::v1;
 
-use crate::containerizer::launcher::environment::{command_variables, secret};
+use crate::containerizer::launcher::environment::{command_variables, secret_variables};
 
 /// The size limit of an expanded file. It is needed because a short text can repeat a long variable.
 const EXPANDED_BYTES_MAX: usize = 2 << 20;
@@ -48,7 +48,7 @@ impl ConfigFiles {
         let secrets: BTreeSet<_> = task
             .command
             .iter()
-            .flat_map(secret)
+            .flat_map(secret_variables)
             .map(|(name, _)| name)
             .collect();
         let mut files = Vec::new();

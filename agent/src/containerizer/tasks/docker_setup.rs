@@ -1,7 +1,7 @@
 //! Launch setup for tasks and executors that run in Docker, and the `docker exec` command of their checks.
 //!
-//! A *part* is one process of a task: its own command, an init step or a sidecar. A *grant* is the resources and cgroup
-//! that a container gets. A container of type MESOS with an image is translated, and also runs in Docker.
+//! A *grant* is the resources and cgroup that a container gets. A container of type MESOS with an image is translated,
+//! and also runs in Docker.
 
 use std::path::{Path, PathBuf};
 
@@ -10,18 +10,18 @@ use regency_agent_core::{ContainerId, Executor, InstanceId, Launch};
 use regency_types::AgentId;
 use regency_wire::{resources, upstreams, v1};
 
-use super::part::Part;
-use super::sandbox::{self, SandboxPlan};
+use super::part::TaskProcess;
+use super::sandbox::{self, SandboxLink, SandboxPlan};
 use super::spec::{Runnable, TaskSetup, confinement, owner_for};
 use super::{environment, grants, output_file};
 use crate::containerizer::docker::arguments::{
-    self, ContainerSettings, MesosImage, Variables, is_docker,
+    self, ContainerSettings, EnvOptions, MesosImage, is_docker,
 };
 use crate::containerizer::docker::{self, Docker, DockerLaunch, PullPolicy};
 use crate::containerizer::isolation::Grant;
 use crate::containerizer::launcher::LaunchContext;
 use crate::containerizer::launcher::command::SpecError;
-use crate::containerizer::launcher::environment::{plain, secret};
+use crate::containerizer::launcher::environment::{plain_variables, secret_variables};
 use crate::containerizer::volumes::{Source, VolumeConsumer, VolumePlan};
 use crate::shim::protocol::confinement::Confinement;
 use crate::shim::protocol::spec::{CommandSpec, Program};
@@ -32,8 +32,7 @@ use crate::store::work_dir::container_name;
 struct Workload {
     container: ContainerId,
     sandbox: PathBuf,
-    /// The path and the target of the symbolic link to the sandbox.
-    link: (PathBuf, PathBuf),
+    link: SandboxLink,
     consumer: VolumeConsumer,
     grant: Grant,
     variables: Vec<(String, String)>,
@@ -51,22 +50,22 @@ fn docker_of(context: &LaunchContext) -> Result<&Docker, SpecError> {
 pub(super) fn task_setup(
     context: &LaunchContext,
     agent_id: &AgentId,
-    part: &Part,
+    task_process: &TaskProcess,
     framework_info: &[u8],
 ) -> Result<TaskSetup, SpecError> {
-    let launch = &part.launch;
-    let task = part.task.clone();
+    let launch = &task_process.launch;
+    let task = task_process.task.clone();
     let framework = v1::FrameworkInfo::decode(framework_info).map_err(SpecError::Unreadable)?;
-    let sandbox = part.sandbox.clone();
+    let sandbox = task_process.sandbox.clone();
     let workload = Workload {
         container: launch.container,
-        link: sandbox::link_of(launch, &sandbox),
+        link: sandbox::task_link(launch, &sandbox),
         sandbox,
         consumer: VolumeConsumer::for_task(task.container.as_ref(), launch.parent.is_some()),
         grant: grants::for_task(launch, &task)?,
         variables: environment::for_docker_task(context, agent_id, launch, &framework, &task),
         secrets: Vec::new(),
-        output_directory: part.output_directory.clone(),
+        output_directory: task_process.output_directory.clone(),
         output_variable: output_file::variable(&task, Path::new(arguments::SANDBOX))?,
     };
     setup(context, workload, &framework, task)
@@ -84,7 +83,7 @@ pub(super) fn executor_setup(
     let sandbox = context.paths.sandbox(agent_id, id, executor.container);
     let workload = Workload {
         container: executor.container,
-        link: sandbox::latest(&sandbox),
+        link: sandbox::latest_link(&sandbox),
         sandbox,
         consumer: VolumeConsumer::Docker,
         output_directory: None,
@@ -137,15 +136,16 @@ fn setup(
     let persistent = volumes.volumes.iter();
     let persistent = persistent.filter(|volume| matches!(volume.source, Source::Persistent(_)));
     // An executor's container also needs room for the tasks that it has been given so far.
-    let task_limits = context.isolation.granted(&grant.cgroup_name.outer);
+    let task_limits = context.isolation.total_limits(&grant.cgroup_name.outer);
     let mut labels = docker::labels(context, container_name(container));
-    // Marathon's `TaskBuilder` sets it, and log shippers filter by it.
-    let task_id = Some(task.task_id.value.clone()).filter(|it| !it.is_empty());
-    labels.extend(task_id.map(|it| ("MESOS_TASK_ID", it)));
+    // Marathon's `TaskBuilder` sets this label, and log shippers filter by it.
+    if !task.task_id.value.is_empty() {
+        labels.push(("MESOS_TASK_ID", task.task_id.value.clone()));
+    }
     let creates_output_file = workload.output_variable.is_some();
     let settings = ContainerSettings {
         overrides: Vec::from_iter(workload.output_variable),
-        name: docker::name(container),
+        name: docker::docker_name(container),
         sandbox: sandbox.clone(),
         is_in_group: consumer == VolumeConsumer::DockerInGroup,
         variables: workload.variables,
@@ -162,9 +162,10 @@ fn setup(
     let upstreams = upstreams::from_task(&task).map_err(SpecError::Upstreams)?;
     let info = task.container.and_then(|it| it.docker).unwrap_or_default();
     let docker_launch = DockerLaunch {
-        pull: arguments.pull.unwrap_or(match info.force_pull_image() {
-            true => PullPolicy::Always,
-            false => PullPolicy::Missing,
+        pull: arguments.pull.unwrap_or(if info.force_pull_image() {
+            PullPolicy::Always
+        } else {
+            PullPolicy::Missing
         }),
         image: info.image,
         mesos_image,
@@ -183,7 +184,7 @@ fn setup(
         volumes,
     };
     Ok(TaskSetup {
-        work: Runnable::Docker(Box::new(docker_launch), grant),
+        runnable: Runnable::Docker(Box::new(docker_launch), grant),
         plan,
         creates_output_file,
         upstreams,
@@ -208,16 +209,16 @@ pub(super) fn check_spec(
         format!("--host=unix://{}", client.socket.display()),
         "exec".to_owned(),
     ];
-    let mut variables = Variables::default();
+    let mut variables = EnvOptions::default();
     let is_secret = true;
-    secret(check).for_each(|(name, value)| variables.add(name, value, is_secret));
+    secret_variables(check).for_each(|(name, value)| variables.add(name, value, is_secret));
     let is_secret = false;
-    plain(check).for_each(|(name, value)| variables.add(name, value, is_secret));
+    plain_variables(check).for_each(|(name, value)| variables.add(name, value, is_secret));
     variables.add(docker::checks::MARK.to_owned(), mark.to_owned(), is_secret);
     let file = context.paths.shim(launch.container).join(mark);
     argv.extend(variables.secrets.write(&file)?);
     argv.extend(variables.options);
-    argv.push(docker::name(launch.container));
+    argv.push(docker::docker_name(launch.container));
     let (entrypoint, words) = arguments::command_line(check).map_err(SpecError::Docker)?;
     argv.extend(entrypoint.map(str::to_owned));
     argv.extend(words);

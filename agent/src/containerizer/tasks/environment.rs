@@ -36,7 +36,9 @@ use regency_types::AgentId;
 use regency_wire::v1;
 
 use crate::containerizer::docker::arguments::{SANDBOX, is_docker};
-use crate::containerizer::launcher::environment::{command_variables, common_variables, named};
+use crate::containerizer::launcher::environment::{
+    command_variables, common_variables, owned_variables,
+};
 use crate::containerizer::launcher::{EnvMarkers, LaunchContext};
 use crate::security::tokens::{self, Claims};
 use crate::state::model;
@@ -51,7 +53,7 @@ fn container_variables(
     sandbox: &Path,
 ) -> impl Iterator<Item = (String, String)> {
     let sandbox = sandbox.to_string_lossy().into_owned();
-    named([
+    owned_variables([
         ("MESOS_FRAMEWORK_ID", executor.key.framework.to_string()),
         ("MESOS_EXECUTOR_ID", executor.key.task.to_string()),
         ("MESOS_AGENT_ID", agent_id.to_string()),
@@ -68,20 +70,23 @@ fn executor_api_variables(
     context: &LaunchContext,
     shutdown_grace: Duration,
 ) -> impl Iterator<Item = (String, String)> {
-    named([
+    owned_variables([
         ("LIBPROCESS_PORT", "0".to_owned()),
         ("MESOS_SLAVE_PID", format!("slave(1)@{}", context.address)),
         // The agent always checkpoints, whatever the framework requested.
         ("MESOS_CHECKPOINT", "1".to_owned()),
         ("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned()),
-        ("MESOS_RECOVERY_TIMEOUT", duration(context.recovery_timeout)),
+        (
+            "MESOS_RECOVERY_TIMEOUT",
+            mesos_duration_text(context.recovery_timeout),
+        ),
         (
             "MESOS_SUBSCRIPTION_BACKOFF_MAX",
-            duration(context.backoff_max),
+            mesos_duration_text(context.backoff_max),
         ),
         (
             "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
-            duration(shutdown_grace),
+            mesos_duration_text(shutdown_grace),
         ),
     ])
 }
@@ -123,7 +128,7 @@ fn gpu_variables(
 }
 
 /// A duration as Mesos writes it, in the largest unit that needs no fraction.
-fn duration(span: Duration) -> String {
+fn mesos_duration_text(span: Duration) -> String {
     const UNITS: [(u128, &str); 6] = [
         (7 * 24 * 3_600_000, "weeks"),
         (24 * 3_600_000, "days"),
@@ -156,7 +161,7 @@ pub(super) fn for_command(
         .executor
         .is_none()
         .then(|| executor_api_variables(context, executor_grace(context, task)));
-    let task_variables = named([
+    let task_variables = owned_variables([
         ("MESOS_TASK_ID", launch.id.key.task.to_string()),
         ("MESOS_CONTAINER_IP", context.address.ip().to_string()),
     ]);
@@ -167,7 +172,7 @@ pub(super) fn for_command(
         .chain(task_variables)
         .chain(api.into_iter().flatten())
         .chain(task.command.iter().flat_map(command_variables))
-        .chain(role(&task.resources, framework))
+        .chain(role_variable(&task.resources, framework))
         .chain(gpu_variables(context, container))
         .chain(EnvMarkers::for_task(context, container).variables())
         .collect()
@@ -195,8 +200,11 @@ pub(super) fn for_docker_task(
             launch.container,
             sandbox,
         ))
-        .chain(named([("MESOS_TASK_ID", launch.id.key.task.to_string())]))
-        .chain(role(&task.resources, framework))
+        .chain(owned_variables([(
+            "MESOS_TASK_ID",
+            launch.id.key.task.to_string(),
+        )]))
+        .chain(role_variable(&task.resources, framework))
         .collect()
 }
 
@@ -246,7 +254,10 @@ fn executor_grace(context: &LaunchContext, task: &v1::TaskInfo) -> Duration {
 }
 
 /// For which role a task was launched.
-fn role(resources: &[v1::Resource], framework: &v1::FrameworkInfo) -> Option<(String, String)> {
+fn role_variable(
+    resources: &[v1::Resource],
+    framework: &v1::FrameworkInfo,
+) -> Option<(String, String)> {
     let allocation_role = model::role(resources).map(str::to_owned);
     let role = allocation_role.or_else(|| framework.roles.first().cloned())?;
     Some(("MESOS_ALLOCATION_ROLE".to_owned(), role))
@@ -266,7 +277,7 @@ mod tests {
             (1_500, "1500ms"),
             (0, "0ns"),
         ] {
-            assert_eq!(duration(Duration::from_millis(ms)), text);
+            assert_eq!(mesos_duration_text(Duration::from_millis(ms)), text);
         }
     }
 }

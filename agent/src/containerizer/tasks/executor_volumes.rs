@@ -1,7 +1,7 @@
 //! Persistent volumes of the tasks of custom executors, which appear in the executor's sandbox (Mesos,
 //! `PosixFilesystemIsolatorProcess::update`).
 
-use anyhow::{Context, ensure};
+use anyhow::{bail, ensure};
 use prost::Message;
 use regency_agent_core::{DurableState, Executor, Launch, TaskPhase};
 use regency_wire::abilities::has_image;
@@ -14,7 +14,7 @@ use crate::containerizer::launcher::{LaunchContext, ShimFolder};
 use crate::containerizer::volumes::{VolumeConsumer, VolumePlan};
 
 /// Makes the volumes of a task available to its executor. Returns those that Docker must mount when it creates the
-/// executor's container, which is possible only while that `is_new`.
+/// executor's container, which is possible only if `is_executor_new`.
 ///
 /// # Errors
 /// When the task would run without one of its volumes.
@@ -23,9 +23,9 @@ pub(super) fn provide(
     durable: &DurableState,
     executor: &Executor,
     launch: &Launch,
-    is_new: bool,
+    is_executor_new: bool,
 ) -> anyhow::Result<Vec<v1::Resource>> {
-    let (of_task, plan) = volumes(context, launch)?;
+    let (volume_resources, plan) = plan_task_volumes(context, launch)?;
     if plan.volumes.is_empty() {
         return Ok(Vec::new());
     }
@@ -34,15 +34,20 @@ pub(super) fn provide(
     if info.container.as_deref().is_some_and(has_image) {
         let folder = ShimFolder::for_task(context, executor.container);
         ensure!(
-            is_new || docker::has_mounted(folder.path(), &plan.volumes),
+            is_executor_new || docker::has_mounted(folder.path(), &plan.volumes),
             "Docker cannot add a persistent volume to the running container of the executor; launch the task with a new \
              executor"
         );
-        return Ok(if is_new { of_task } else { Vec::new() });
+        return Ok(if is_executor_new {
+            volume_resources
+        } else {
+            Vec::new()
+        });
     }
     // An executor without an image gets the volumes as links in its sandbox.
-    let ids = durable.agent_id.as_ref().zip(launch.executor.as_ref());
-    let (agent_id, id) = ids.context("the task has no executor")?;
+    let (Some(agent_id), Some(id)) = (&durable.agent_id, &launch.executor) else {
+        bail!("the task has no executor");
+    };
     let framework = durable.frameworks.get(&id.key.framework);
     let framework = v1::FrameworkInfo::decode(framework.cloned().unwrap_or_default())?;
     let user = info.command.as_ref().and_then(|it| it.user.as_deref());
@@ -51,7 +56,7 @@ pub(super) fn provide(
     // The executor may not be prepared yet; its sandbox is then created here, without volumes.
     if !path.exists() {
         let empty = SandboxPlan {
-            link: sandbox::latest(&path),
+            link: sandbox::latest_link(&path),
             path: path.clone(),
             owner,
             user: owner,
@@ -62,7 +67,7 @@ pub(super) fn provide(
         };
         empty.make(context.paths.root())?;
     }
-    plan.link_again(&path, owner)?;
+    plan.link_into_executor_sandbox(&path, owner)?;
     Ok(Vec::new())
 }
 
@@ -79,7 +84,7 @@ fn check_path_conflicts(
             && task.launch.id != launch.id
     });
     for other in others {
-        let (_, other_plan) = volumes(context, &other.launch)?;
+        let (_, other_plan) = plan_task_volumes(context, &other.launch)?;
         for theirs in other_plan.volumes {
             let has_conflict = plan
                 .volumes
@@ -97,7 +102,7 @@ fn check_path_conflicts(
 }
 
 /// Returns the persistent volumes among the resources of a task, and the plan that provides them.
-fn volumes(
+fn plan_task_volumes(
     context: &LaunchContext,
     launch: &Launch,
 ) -> anyhow::Result<(Vec<v1::Resource>, VolumePlan)> {

@@ -2,7 +2,7 @@
 //!
 //! The isolation derives the limits of cgroups from these grants. A *pod* is the tasks of a built-in executor: its
 //! cgroup is the `outer` one, with an `inner` one for each task. A task with *members* (init steps and sidecars) has a
-//! grant for each *part*, which is a member or the task's own command.
+//! grant for each member, and one for its own command.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use regency_agent_core::{DurableState, Executor, Launch, TaskPhase};
 use regency_wire::abilities::has_image;
 use regency_wire::{resources, v1};
 
-use super::part::{MemberRef, Part};
+use super::part::{MemberRef, TaskProcess};
 use crate::containerizer::isolation::{CgroupName, Grant, ResourceLimits};
 use crate::containerizer::launcher::LaunchContext;
 use crate::containerizer::launcher::command::SpecError;
@@ -37,7 +37,7 @@ pub(super) fn for_task(launch: &Launch, task: &v1::TaskInfo) -> Result<Grant, Sp
     Ok(Grant {
         cgroup_name,
         resource_limits: resource_limits(&task.resources, &task.limits)?,
-        own_limits: linux.and_then(|linux| linux.share_cgroups) == Some(false),
+        has_own_limits: linux.and_then(|linux| linux.share_cgroups) == Some(false),
         role: role(&task.resources).map(str::to_owned),
     })
 }
@@ -50,7 +50,7 @@ pub(super) fn for_executor(
     Ok(Grant {
         cgroup_name: CgroupName::top_level(container_name(executor.container)),
         resource_limits: resource_limits(&info.resources, &BTreeMap::new())?,
-        own_limits: false,
+        has_own_limits: false,
         role: role(&info.resources).map(str::to_owned),
     })
 }
@@ -59,9 +59,12 @@ pub(super) fn for_executor(
 ///
 /// # Errors
 /// When its description cannot be read.
-pub(super) fn begin_built_in(context: &LaunchContext, executor: &Executor) -> anyhow::Result<()> {
+pub(super) fn add_built_in_executor(
+    context: &LaunchContext,
+    executor: &Executor,
+) -> anyhow::Result<()> {
     let info = v1::ExecutorInfo::decode(&executor.info[..]).map_err(SpecError::Unreadable)?;
-    context.isolation.raise(&for_executor(executor, &info)?)
+    context.isolation.add_grant(&for_executor(executor, &info)?)
 }
 
 /// The resources that a task adds to its executor's container.
@@ -73,7 +76,7 @@ pub(super) fn within_executor(executor: &Executor, launch: &Launch) -> Result<Gr
             inner: Some(container_name(launch.container)),
         },
         resource_limits: resource_limits(&task.resources, &task.limits)?,
-        own_limits: false,
+        has_own_limits: false,
         role: role(&task.resources).map(str::to_owned),
     })
 }
@@ -93,7 +96,7 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
         let is_docker = info.container.as_deref().is_some_and(has_image);
         Ok((for_executor(executor, &info)?, is_docker))
     });
-    // Only tasks with members have a `progress`. They are covered by `parts` below.
+    // Only tasks with members have a `progress`. They are covered by `task_processes` below.
     let tasks = durable
         .tasks
         .values()
@@ -110,13 +113,18 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
             };
             grant.map(|grant| (grant, is_docker))
         });
-    let parts = started_parts(context, durable).into_iter().map(|part| {
-        let part = part?;
-        Ok((for_task(&part.launch, &part.task)?, part.has_image()))
-    });
-    for grant in executors.chain(tasks).chain(parts) {
+    let task_processes = started_task_processes(context, durable)
+        .into_iter()
+        .map(|task_process| {
+            let task_process = task_process?;
+            Ok((
+                for_task(&task_process.launch, &task_process.task)?,
+                task_process.has_image(),
+            ))
+        });
+    for grant in executors.chain(tasks).chain(task_processes) {
         match grant {
-            Ok((grant, is_docker)) if is_docker => context.isolation.add_docker(&grant),
+            Ok((grant, is_docker)) if is_docker => context.isolation.add_docker_grant(&grant),
             Ok((grant, _)) => {
                 let folder = context.paths.shims().join(&grant.cgroup_name.outer);
                 context.isolation.adopt(&folder, &grant);
@@ -127,24 +135,28 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
 }
 
 /// The started processes of tasks with members. The others get their cgroups when they are prepared.
-fn started_parts(context: &LaunchContext, durable: &DurableState) -> Vec<Result<Part, SpecError>> {
-    let mut parts = Vec::new();
+fn started_task_processes(
+    context: &LaunchContext,
+    durable: &DurableState,
+) -> Vec<Result<TaskProcess, SpecError>> {
+    let mut task_processes = Vec::new();
     let Some(agent) = &durable.agent_id else {
-        return parts;
+        return task_processes;
     };
     for task in durable.tasks.values().filter(|it| it.progress.is_some()) {
-        let part =
-            |member: Option<MemberRef>| Part::new(&context.paths, agent, &task.launch, member);
+        let task_process = |member: Option<MemberRef>| {
+            TaskProcess::new(&context.paths, agent, &task.launch, member)
+        };
         for (index, member) in task.members().iter().enumerate() {
             if member.process().is_some() {
                 let container = member.container;
-                parts.push(part(Some(MemberRef { index, container })));
+                task_processes.push(task_process(Some(MemberRef { index, container })));
             }
         }
         let has_started_own_command = matches!(task.phase, TaskPhase::Started(_));
         if has_started_own_command {
-            parts.push(part(None));
+            task_processes.push(task_process(None));
         }
     }
-    parts
+    task_processes
 }

@@ -20,7 +20,7 @@ use crate::store::work_dir::container_name;
 const PREPARING_FILE: &str = "preparing";
 
 /// Marks the beginning of a preparation, and cleans up after an earlier one.
-pub(super) async fn remove(
+pub(super) async fn begin_preparation(
     context: &Arc<LaunchContext>,
     container: ContainerId,
     is_docker: bool,
@@ -30,15 +30,20 @@ pub(super) async fn remove(
     })
     .await?;
     let may_have_docker_container = is_repeated && is_docker;
-    if may_have_docker_container
-        && let Some(docker) = &context.docker
-        && let Err(error) = docker
+    if may_have_docker_container && let Some(docker) = &context.docker {
+        let removal = docker
             .client
-            .call(["rm", "--force", "--volumes", &docker::name(container)])
-            .await
-    {
-        // There may be none. If one remains, `docker create` fails later, and with it the task.
-        tracing::debug!(%error, "cannot remove Docker container of an interrupted launch");
+            .call([
+                "rm",
+                "--force",
+                "--volumes",
+                &docker::docker_name(container),
+            ])
+            .await;
+        if let Err(error) = removal {
+            // The container may not exist. If its removal failed, `docker create` fails later, and with it the task.
+            tracing::debug!(%error, "cannot remove Docker container of an interrupted launch");
+        }
     }
     Ok(())
 }
@@ -54,8 +59,10 @@ fn reset_folder(context: &LaunchContext, container: ContainerId) -> io::Result<b
         return Ok(false);
     }
     // The earlier shim could still write its exit file.
-    strays::kill_marked(folder.marks());
-    context.isolation.end(&container_name(container));
+    strays::kill_marked(folder.markers());
+    context
+        .isolation
+        .release_container(&container_name(container));
     for name in [EXIT_FILE, STARTED_FILE, TERMINATED_FILE, CONTAINER_FILE] {
         match std::fs::remove_file(folder.path().join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

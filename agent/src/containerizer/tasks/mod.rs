@@ -87,7 +87,7 @@ pub(crate) struct Tasks {
     /// A guard for each launch in preparation; dropping it cancels the launch.
     preparations: BTreeMap<LaunchId, oneshot::Sender<()>>,
     /// Persistent volumes of the first tasks of executors in Docker that are about to be prepared.
-    first_volumes: BTreeMap<InstanceId, Vec<v1::Resource>>,
+    pending_docker_volumes: BTreeMap<InstanceId, Vec<v1::Resource>>,
     /// Async tasks that prepare, watch and clean up. Dropping them leaves the processes running.
     background: JoinSet<()>,
 }
@@ -104,7 +104,7 @@ impl Tasks {
             events,
             shims: BTreeMap::new(),
             preparations: BTreeMap::new(),
-            first_volumes: BTreeMap::new(),
+            pending_docker_volumes: BTreeMap::new(),
             background: JoinSet::new(),
         }
     }
@@ -148,7 +148,7 @@ impl Tasks {
             let instance = id.clone();
             let setup = prepare::retry_on_full_disk(&context, move |context| {
                 // The cgroups are created with the first task; their limits include this grant.
-                grants::begin_built_in(context, &executor).map_err(SetupError::Isolation)?;
+                grants::add_built_in_executor(context, &executor).map_err(SetupError::Isolation)?;
                 let plan = spec::built_in_sandbox(
                     context,
                     &agent_id,
@@ -177,7 +177,7 @@ impl Tasks {
         framework_info: Bytes,
     ) {
         let container = executor.container;
-        let volumes = self.first_volumes.remove(&id).unwrap_or_default();
+        let volumes = self.pending_docker_volumes.remove(&id).unwrap_or_default();
         self.spawn_preparation(id.clone(), container, move |context| {
             spec::executor_setup(context, &agent_id, &id, &executor, &framework_info, volumes)
         });
@@ -273,7 +273,7 @@ impl Tasks {
             let container = entry.shim.container().to_owned();
             let isolation = Arc::clone(&self.context.isolation);
             self.background
-                .spawn_blocking(move || isolation.end(&container));
+                .spawn_blocking(move || isolation.release_container(&container));
         }
     }
 
@@ -293,11 +293,15 @@ impl Tasks {
         signal: impl FnOnce(&Shim) -> std::io::Result<()>,
         stop: StopRequest,
     ) {
-        if let Some(entry) = self.shims.get(id)
-            && let Err(error) = signal(&entry.shim)
-            // Without a shim, a watcher may be following its Docker container.
-            && entry.stops.try_send(stop).is_err()
-        {
+        let Some(entry) = self.shims.get(id) else {
+            return;
+        };
+        let Err(error) = signal(&entry.shim) else {
+            return;
+        };
+        // The shim is gone, but a watcher may be following its Docker container.
+        let is_forwarded = entry.stops.try_send(stop).is_ok();
+        if !is_forwarded {
             // Its watcher reports the exit.
             tracing::debug!(launch = %id, %error, "task process has already exited");
         }
@@ -320,7 +324,7 @@ impl Tasks {
             let isolation = Arc::clone(&self.context.isolation);
             let secrets = self.context.paths.secrets(entry.shim.container());
             let end = move || {
-                isolation.end(entry.shim.container());
+                isolation.release_container(entry.shim.container());
                 if !are_secrets_in_use {
                     volumes::remove_secrets(&secrets);
                 }
@@ -338,14 +342,14 @@ impl Tasks {
         agent: Option<&AgentId>,
     ) {
         self.abort(id);
-        self.first_volumes.remove(id);
+        self.pending_docker_volumes.remove(id);
         let paths = &self.context.paths;
         let folder = paths.shim(container);
         let secrets = paths.secrets(container_name(container));
         let sandbox = agent.map(|agent| paths.sandbox(agent, id, container));
         let isolation = Arc::clone(&self.context.isolation);
         self.background.spawn_blocking(move || {
-            isolation.end(&container_name(container));
+            isolation.release_container(&container_name(container));
             if let Some(sandbox) = sandbox {
                 sandboxes::mark_ended(&sandbox);
             }
@@ -381,20 +385,20 @@ impl Tasks {
         };
         let context = &self.context;
         if let Some(gpus) = &context.gpus {
-            gpus.check(launch.container)?;
+            gpus.fail_if_refused(launch.container)?;
         }
         // Docker can mount volumes only when it creates the executor's container, so only while that is new.
         let is_new = !self.preparations.contains_key(id) && !self.shims.contains_key(id);
         let mounts = executor_volumes::provide(context, durable, executor, launch, is_new)?;
         if !mounts.is_empty() {
-            self.first_volumes
+            self.pending_docker_volumes
                 .entry(id.clone())
                 .or_default()
                 .extend(mounts);
         }
         context
             .isolation
-            .raise(&grants::within_executor(executor, launch)?)?;
+            .add_grant(&grants::within_executor(executor, launch)?)?;
         docker::shares::raise_memory(context, &container_name(executor.container));
         Ok(())
     }
@@ -455,7 +459,7 @@ async fn watch(
         None => shim.started().await,
     };
     if is_running {
-        if let Some(inspect_output) = docker::inspected(shim.folder()).await {
+        if let Some(inspect_output) = docker::read_inspect_output(shim.folder()).await {
             drop(
                 events
                     .send(TaskEvent::Inspected(id.clone(), inspect_output))

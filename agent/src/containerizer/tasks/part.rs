@@ -42,7 +42,7 @@ impl MemberRef {
 }
 
 /// One process of a task.
-pub(super) struct Part {
+pub(super) struct TaskProcess {
     /// The launch of its task, with the container id of this process.
     pub(super) launch: Launch,
     pub(super) task: v1::TaskInfo,
@@ -52,7 +52,7 @@ pub(super) struct Part {
     pub(super) files: ConfigFiles,
 }
 
-impl Part {
+impl TaskProcess {
     /// Describes `member` or, without one, the task's own command.
     pub(super) fn new(
         paths: &Paths,
@@ -60,7 +60,7 @@ impl Part {
         launch: &Launch,
         member: Option<MemberRef>,
     ) -> Result<Self, SpecError> {
-        let mut part = Self {
+        let mut task_process = Self {
             launch: launch.clone(),
             task: v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?,
             sandbox: paths.sandbox_of(agent, launch),
@@ -68,21 +68,21 @@ impl Part {
             files: ConfigFiles::default(),
         };
         // The field `regency`, which Mesos lacks, has the task's config files and members.
-        let Some(extension) = part.task.regency.clone() else {
-            return Ok(part);
+        let Some(extension) = task_process.task.regency.clone() else {
+            return Ok(task_process);
         };
-        part.set_shared_variable();
-        part.add_files()?;
+        task_process.set_shared_variable();
+        task_process.add_files()?;
         if let Some(member) = member {
-            part.launch.container = member.container;
+            task_process.launch.container = member.container;
             let description = extension.members.get(member.index);
-            part.apply_member(description.ok_or(SpecError::NoCommand)?);
+            task_process.apply_member(description.ok_or(SpecError::NoCommand)?);
         } else if !extension.members.is_empty() {
             // The task's resources also cover its members, so its own command gets only its share.
-            part.set_amount("cpus", extension.cpus());
-            part.set_amount("mem", extension.mem());
+            task_process.set_amount("cpus", extension.cpus());
+            task_process.set_amount("mem", extension.mem());
         }
-        Ok(part)
+        Ok(task_process)
     }
 
     pub(super) fn has_image(&self) -> bool {
@@ -91,9 +91,10 @@ impl Part {
 
     /// The sandbox as the process sees it.
     fn inner_sandbox(&self) -> &Path {
-        match self.has_image() {
-            true => Path::new(SANDBOX),
-            false => &self.sandbox,
+        if self.has_image() {
+            Path::new(SANDBOX)
+        } else {
+            &self.sandbox
         }
     }
 

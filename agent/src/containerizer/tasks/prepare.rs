@@ -73,7 +73,7 @@ impl Preparer {
         let permit = self.permits.acquire().await;
         let setup = tokio::task::spawn_blocking(move || setup(&context));
         let TaskSetup {
-            work: mut runnable,
+            mut runnable,
             plan,
             uris,
             creates_output_file,
@@ -89,9 +89,9 @@ impl Preparer {
         }
         if extension.is_some() {
             let is_docker = matches!(runnable, Runnable::Docker(..));
-            leftovers::remove(&self.context, container, is_docker).await?;
+            leftovers::begin_preparation(&self.context, container, is_docker).await?;
         }
-        let creates_sandbox = extension.as_ref().is_none_or(|it| it.is_first);
+        let creates_sandbox = extension.as_ref().is_none_or(|it| it.creates_sandbox);
         if creates_sandbox {
             let destination = Destination {
                 sandbox: SandboxPath::outermost(&plan.path),
@@ -125,36 +125,48 @@ impl Preparer {
             .await?;
             drop(permit);
         }
+        self.start_in_container(container, runnable, &upstreams, cancellation)
+            .await
+    }
+
+    /// Sets up the cgroups or the Docker container, and starts the shim. The sandbox must be complete.
+    async fn start_in_container(
+        &self,
+        container: ContainerId,
+        runnable: Runnable,
+        upstreams: &BoundUpstreams,
+        cancellation: oneshot::Receiver<()>,
+    ) -> anyhow::Result<PreparedShim> {
         let folder = ShimFolder::for_task(&self.context, container);
         match runnable {
             Runnable::Command(mut spec, grant) => {
                 tokio::select! {
                     biased;
-                    result = self.context.discovery.confirm_ports(&upstreams, None) => result?,
+                    result = self.context.discovery.confirm_ports(upstreams, None) => result?,
                     _ = cancellation => anyhow::bail!("the task was killed while it waited for its upstreams"),
                 }
                 let context = Arc::clone(&self.context);
                 let confined_spec = tokio::task::spawn_blocking(move || {
                     let outer = context.paths.shims().join(&grant.cgroup_name.outer);
                     let isolation = &context.isolation;
-                    isolation.begin(&outer, &grant, &mut spec.confinement)?;
+                    isolation.set_up_cgroups(&outer, &grant, &mut spec.confinement)?;
                     anyhow::Ok(spec)
                 });
-                self.start(folder, confined_spec.await??).await
+                self.start_shim(folder, confined_spec.await??).await
             }
             Runnable::Docker(docker_launch, grant) => {
                 let spec = tokio::select! {
-                    result = docker::create(&self.context, &folder, *docker_launch, &upstreams) => result?,
+                    result = docker::create(&self.context, &folder, *docker_launch, upstreams) => result?,
                     _ = cancellation => anyhow::bail!("the task was killed while its image was pulled"),
                 };
-                self.context.isolation.add_docker(&grant);
+                self.context.isolation.add_docker_grant(&grant);
                 let spec_folder = folder.clone();
                 let stored_spec = spec.clone();
                 retry_on_full_disk(&self.context, move |_| {
                     docker::write_spec(&spec_folder, &stored_spec)
                 })
                 .await?;
-                self.start(folder, spec).await
+                self.start_shim(folder, spec).await
             }
         }
     }
@@ -191,7 +203,7 @@ impl Preparer {
     }
 
     /// Makes a shim, and returns when it waits for `go`.
-    async fn start<S: ShimSpec + Send + Sync + 'static>(
+    async fn start_shim<S: ShimSpec + Send + Sync + 'static>(
         &self,
         folder: ShimFolder,
         spec: S,

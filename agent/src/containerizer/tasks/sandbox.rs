@@ -30,10 +30,16 @@ pub(super) struct SandboxPlan {
     pub(super) owner: Option<(u32, u32)>,
     /// The user of the command, which may differ from the owner.
     pub(super) user: Option<(u32, u32)>,
-    /// A symbolic link to it: the link's path and its target.
-    pub(super) link: (PathBuf, PathBuf),
+    pub(super) link: SandboxLink,
     /// The volumes in it.
     pub(super) volumes: VolumePlan,
+}
+
+/// A symbolic link to a sandbox.
+#[derive(Debug)]
+pub(super) struct SandboxLink {
+    path: PathBuf,
+    target: PathBuf,
 }
 
 impl SandboxPlan {
@@ -44,11 +50,10 @@ impl SandboxPlan {
     pub(super) fn make(&self, work_dir: &Path) -> Result<(), SetupError> {
         self.make_directory(work_dir)
             .map_err(SetupError::file("make the sandbox", &self.path))?;
-        Ok(self.volumes.make(&self.path, self.user)?)
+        Ok(self.volumes.make_before_fetch(&self.path, self.user)?)
     }
 
     fn make_directory(&self, work_dir: &Path) -> io::Result<()> {
-        let (link, target) = &self.link;
         let mode = self.volumes.rules.mode;
         // A task of a group has no `runs` directory, and runs as the owner of its sandbox even with an image.
         let runs = self.path.parent().filter(|it| it.ends_with("runs"));
@@ -56,7 +61,7 @@ impl SandboxPlan {
             sandbox::close_earlier_runs(runs)?;
         }
         create(work_dir, &self.path, self.owner, mode)?;
-        replace_symlink(work_dir, link, target)?;
+        replace_symlink(work_dir, &self.link.path, &self.link.target)?;
         match runs {
             Some(runs) if self.volumes.method == MountMethod::Docker => {
                 sandbox::open_to_container(runs, &self.path, mode)
@@ -71,27 +76,29 @@ impl SandboxPlan {
     /// If a volume cannot be provided.
     pub(super) fn complete(&self) -> Result<(), SetupError> {
         self.volumes.relink_secrets(&self.path, self.user)?;
-        Ok(self.volumes.make_own(&self.path, self.user)?)
+        Ok(self.volumes.make_after_fetch(&self.path, self.user)?)
     }
 }
 
-/// The path and target of the `latest` link to this sandbox.
-pub(super) fn latest(path: &Path) -> (PathBuf, PathBuf) {
+/// The `latest` link to this sandbox.
+pub(super) fn latest_link(path: &Path) -> SandboxLink {
     let name = path.file_name().map(PathBuf::from).unwrap_or_default();
-    (path.with_file_name("latest"), name)
+    SandboxLink {
+        path: path.with_file_name("latest"),
+        target: name,
+    }
 }
 
-/// The path and target of the link to the sandbox of a task.
-pub(super) fn link_of(launch: &Launch, sandbox: &Path) -> (PathBuf, PathBuf) {
+/// The link to the sandbox of a task.
+pub(super) fn task_link(launch: &Launch, sandbox: &Path) -> SandboxLink {
     if launch.parent.is_none() {
-        return latest(sandbox);
+        return latest_link(sandbox);
     }
     let executor = sandbox.ancestors().nth(2).unwrap_or(sandbox);
-    let link = executor.join("tasks").join(launch.id.key.task.as_str());
-    (
-        link,
-        Path::new("../containers").join(container_name(launch.container)),
-    )
+    SandboxLink {
+        path: executor.join("tasks").join(launch.id.key.task.as_str()),
+        target: Path::new("../containers").join(container_name(launch.container)),
+    }
 }
 
 fn create(
@@ -138,7 +145,7 @@ mod tests {
         let make = |name: &str, method| {
             let path = runs.join(name);
             let plan = SandboxPlan {
-                link: latest(&path),
+                link: latest_link(&path),
                 path,
                 owner: None,
                 user: None,
@@ -163,7 +170,7 @@ mod tests {
         for name in ["one", "two"] {
             let path = runs.join(name);
             let plan = SandboxPlan {
-                link: latest(&path),
+                link: latest_link(&path),
                 path,
                 owner: None,
                 user: None,

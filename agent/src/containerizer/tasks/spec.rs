@@ -1,9 +1,7 @@
 //! Translation of task and executor descriptions into shim specs and sandbox plans.
 //!
-//! A *shim* is the process that supervises one command and outlives the agent. Its *spec* says what to run. A *part* is
-//! one process of a task: its own command, or a *member*, which is an init step or a sidecar. A *grant* is the
-//! resources and cgroup that a container gets. Its *confinement* is what its command enters before it runs: cgroups,
-//! mounts, namespaces and limits.
+//! A *shim* is the process that supervises one command and outlives the agent. Its *spec* says what to run. A *member*
+//! is an init step or a sidecar of a task. A *grant* is the resources and cgroup that a container gets.
 
 use std::path::PathBuf;
 
@@ -15,7 +13,7 @@ use regency_wire::upstreams::{self, BoundUpstreams};
 use regency_wire::{members, resources, v1};
 
 use super::config_files::ConfigFiles;
-use super::part::{MemberRef, Part};
+use super::part::{MemberRef, TaskProcess};
 use super::sandbox::{self, SandboxPlan};
 use super::{docker_setup, environment, grants, output_file};
 use crate::containerizer::docker;
@@ -32,7 +30,7 @@ use crate::store::format_version::Version;
 /// Everything that is prepared for one launch.
 pub(super) struct TaskSetup {
     /// The workload to run.
-    pub(super) work: Runnable,
+    pub(super) runnable: Runnable,
     /// The sandbox to run it in.
     pub(super) plan: SandboxPlan,
     /// The URIs to fetch into the sandbox.
@@ -48,7 +46,7 @@ pub(super) struct TaskSetup {
 /// The additional setup of a task with config files or members.
 pub(super) struct ExtensionSetup {
     /// Whether this is the task's first process, for which the sandbox is made.
-    pub(super) is_first: bool,
+    pub(super) creates_sandbox: bool,
     pub(super) files: ConfigFiles,
     pub(super) output_directories: Vec<PathBuf>,
 }
@@ -69,25 +67,25 @@ pub(super) fn task_setup(
     member: Option<MemberRef>,
     framework_info: &[u8],
 ) -> Result<TaskSetup, SpecError> {
-    let main = Part::new(&context.paths, agent_id, launch, None)?;
-    let mut setup = part_setup(context, agent_id, &main, framework_info)?;
+    let main = TaskProcess::new(&context.paths, agent_id, launch, None)?;
+    let mut setup = process_setup(context, agent_id, &main, framework_info)?;
     let members = main.task.members();
     // A member shares the sandbox plan and the URIs of its task; only the thing to run differs.
     if member.is_some() {
-        let part = Part::new(&context.paths, agent_id, launch, member)?;
-        setup.work = part_setup(context, agent_id, &part, framework_info)?.work;
+        let task_process = TaskProcess::new(&context.paths, agent_id, launch, member)?;
+        setup.runnable = process_setup(context, agent_id, &task_process, framework_info)?.runnable;
     }
     // Members start in the order of the list, and the task's own command starts last.
     let start_position = member.map_or(members.len(), |member| member.index);
     let earlier_members = &members[..start_position];
-    if let Runnable::Docker(docker_launch, _) = &setup.work
+    if let Runnable::Docker(docker_launch, _) = &setup.runnable
         && earlier_members.iter().any(|it| it.sidecar())
     {
         docker_launch.volumes.check_beside_sidecars()?;
     }
     // `regency` is Regency's extension of `TaskInfo`, with the config files and members.
     setup.extension = main.task.regency.is_some().then(|| ExtensionSetup {
-        is_first: earlier_members.is_empty(),
+        creates_sandbox: earlier_members.is_empty(),
         files: main.files,
         output_directories: members
             .iter()
@@ -97,24 +95,24 @@ pub(super) fn task_setup(
     Ok(setup)
 }
 
-fn part_setup(
+fn process_setup(
     context: &LaunchContext,
     agent_id: &AgentId,
-    part: &Part,
+    task_process: &TaskProcess,
     framework_info: &[u8],
 ) -> Result<TaskSetup, SpecError> {
-    if part.has_image() {
-        return docker_setup::task_setup(context, agent_id, part, framework_info);
+    if task_process.has_image() {
+        return docker_setup::task_setup(context, agent_id, task_process, framework_info);
     }
-    let Part { launch, task, .. } = part;
-    let mut spec = launch_spec(context, agent_id, part, framework_info)?;
+    let TaskProcess { launch, task, .. } = task_process;
+    let mut spec = launch_spec(context, agent_id, task_process, framework_info)?;
     let allocated = resources::from_wire(&task.resources).map_err(SpecError::Resources)?;
     let grant = grants::for_task(launch, task)?;
     let container = task.container.as_ref();
     let consumer = VolumeConsumer::for_task(container, launch.parent.is_some());
     let volumes = VolumePlan::new(context, container, &allocated.resources, consumer)?;
     spec.confinement.mounts = volumes.mounts(&spec.sandbox);
-    let link = sandbox::link_of(launch, &spec.sandbox);
+    let link = sandbox::task_link(launch, &spec.sandbox);
     let plan = SandboxPlan {
         path: spec.sandbox.clone(),
         owner: spec.owner,
@@ -129,9 +127,9 @@ fn part_setup(
         .ok_or(SpecError::NoCommand)?
         .uris
         .clone();
-    let work = Runnable::Command(spec, grant);
+    let runnable = Runnable::Command(spec, grant);
     Ok(TaskSetup {
-        work,
+        runnable,
         plan,
         uris,
         upstreams,
@@ -140,16 +138,16 @@ fn part_setup(
     })
 }
 
-/// Returns the command spec of `part`.
+/// Returns the command spec of `task_process`.
 fn launch_spec(
     context: &LaunchContext,
     agent_id: &AgentId,
-    part: &Part,
+    task_process: &TaskProcess,
     framework_info: &[u8],
 ) -> Result<CommandSpec, SpecError> {
-    let Part { launch, task, .. } = part;
+    let TaskProcess { launch, task, .. } = task_process;
     let framework = v1::FrameworkInfo::decode(framework_info).map_err(SpecError::Unreadable)?;
-    let sandbox = part.sandbox.clone();
+    let sandbox = task_process.sandbox.clone();
     let mut environment =
         environment::for_command(context, agent_id, launch, &framework, task, &sandbox);
     environment.extend(output_file::variable(task, &sandbox)?);
@@ -164,7 +162,7 @@ fn launch_spec(
         owner,
         confinement,
         output: context.output,
-        output_directory: part.output_directory.clone(),
+        output_directory: task_process.output_directory.clone(),
     })
 }
 
@@ -181,11 +179,11 @@ pub(crate) fn for_check(
     check: &v1::CommandInfo,
     mark: &str,
 ) -> anyhow::Result<CommandSpec> {
-    let part = Part::new(&context.paths, agent_id, launch, None)?;
-    if part.has_image() {
+    let task_process = TaskProcess::new(&context.paths, agent_id, launch, None)?;
+    if task_process.has_image() {
         return docker_setup::check_spec(context, agent_id, launch, check, mark);
     }
-    let task = launch_spec(context, agent_id, &part, framework_info)?;
+    let task = launch_spec(context, agent_id, &task_process, framework_info)?;
     let mut environment = task.environment;
     environment.extend(command_variables(check));
     environment.extend(EnvMarkers::for_task(context, launch.container).variables());
@@ -213,15 +211,15 @@ pub(crate) fn running_spec(
     let info = durable.frameworks.get(&id.key.framework);
     let info = info.map_or(&[][..], |info| &info[..]);
     if let Some((task, member)) = MemberRef::resolve(durable, id) {
-        let part = Part::new(&context.paths, agent_id, &task.launch, member)?;
-        if part.has_image() {
+        let task_process = TaskProcess::new(&context.paths, agent_id, &task.launch, member)?;
+        if task_process.has_image() {
             return Err(SpecError::InDocker);
         }
-        return launch_spec(context, agent_id, &part, info).map(Some);
+        return launch_spec(context, agent_id, &task_process, info).map(Some);
     }
     let executor = durable.executors.get(id);
     let setup = executor.map(|it| executor_setup(context, agent_id, id, it, info, Vec::new()));
-    match setup.transpose()?.map(|setup| setup.work) {
+    match setup.transpose()?.map(|setup| setup.runnable) {
         Some(Runnable::Command(mut spec, _)) => {
             // A nested container must not inherit the executor's token.
             spec.environment
@@ -272,7 +270,7 @@ pub(super) fn executor_setup(
         path: sandbox.clone(),
         owner,
         user: owner,
-        link: sandbox::latest(&sandbox),
+        link: sandbox::latest_link(&sandbox),
         volumes,
     };
     let spec = CommandSpec {
@@ -285,9 +283,9 @@ pub(super) fn executor_setup(
         output: context.output,
         output_directory: None,
     };
-    let work = Runnable::Command(spec, grant);
+    let runnable = Runnable::Command(spec, grant);
     Ok(TaskSetup {
-        work,
+        runnable,
         plan,
         uris,
         upstreams: BoundUpstreams::new(),
@@ -315,12 +313,12 @@ pub(super) fn built_in_sandbox(
         &allocated.resources,
         VolumeConsumer::Ungrouped,
     )?
-    .for_group()?;
+    .for_built_in_executor()?;
     let path = context.paths.sandbox(agent_id, id, executor.container);
     Ok(SandboxPlan {
         owner: None,
         user: owner_for(context, None, &framework)?,
-        link: sandbox::latest(&path),
+        link: sandbox::latest_link(&path),
         path,
         volumes,
     })
@@ -341,11 +339,17 @@ pub(super) fn owner_for(
     user: Option<&str>,
     framework: &v1::FrameworkInfo,
 ) -> Result<Option<(u32, u32)>, SpecError> {
-    match user {
-        _ if !context.switch_user => Ok(None),
-        Some(user) if !user.is_empty() => owner(user),
-        // Only root can switch users; for frameworks that name a user only because they must, the agent's own will do.
-        _ if framework.user.is_empty() || !nix::unistd::geteuid().is_root() => Ok(None),
-        _ => owner(&framework.user),
+    if !context.switch_user {
+        return Ok(None);
     }
+    if let Some(user) = user
+        && !user.is_empty()
+    {
+        return owner(user);
+    }
+    // Every framework must name a user. An agent that is not root ignores that user instead of refusing all tasks.
+    if framework.user.is_empty() || !nix::unistd::geteuid().is_root() {
+        return Ok(None);
+    }
+    owner(&framework.user)
 }

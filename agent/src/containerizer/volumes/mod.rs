@@ -19,7 +19,8 @@ use std::path::Path;
 
 pub(crate) use error::VolumeSetupError;
 pub(crate) use parse::{
-    Source, Volume, VolumeConsumer, parse_volumes, persistent_within, through_persistent,
+    Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
+    redirect_into_persistent_volume,
 };
 pub(crate) use persistent::{VolumeError, destroy, leftovers, persistent_volumes, remove};
 pub(crate) use plan::{MountMethod, VolumePlan};
@@ -28,6 +29,6 @@ pub(crate) use rules::VolumeRules;
 pub(crate) use secret::remove_secrets;
 
 /// The executor's sandbox, given `<executor's sandbox>/containers/<id>` of a task in its group.
-fn parent(sandbox: &Path) -> &Path {
+fn executor_sandbox(sandbox: &Path) -> &Path {
     sandbox.ancestors().nth(2).unwrap_or(sandbox)
 }

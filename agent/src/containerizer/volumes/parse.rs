@@ -26,9 +26,9 @@ pub(crate) enum Source {
     /// A file or directory of this machine, by its absolute path.
     Host(PathBuf),
     /// A file or directory in the container's own sandbox; a directory is made when it is missing. Empty: the sandbox.
-    Own(PathBuf),
+    OwnSandbox(PathBuf),
     /// A directory in the sandbox of the executor around it, made when it is missing.
-    Parent(PathBuf),
+    ParentSandbox(PathBuf),
     /// The data of a persistent volume.
     Persistent(PersistentData),
     /// A path inside a persistent volume, which the task named by its path in the sandbox. Empty for the whole volume.
@@ -47,8 +47,8 @@ impl Source {
     pub(crate) fn path(&self, sandbox: &Path) -> Option<PathBuf> {
         match self {
             Self::Host(path) => Some(path.clone()),
-            Self::Own(path) => Some(join_path(sandbox, path)),
-            Self::Parent(path) => Some(super::parent(sandbox).join(path)),
+            Self::OwnSandbox(path) => Some(join_path(sandbox, path)),
+            Self::ParentSandbox(path) => Some(super::executor_sandbox(sandbox).join(path)),
             Self::Persistent(data) => Some(data.path().to_owned()),
             Self::InPersistent(data, path) => Some(join_path(data.path(), path)),
             Self::Secret(file) => Some(file.path(sandbox)),
@@ -65,8 +65,8 @@ fn join_path(base: &Path, path: &Path) -> PathBuf {
 /// Redirects a volume whose source is inside a persistent volume: with one at `data`, the sandbox path `data/db`
 /// becomes `db` of that volume. Mesos needs no such step, since it mounts persistent volumes in the sandbox first
 /// (`updatePersistentVolumes` in `slave/containerizer/docker.cpp`).
-pub(crate) fn through_persistent(mut volume: Volume, persistent: &[Volume]) -> Volume {
-    let Source::Own(path) = &volume.source else {
+pub(crate) fn redirect_into_persistent_volume(mut volume: Volume, persistent: &[Volume]) -> Volume {
+    let Source::OwnSandbox(path) = &volume.source else {
         return volume;
     };
     let enclosing = persistent.iter().filter_map(|candidate| {
@@ -86,8 +86,8 @@ pub(crate) fn through_persistent(mut volume: Volume, persistent: &[Volume]) -> V
 
 /// The persistent volumes below the source of `volume`, which need mounts of their own: if the sandbox is mounted at
 /// `/app`, the persistent volume `data` is mounted at `/app/data`.
-pub(crate) fn persistent_within(volume: &Volume, persistent: &[Volume]) -> Vec<Volume> {
-    let Source::Own(path) = &volume.source else {
+pub(crate) fn nested_persistent_volumes(volume: &Volume, persistent: &[Volume]) -> Vec<Volume> {
+    let Source::OwnSandbox(path) = &volume.source else {
         return Vec::new();
     };
     let inner_volumes = persistent.iter().filter_map(|inner| {
@@ -173,16 +173,19 @@ fn parse_volume(
     let source = match (&volume.host_path, &volume.source) {
         (Some(path), None) if path.starts_with('/') => Source::Host(absolute("host_path", path)?),
         // In Mesos a relative host path is relative to the sandbox.
-        (Some(path), None) if Path::new(path) == Path::new(".") => Source::Own(PathBuf::new()),
-        (Some(path), None) => Source::Own(sandbox_relative("host_path", path)?),
+        (Some(path), None) if Path::new(path) == Path::new(".") => {
+            Source::OwnSandbox(PathBuf::new())
+        }
+        (Some(path), None) => Source::OwnSandbox(sandbox_relative("host_path", path)?),
         (None, Some(source)) => parse_source(index, source, consumer)?,
         (Some(_), Some(_)) => return invalid("source", "excludes 'host_path'; give one of them"),
         (None, None) => return invalid("source", "is missing; give it, or 'host_path'"),
     };
     let path = &volume.container_path;
-    let container_path = match path.starts_with('/') {
-        true => absolute("container_path", path)?,
-        false => sandbox_relative("container_path", path)?,
+    let container_path = if path.starts_with('/') {
+        absolute("container_path", path)?
+    } else {
+        sandbox_relative("container_path", path)?
     };
     Ok(Volume {
         read_only: volume.mode == Mode::Ro as i32 || matches!(source, Source::Secret(_)),
@@ -207,7 +210,7 @@ fn parse_source(
             };
             let subpath = sandbox_relative("source.sandbox_path.path", &path.path)?;
             match (path.r#type(), consumer) {
-                (PathType::Self_, _) => Ok(Source::Own(subpath)),
+                (PathType::Self_, _) => Ok(Source::OwnSandbox(subpath)),
                 // Another task could put a link in its place before Docker, as root, follows it.
                 (PathType::Parent, VolumeConsumer::DockerInGroup)
                     if subpath.components().count() > 1 =>
@@ -218,7 +221,7 @@ fn parse_source(
                     )
                 }
                 (PathType::Parent, VolumeConsumer::InGroup | VolumeConsumer::DockerInGroup) => {
-                    Ok(Source::Parent(subpath))
+                    Ok(Source::ParentSandbox(subpath))
                 }
                 (PathType::Parent, _) => invalid(
                     "source.sandbox_path.type",
@@ -263,29 +266,30 @@ fn parse_source(
 fn absolute(field: &'static str, path: &str) -> Result<PathBuf, InvalidField> {
     let path = Path::new(path);
     let is_plain = !path.components().any(|part| part == Component::ParentDir);
-    match path.is_absolute() && is_plain {
-        true => Ok(path.to_owned()),
-        false => invalid(
+    if path.is_absolute() && is_plain {
+        Ok(path.to_owned())
+    } else {
+        invalid(
             field,
             format!(
                 "is '{}'; give an absolute path without '..'",
                 path.display()
             ),
-        ),
+        )
     }
 }
 
 /// Parses a path below the sandbox.
 fn sandbox_relative(field: &'static str, path: &str) -> Result<PathBuf, InvalidField> {
-    relative(path).map_or_else(
-        || {
-            invalid(
-                field,
-                format!("is '{path}', which does not lie in the sandbox; give a relative path without '..'"),
-            )
-        },
-        Ok,
-    )
+    match relative(path) {
+        Some(path) => Ok(path),
+        None => invalid(
+            field,
+            format!(
+                "is '{path}', which does not lie in the sandbox; give a relative path without '..'"
+            ),
+        ),
+    }
 }
 
 /// Normalizes a relative path; `None` if it is empty or absolute, or contains `..`.

@@ -70,9 +70,9 @@ fn io_error(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> V
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum DataLocation {
     /// In a directory of its own below the root.
-    Below { root: PathBuf, data: PathBuf },
+    Directory { root: PathBuf, data: PathBuf },
     /// The whole file system of a MOUNT disk.
-    Whole(PathBuf),
+    MountDisk(PathBuf),
 }
 
 impl DataLocation {
@@ -98,7 +98,7 @@ impl DataLocation {
             None => work_dir.to_owned(),
             Some(source) => match source.kind {
                 DiskSourceKind::Path => absolute(&source.root)?,
-                DiskSourceKind::Mount => return Ok(Self::Whole(absolute(&source.root)?)),
+                DiskSourceKind::Mount => return Ok(Self::MountDisk(absolute(&source.root)?)),
                 DiskSourceKind::Block | DiskSourceKind::Raw => {
                     return Err(no_volume("its disk holds no directories"));
                 }
@@ -108,7 +108,7 @@ impl DataLocation {
             .join("volumes/roles")
             .join(role.replace('/', " "))
             .join(&persistence.id);
-        Ok(Self::Below { root, data })
+        Ok(Self::Directory { root, data })
     }
 
     /// The location of a volume that is given as an encoded `mesos.v1.Resource`.
@@ -137,8 +137,8 @@ impl DataLocation {
 
     fn data(&self) -> &Path {
         match self {
-            Self::Below { data, .. } => data,
-            Self::Whole(root) => root,
+            Self::Directory { data, .. } => data,
+            Self::MountDisk(root) => root,
         }
     }
 }
@@ -164,19 +164,22 @@ impl PersistentData {
         mode: SandboxMode,
     ) -> Result<(), VolumeError> {
         let data = self.path();
-        if matches!(self.location, DataLocation::Whole(_)) && !data.is_dir() {
+        if matches!(self.location, DataLocation::MountDisk(_)) && !data.is_dir() {
             return Err(VolumeError::NoVolume(format!(
                 "there is no disk at {}",
                 data.display()
             )));
         }
         let is_new = !data.exists();
-        if let (DataLocation::Below { root, .. }, Some(parent), Some(name)) =
+        if let (DataLocation::Directory { root, .. }, Some(parent), Some(name)) =
             (&self.location, data.parent(), data.file_name())
         {
-            let result = files::create_passable(root, parent).and_then(|()| match self.shared {
-                true => std::fs::create_dir_all(data),
-                false => sandbox::make_again(parent, Path::new(name), None, mode),
+            let result = files::create_passable(root, parent).and_then(|()| {
+                if self.shared {
+                    std::fs::create_dir_all(data)
+                } else {
+                    sandbox::make_again(parent, Path::new(name), None, mode)
+                }
             });
             result.map_err(io_error("make the volume", data))?;
         }
@@ -232,7 +235,7 @@ pub(crate) fn destroy(
 ) -> Result<Option<PathBuf>, VolumeError> {
     let name = uuid::Uuid::from_u128(mark).hyphenated().to_string();
     match DataLocation::for_encoded(work_dir, volume)? {
-        DataLocation::Below { root, data } => {
+        DataLocation::Directory { root, data } => {
             if !data.exists() {
                 return Ok(None);
             }
@@ -245,12 +248,12 @@ pub(crate) fn destroy(
             }
             Ok(Some(target))
         }
-        DataLocation::Whole(root) => destroy_whole(&root, &name),
+        DataLocation::MountDisk(root) => destroy_on_mount_disk(&root, &name),
     }
 }
 
 /// Moves everything in a file system into one directory of it.
-fn destroy_whole(root: &Path, name: &str) -> Result<Option<PathBuf>, VolumeError> {
+fn destroy_on_mount_disk(root: &Path, name: &str) -> Result<Option<PathBuf>, VolumeError> {
     let target = root.join(DESTROYED).join(name);
     std::fs::create_dir_all(&target).map_err(io_error("make", &target))?;
     let entries = std::fs::read_dir(root).map_err(io_error("read", root))?;
@@ -317,7 +320,7 @@ mod tests {
             volumes,
             ..VolumePlan::default()
         };
-        plan.make(sandbox, None).expect("shown");
+        plan.make_before_fetch(sandbox, None).expect("shown");
     }
 
     fn bytes(volume: &v1::Resource) -> Vec<u8> {

@@ -18,10 +18,10 @@ use regency_resources::Resources;
 use regency_wire::v1;
 
 use super::error::{MountError, VolumeSetupError};
-use super::rules::resolve;
+use super::rules::resolve_symlinks;
 use super::{
     Source, Volume, VolumeConsumer, VolumeRules, parse_volumes, persistent_volumes,
-    through_persistent,
+    redirect_into_persistent_volume,
 };
 use crate::containerizer::isolation::Isolator;
 use crate::containerizer::launcher::LaunchContext;
@@ -55,7 +55,7 @@ pub(crate) struct VolumePlan {
     pub(crate) method: MountMethod,
     pub(crate) rules: Arc<VolumeRules>,
     /// Whether the volumes belong to the built-in executor of a task group.
-    pub(crate) is_of_group: bool,
+    pub(crate) is_for_built_in_executor: bool,
 }
 
 impl VolumePlan {
@@ -75,18 +75,19 @@ impl VolumePlan {
         let declared = declared.map_err(|error| SpecError::Volumes(error.to_string()))?;
         let declared = declared.into_iter().flatten();
         let mut volumes = persistent.clone();
-        // A sandbox path that lies inside a persistent volume becomes a path in that volume.
-        volumes.extend(declared.map(|it| through_persistent(it, &persistent)));
-        let method = match consumer {
-            _ if consumer.is_docker() => MountMethod::Docker,
-            _ if context.isolation.has(Isolator::FilesystemLinux) => MountMethod::Mounted,
-            _ => MountMethod::Linked,
+        volumes.extend(declared.map(|it| redirect_into_persistent_volume(it, &persistent)));
+        let method = if consumer.is_docker() {
+            MountMethod::Docker
+        } else if context.isolation.has(Isolator::FilesystemLinux) {
+            MountMethod::Mounted
+        } else {
+            MountMethod::Linked
         };
         Ok(Self {
             volumes,
             method,
             rules: Arc::clone(&context.volumes),
-            is_of_group: false,
+            is_for_built_in_executor: false,
         })
     }
 
@@ -95,31 +96,31 @@ impl VolumePlan {
     ///
     /// # Errors
     /// When a volume cannot be provided.
-    pub(crate) fn make(
+    pub(crate) fn make_before_fetch(
         &self,
         sandbox: &Path,
         user: Option<(u32, u32)>,
     ) -> Result<(), VolumeSetupError> {
         let volumes = self.volumes.iter();
         self.make_each(
-            volumes.filter(|it| !matches!(it.source, Source::Own(_))),
+            volumes.filter(|it| !matches!(it.source, Source::OwnSandbox(_))),
             sandbox,
             user,
         )
     }
 
-    /// As [`Self::make`], for the volumes whose source is in the sandbox. Call it after the fetch.
+    /// As [`Self::make_before_fetch`], for the volumes whose source is in the sandbox. Call it after the fetch.
     ///
     /// # Errors
     /// If a volume cannot be provided.
-    pub(crate) fn make_own(
+    pub(crate) fn make_after_fetch(
         &self,
         sandbox: &Path,
         user: Option<(u32, u32)>,
     ) -> Result<(), VolumeSetupError> {
         let volumes = self.volumes.iter();
         self.make_each(
-            volumes.filter(|it| matches!(it.source, Source::Own(_))),
+            volumes.filter(|it| matches!(it.source, Source::OwnSandbox(_))),
             sandbox,
             user,
         )
@@ -191,7 +192,7 @@ impl VolumePlan {
             return Ok(());
         }
         for volume in &self.volumes {
-            if let Source::Own(path) | Source::InPersistent(_, path) = &volume.source
+            if let Source::OwnSandbox(path) | Source::InPersistent(_, path) = &volume.source
                 && !path.as_os_str().is_empty()
             {
                 return Err(SpecError::ReplaceableVolume(volume.container_path.clone()));
@@ -204,7 +205,7 @@ impl VolumePlan {
     ///
     /// # Errors
     /// If a volume cannot be provided.
-    pub(crate) fn link_again(
+    pub(crate) fn link_into_executor_sandbox(
         &self,
         sandbox: &Path,
         user: Option<(u32, u32)>,
@@ -223,7 +224,7 @@ impl VolumePlan {
             method: MountMethod::Linked,
             ..self.clone()
         };
-        Ok(link_plan.make(sandbox, user)?)
+        Ok(link_plan.make_before_fetch(sandbox, user)?)
     }
 
     fn make_each<'a>(
@@ -243,7 +244,7 @@ impl VolumePlan {
             match self.method {
                 MountMethod::Docker => {}
                 MountMethod::Mounted => {
-                    make_target(volume, &source, sandbox).map_err(setup_error)?
+                    make_mount_point(volume, &source, sandbox).map_err(setup_error)?
                 }
                 MountMethod::Linked => link(volume, &source, sandbox).map_err(setup_error)?,
             }
@@ -258,11 +259,13 @@ impl VolumePlan {
     pub(crate) fn check_sources(&self, sandbox: &Path) -> Result<(), VolumeSetupError> {
         let check = |volume: &Volume, source: &Path| match &volume.source {
             Source::Host(_) => self.rules.check_host_path(source, volume.read_only),
-            Source::Own(_) if !resolve(source)?.starts_with(resolve(sandbox)?) => {
+            Source::OwnSandbox(_)
+                if !resolve_symlinks(source)?.starts_with(resolve_symlinks(sandbox)?) =>
+            {
                 Err(MountError::LinkOutOfSandbox)
             }
             Source::InPersistent(data, _)
-                if !resolve(source)?.starts_with(resolve(data.path())?) =>
+                if !resolve_symlinks(source)?.starts_with(resolve_symlinks(data.path())?) =>
             {
                 Err(MountError::LinkOutOfPersistentVolume)
             }
@@ -282,17 +285,13 @@ impl VolumePlan {
     ///
     /// # Errors
     /// When a volume would replace a directory of the agent.
-    pub(crate) fn for_group(self) -> Result<Self, SpecError> {
+    pub(crate) fn for_built_in_executor(self) -> Result<Self, SpecError> {
         for volume in &self.volumes {
-            let source_path = match &volume.source {
-                Source::Own(path) => Some(path),
-                _ => None,
+            let path = match &volume.source {
+                Source::OwnSandbox(source) if is_reserved(source) => source,
+                _ => &volume.container_path,
             };
-            if let Some(path) = source_path
-                .into_iter()
-                .chain([&volume.container_path])
-                .find(|it| is_reserved(it))
-            {
+            if is_reserved(path) {
                 return Err(SpecError::Volumes(format!(
                     "a volume of the executor names '{}', where the agent keeps the sandboxes of its tasks; use another path",
                     path.display()
@@ -301,7 +300,7 @@ impl VolumePlan {
         }
         Ok(Self {
             method: MountMethod::Linked,
-            is_of_group: true,
+            is_for_built_in_executor: true,
             ..self
         })
     }
@@ -314,8 +313,8 @@ impl VolumePlan {
         let mounts = self.volumes.iter().filter_map(|volume| {
             let source = volume.source.path(sandbox)?;
             let base = match &volume.source {
-                Source::Own(_) => sandbox,
-                Source::Parent(_) => super::parent(sandbox),
+                Source::OwnSandbox(_) => sandbox,
+                Source::ParentSandbox(_) => super::executor_sandbox(sandbox),
                 Source::Persistent(data) | Source::InPersistent(data, _) => data.path(),
                 Source::Secret(_) => &source,
                 Source::Host(_) | Source::Docker { .. } => Path::new("/"),
@@ -340,16 +339,21 @@ impl VolumePlan {
         let mode = self.rules.mode;
         match &volume.source {
             // An existing source is left as it is: it was fetched, or holds data of an earlier task.
-            Source::Own(_) | Source::InPersistent(..)
-                if !self.is_of_group
+            Source::OwnSandbox(_) | Source::InPersistent(..)
+                if !self.is_for_built_in_executor
                     && volume.source.path(sandbox).is_some_and(|it| it.exists()) => {}
             Source::InPersistent(data, path) => make_directory(data.path(), path, user, None)?,
-            Source::Own(path) => {
-                make_directory(sandbox, path, user, self.is_of_group.then_some(mode))?
-            }
+            Source::OwnSandbox(path) => make_directory(
+                sandbox,
+                path,
+                user,
+                self.is_for_built_in_executor.then_some(mode),
+            )?,
             // A reserved directory is never created here; if it is missing, the volume fails.
-            Source::Parent(path) if is_reserved(path) => {}
-            Source::Parent(path) => make_directory(super::parent(sandbox), path, user, Some(mode))?,
+            Source::ParentSandbox(path) if is_reserved(path) => {}
+            Source::ParentSandbox(path) => {
+                make_directory(super::executor_sandbox(sandbox), path, user, Some(mode))?
+            }
             Source::Persistent(data) => data.make(user, mode)?,
             Source::Secret(file) => {
                 let is_for_docker = self.method == MountMethod::Docker;
@@ -362,7 +366,7 @@ impl VolumePlan {
                 self.rules.check_host_path(path, volume.read_only)?;
                 // Docker's daemon makes what is missing.
                 if self.method != MountMethod::Docker {
-                    self.rules.find_or_make(path)?;
+                    self.rules.ensure_host_path_exists(path)?;
                 }
             }
             Source::Docker { .. } => {}
@@ -426,7 +430,7 @@ fn make_parents(sandbox: &Path, file: &Path, user: Option<(u32, u32)>) -> io::Re
 }
 
 /// Creates the mount point: a directory or a file, like the source.
-fn make_target(volume: &Volume, source: &Path, sandbox: &Path) -> Result<(), MountError> {
+fn make_mount_point(volume: &Volume, source: &Path, sandbox: &Path) -> Result<(), MountError> {
     let target = &volume.container_path;
     let is_directory = std::fs::metadata(source)?.is_dir();
     if target.is_absolute() {
@@ -457,7 +461,10 @@ fn link(volume: &Volume, source: &Path, sandbox: &Path) -> Result<(), MountError
     let target = &volume.container_path;
     let is_agent_managed = matches!(
         volume.source,
-        Source::Persistent(_) | Source::InPersistent(..) | Source::Parent(_) | Source::Secret(_)
+        Source::Persistent(_)
+            | Source::InPersistent(..)
+            | Source::ParentSandbox(_)
+            | Source::Secret(_)
     );
     let can_link = target.is_relative() && (is_agent_managed || !volume.read_only);
     if !can_link {
@@ -476,8 +483,8 @@ mod tests {
 
     impl VolumePlan {
         fn make_all(&self, sandbox: &Path, user: Option<(u32, u32)>) -> anyhow::Result<()> {
-            self.make(sandbox, user)?;
-            Ok(self.make_own(sandbox, user)?)
+            self.make_before_fetch(sandbox, user)?;
+            Ok(self.make_after_fetch(sandbox, user)?)
         }
     }
 
@@ -500,7 +507,7 @@ mod tests {
     #[test]
     fn what_one_task_leaves_the_other_finds() {
         let parent = tempfile::tempdir().expect("a folder");
-        let shared = volume(Source::Parent("both".into()), "in/data");
+        let shared = volume(Source::ParentSandbox("both".into()), "in/data");
         let plan = plan(MountMethod::Linked, vec![shared]);
         for (name, expected) in [("one", None), ("two", Some("kept"))] {
             let sandbox = parent.path().join("containers").join(name);
@@ -526,7 +533,7 @@ mod tests {
         let volumes = vec![
             volume(Source::Host(folder.path().into()), "a/directory"),
             volume(Source::Host(file.clone()), "a/file"),
-            volume(Source::Own("own".into()), "/tmp"),
+            volume(Source::OwnSandbox("own".into()), "/tmp"),
         ];
         let plan = plan(MountMethod::Mounted, volumes);
         for _ in 0..2 {
@@ -580,7 +587,7 @@ mod tests {
             MountMethod::Linked,
             vec![volume(Source::Secret(file), "conf/key")],
         );
-        plan.make(&sandbox, None).unwrap();
+        plan.make_before_fetch(&sandbox, None).unwrap();
         let path = sandbox.join("conf/key");
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, "sample").unwrap();

@@ -38,10 +38,10 @@ impl VolumeRules {
         let Some(AllowedHostPaths(allowlist)) = &self.allowed else {
             return Ok(());
         };
-        let real_path = resolve(path)?;
+        let real_path = resolve_symlinks(path)?;
         let allowlist = allowlist
             .iter()
-            .filter_map(|it| Some((resolve(&it.path).ok()?, it.read_only)));
+            .filter_map(|it| Some((resolve_symlinks(&it.path).ok()?, it.read_only)));
         let (ancestors, others): (Vec<_>, Vec<_>) =
             allowlist.partition(|(root, _)| real_path.starts_with(root));
         // Among the ancestors of one path, the longest sorts last.
@@ -61,12 +61,15 @@ impl VolumeRules {
     }
 
     /// Creates a missing host path, but only where the operator allows it, as in Mesos.
-    pub(super) fn find_or_make(&self, path: &Path) -> Result<(), MountError> {
+    pub(super) fn ensure_host_path_exists(&self, path: &Path) -> Result<(), MountError> {
         if path.try_exists()? {
             return Ok(());
         }
-        let real_path = resolve(path)?;
-        let mut creatable = self.creatable.iter().filter_map(|it| resolve(it).ok());
+        let real_path = resolve_symlinks(path)?;
+        let mut creatable = self
+            .creatable
+            .iter()
+            .filter_map(|it| resolve_symlinks(it).ok());
         if !creatable.any(|parent| real_path.starts_with(parent)) {
             return Err(MountError::HostPathMissing(path.to_owned()));
         }
@@ -75,15 +78,16 @@ impl VolumeRules {
 }
 
 /// Resolves symlinks. The last components may be missing, but must not be dangling symlinks.
-pub(super) fn resolve(path: &Path) -> io::Result<PathBuf> {
-    match (path.canonicalize(), path.parent().zip(path.file_name())) {
-        (Err(error), Some((parent, name)))
-            if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() =>
-        {
-            Ok(resolve(parent)?.join(name))
-        }
-        (resolved, _) => resolved,
+pub(super) fn resolve_symlinks(path: &Path) -> io::Result<PathBuf> {
+    let resolved = path.canonicalize();
+    if let Err(error) = &resolved
+        && error.kind() == io::ErrorKind::NotFound
+        && let (Some(parent), Some(name)) = (path.parent(), path.file_name())
+        && !path.is_symlink()
+    {
+        return Ok(resolve_symlinks(parent)?.join(name));
     }
+    resolved
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub(super) fn task_options(
         parameters,
     )?;
     let task_limits = ResourceLimits::new(&allocated.resources, &task.limits)?;
-    let options = options(
+    let options = cpu_and_memory_options(
         &settings.resource_limits.unwrap_or(task_limits),
         settings.limits,
     );
@@ -121,9 +121,9 @@ pub(in crate::containerizer::docker) fn update(
     rules: LimitRules,
     memory_bytes: u64,
 ) -> Vec<String> {
-    let mut options = options(limits, rules);
+    let mut options = cpu_and_memory_options(limits, rules);
     options.retain(|option| option.starts_with("--cpu-"));
-    if let Limit::Of(maximum) = limits.mem.effective_limit()
+    if let Limit::Finite(maximum) = limits.mem.effective_limit()
         && let maximum = scale(maximum, BYTES_PER_MB)
         && memory_bytes != 0
         && memory_bytes < maximum
@@ -142,50 +142,50 @@ pub(in crate::containerizer::docker) fn update(
     options
 }
 
-fn options(limits: &ResourceLimits, rules: LimitRules) -> Vec<String> {
+fn cpu_and_memory_options(limits: &ResourceLimits, rules: LimitRules) -> Vec<String> {
     let mut options = Vec::new();
     let cpus = limits.cpus;
-    let mem = limits.mem;
     if cpus.request > Milli(0) {
         let shares = scale(cpus.request, SHARES_PER_CPU).max(SHARES_MIN);
         options.push(format!("--cpu-shares={shares}"));
     }
     let is_capped = rules.is_cpu_limited && cpus.request > Milli(0);
-    let default_limit = is_capped.then_some(Limit::Of(cpus.request));
-    if let Some(Limit::Of(maximum)) = cpus.limit.or(default_limit) {
+    let default_limit = is_capped.then_some(Limit::Finite(cpus.request));
+    if let Some(Limit::Finite(maximum)) = cpus.limit.or(default_limit) {
         let quota = scale(maximum, QUOTA_PER_CPU_US).max(QUOTA_MIN_US);
         options.push(format!("--cpu-quota={quota}"));
     }
-    let memory_options = |maximum: u64| {
-        let swap = rules
-            .is_swap_limited
-            .then(|| format!("--memory-swap={maximum}"));
-        std::iter::once(format!("--memory={maximum}")).chain(swap)
-    };
+    add_memory_options(&mut options, limits, rules);
+    options
+}
+
+fn add_memory_options(options: &mut Vec<String>, limits: &ResourceLimits, rules: LimitRules) {
+    let mem = limits.mem;
     let bytes = |amount| scale(amount, BYTES_PER_MB).max(MEMORY_MIN_BYTES);
     let request = (mem.request > Milli(0)).then(|| bytes(mem.request));
-    match (mem.limit, request) {
-        (None, None) => {}
-        (None, Some(request)) => options.extend(memory_options(request)),
-        (Some(limit), request) => {
-            let maximum = match limit {
-                Limit::Of(maximum) => Some(bytes(maximum)),
-                Limit::Infinite => None,
-            };
-            if let Some(request) = request {
-                options.push(format!("--memory-reservation={request}"));
-            }
-            options.extend(maximum.into_iter().flat_map(memory_options));
-            // A container that may use more than it requested is OOM-killed first.
-            if let Some(request) = request
-                && maximum.is_none_or(|maximum| request < maximum)
-            {
-                let score = oom_score(request, rules.memory_bytes);
-                options.push(format!("--oom-score-adj={score}"));
-            }
+    let maximum = match mem.limit {
+        None => request,
+        Some(Limit::Finite(limit)) => Some(bytes(limit)),
+        Some(Limit::Infinite) => None,
+    };
+    if mem.limit.is_some()
+        && let Some(request) = request
+    {
+        options.push(format!("--memory-reservation={request}"));
+    }
+    if let Some(maximum) = maximum {
+        options.push(format!("--memory={maximum}"));
+        if rules.is_swap_limited {
+            options.push(format!("--memory-swap={maximum}"));
         }
     }
-    options
+    // A container that may use more than it requested is OOM-killed first.
+    if let Some(request) = request
+        && maximum.is_none_or(|maximum| request < maximum)
+    {
+        let score = oom_score(request, rules.memory_bytes);
+        options.push(format!("--oom-score-adj={score}"));
+    }
 }
 
 /// Multiplies an amount by `unit`, and rounds down: 0.5 CPUs at 1024 shares each are 512.

@@ -53,23 +53,27 @@ impl MesosImage {
             .and_then(|it| it.image)
             .unwrap_or_default();
         let is_docker = image.r#type == v1::image::Type::Docker as i32;
-        let name = image.docker.filter(|_| is_docker);
-        let name =
-            name.context("'container.mesos.image' must have the type DOCKER, and 'docker.name'")?;
-        // `None`: there is no secret. `Some(None)`: there is one, but it carries no value.
-        let pull_config = name.config.map(|secret| secret.value.map(|it| it.data));
-        let is_secret_without_value = pull_config == Some(None);
-        if name.credential.is_some() || is_secret_without_value {
+        let docker_image = image
+            .docker
+            .filter(|_| is_docker)
+            .context("'container.mesos.image' must have the type DOCKER, and 'docker.name'")?;
+        let has_secret = docker_image.config.is_some();
+        let pull_config = docker_image
+            .config
+            .and_then(|secret| secret.value)
+            .map(|value| value.data);
+        let is_secret_without_value = has_secret && pull_config.is_none();
+        if docker_image.credential.is_some() || is_secret_without_value {
             bail!(
                 "'container.mesos.image.docker' must have its credentials in 'config', as a secret of the type VALUE"
             );
         }
-        let (network, port_mappings) = network(container);
-        let mut parameters = parameters(confinement);
+        let (network, port_mappings) = translate_network(container);
+        let mut parameters = confinement_parameters(confinement);
         parameters.extend(shared_namespaces(container));
         container.set_type(Type::Docker);
         container.docker = Some(Box::new(DockerInfo {
-            image: name.name,
+            image: docker_image.name,
             force_pull_image: Some(image.cached == Some(false)),
             network: Some(network as i32),
             port_mappings,
@@ -85,9 +89,9 @@ impl MesosImage {
             program: task
                 .command
                 .as_mut()
-                .map_or(Program::DockerDefault, program),
+                .map_or(Program::DockerDefault, take_program),
             no_new_privileges: confinement.no_new_privileges,
-            pull_config: pull_config.flatten(),
+            pull_config,
         })
     }
 
@@ -113,7 +117,7 @@ impl MesosImage {
 }
 
 /// Removes the program from a command, and leaves its arguments.
-fn program(command: &mut v1::CommandInfo) -> Program {
+fn take_program(command: &mut v1::CommandInfo) -> Program {
     if command.shell.unwrap_or(true) {
         return Program::DockerDefault;
     }
@@ -128,7 +132,7 @@ fn program(command: &mut v1::CommandInfo) -> Program {
     }
 }
 
-fn network(container: &mut v1::ContainerInfo) -> (Network, Vec<PortMapping>) {
+fn translate_network(container: &mut v1::ContainerInfo) -> (Network, Vec<PortMapping>) {
     // A network without a name is the host's, and its port mappings are ignored.
     container.network_infos.retain(|it| !it.name().is_empty());
     let network = match &container.network_infos[..] {
@@ -164,7 +168,7 @@ fn shared_namespaces(container: &v1::ContainerInfo) -> impl Iterator<Item = v1::
 
 /// Returns the Docker parameters for what isolators would apply. As parameters they are subject to the operator's rules
 /// for Docker.
-fn parameters(confinement: &Confinement) -> Vec<v1::Parameter> {
+fn confinement_parameters(confinement: &Confinement) -> Vec<v1::Parameter> {
     let mut parameters = Vec::new();
     let mut add = |key: &str, value: String| {
         parameters.push(v1::Parameter {

@@ -23,12 +23,12 @@ use regency_wire::v1;
 
 use self::limits::LimitRules;
 pub(crate) use self::mesos_image::MesosImage;
-pub(crate) use self::variables::{Secrets, Variables};
+pub(crate) use self::variables::{EnvOptions, Secrets};
 use super::PullPolicy;
 use super::policy::DockerPolicy;
 use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::isolation::ResourceLimits;
-use crate::containerizer::launcher::environment::{plain, secret};
+use crate::containerizer::launcher::environment::{plain_variables, secret_variables};
 use crate::containerizer::volumes::Volume;
 use crate::flags::ContainerDns;
 use crate::shim::protocol::confinement::Confinement;
@@ -146,7 +146,7 @@ pub(crate) fn for_task(
     let docker = container.docker.as_ref();
     let docker = docker.ok_or_else(|| missing("container.docker"))?;
     let command = task.command.as_ref().ok_or_else(|| missing("command"))?;
-    let image = image(docker)?;
+    let image = validated_image(docker)?;
     let parameters = parameters::parse(docker)?;
     settings.policy.check(docker)?;
     let mut networks = container.network_infos.iter();
@@ -157,7 +157,7 @@ pub(crate) fn for_task(
         list.push("--privileged".to_owned());
     }
     list.extend(limits::task_options(task, settings, &parameters)?);
-    let Variables { options, secrets } = variables(command, settings);
+    let EnvOptions { options, secrets } = merge_variables(command, settings);
     list.extend(options);
     list.extend(volumes::options(container, docker, settings)?);
     list.extend(network::options(
@@ -191,7 +191,7 @@ pub(crate) fn for_task(
 ///
 /// # Errors
 /// When the name is empty, or would be parsed as an option.
-fn image(docker: &v1::container_info::DockerInfo) -> anyhow::Result<&str> {
+fn validated_image(docker: &v1::container_info::DockerInfo) -> anyhow::Result<&str> {
     match docker.image.as_str() {
         "" => bail!("'container.docker.image' is empty; name an image"),
         image if image.starts_with('-') || image.contains(char::is_whitespace) => Err(anyhow!(
@@ -202,7 +202,7 @@ fn image(docker: &v1::container_info::DockerInfo) -> anyhow::Result<&str> {
 }
 
 /// Merges the container's variables; later sources replace earlier ones.
-fn variables(command: &v1::CommandInfo, settings: &ContainerSettings) -> Variables {
+fn merge_variables(command: &v1::CommandInfo, settings: &ContainerSettings) -> EnvOptions {
     struct Variable {
         value: String,
         is_secret: bool,
@@ -218,8 +218,8 @@ fn variables(command: &v1::CommandInfo, settings: &ContainerSettings) -> Variabl
 
     let mut by_name: BTreeMap<String, Variable> = BTreeMap::new();
     by_name.extend(settings.variables.iter().cloned().map(as_plain));
-    by_name.extend(secret(command).map(as_secret));
-    by_name.extend(plain(command).map(as_plain));
+    by_name.extend(secret_variables(command).map(as_secret));
+    by_name.extend(plain_variables(command).map(as_plain));
     by_name.extend(
         settings
             .gpus
@@ -234,7 +234,7 @@ fn variables(command: &v1::CommandInfo, settings: &ContainerSettings) -> Variabl
         ("MESOS_CONTAINER_NAME".to_owned(), settings.name.clone()),
     ];
     by_name.extend(mesos_variables.map(as_plain));
-    let mut variables = Variables::default();
+    let mut variables = EnvOptions::default();
     for (name, Variable { value, is_secret }) in by_name {
         variables.add(name, value, is_secret);
     }

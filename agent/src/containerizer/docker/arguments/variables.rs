@@ -61,7 +61,7 @@ const CLIENT_VARIABLES: [&str; 43] = [
 
 /// The options and secrets that set a container's environment.
 #[derive(Debug, Default)]
-pub(crate) struct Variables {
+pub(crate) struct EnvOptions {
     pub(crate) options: Vec<String>,
     pub(crate) secrets: Secrets,
 }
@@ -75,7 +75,7 @@ pub(crate) struct Secrets {
     pub(crate) environment: Vec<(String, String)>,
 }
 
-impl Variables {
+impl EnvOptions {
     /// Adds a variable. A secret that fits neither the file nor the client's environment becomes a plain option.
     pub(crate) fn add(&mut self, name: String, value: String, is_secret: bool) {
         let line = format!("{name}={value}");
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn no_variable_of_a_task_steers_the_client() {
-        let mut variables = Variables::default();
+        let mut variables = EnvOptions::default();
         for name in [
             "LD_PRELOAD",
             "DOCKER_CONFIG",

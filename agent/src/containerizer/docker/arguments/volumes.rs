@@ -9,7 +9,8 @@ use regency_wire::v1::mount_propagation::Mode as Propagation;
 
 use super::{ContainerSettings, SANDBOX};
 use crate::containerizer::volumes::{
-    Source, Volume, VolumeConsumer, parse_volumes, persistent_within, through_persistent,
+    Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
+    redirect_into_persistent_volume,
 };
 
 /// Returns the options in this order: the task's volumes, the persistent volumes that lie within those, the sandbox,
@@ -39,13 +40,13 @@ pub(super) fn options(
         options.push(match (&volume.source, &wire.host_path) {
             (Source::Docker { name, .. }, _) => named_volume(name, volume, wire)?,
             // With a volume driver, a relative host path is the name of a volume.
-            (Source::Own(_), Some(name)) if docker.volume_driver.is_some() => {
+            (Source::OwnSandbox(_), Some(name)) if docker.volume_driver.is_some() => {
                 named_volume(name, volume, wire)?
             }
             (Source::Host(path), _) => volume_option(&path.to_string_lossy(), volume, wire),
             _ => {
-                let volume = through_persistent(volume.clone(), &settings.persistent);
-                let inner_volumes = persistent_within(&volume, &settings.persistent);
+                let volume = redirect_into_persistent_volume(volume.clone(), &settings.persistent);
+                let inner_volumes = nested_persistent_volumes(&volume, &settings.persistent);
                 nested.extend(
                     inner_volumes
                         .iter()
