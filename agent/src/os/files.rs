@@ -18,7 +18,7 @@ const PRIVATE: u32 = 0o600;
 /// Mode of a directory of such files.
 const PRIVATE_DIRECTORY: u32 = 0o700;
 /// Mode bits that make a directory traversable by all.
-const PASS: u32 = 0o111;
+const TRAVERSABLE_BY_ALL: u32 = 0o111;
 /// The bytes that [`reserve`] writes: less than a block of any file system.
 const RESERVED: [u8; 64] = [0; 64];
 
@@ -96,8 +96,8 @@ pub(crate) fn create_passable(root: &Path, path: &Path) -> io::Result<()> {
     let ancestors = path.ancestors().take_while(|ancestor| *ancestor != root);
     for directory in ancestors.filter(|ancestor| ancestor.starts_with(root)) {
         let mode = std::fs::metadata(directory)?.permissions().mode();
-        if mode & PASS != PASS {
-            std::fs::set_permissions(directory, Permissions::from_mode(mode | PASS))?;
+        if mode & TRAVERSABLE_BY_ALL != TRAVERSABLE_BY_ALL {
+            std::fs::set_permissions(directory, Permissions::from_mode(mode | TRAVERSABLE_BY_ALL))?;
         }
     }
     Ok(())
@@ -117,8 +117,11 @@ pub(crate) fn create_passable_in(root: &Dir, path: &Path) -> io::Result<()> {
         .filter(|ancestor| !ancestor.as_os_str().is_empty())
     {
         let mode = root.metadata(directory)?.permissions().mode();
-        if mode & PASS != PASS {
-            root.set_permissions(directory, InnerPermissions::from_mode(mode | PASS))?;
+        if mode & TRAVERSABLE_BY_ALL != TRAVERSABLE_BY_ALL {
+            root.set_permissions(
+                directory,
+                InnerPermissions::from_mode(mode | TRAVERSABLE_BY_ALL),
+            )?;
         }
     }
     Ok(())
@@ -251,7 +254,7 @@ mod tests {
         assert_eq!(impassable(&first).as_ref(), Some(&first));
         create_passable(folder.path(), &last).expect("a writable disk");
         assert_eq!(mode(&first), 0o711);
-        assert_eq!(mode(&last) & PASS, PASS);
+        assert_eq!(mode(&last) & TRAVERSABLE_BY_ALL, TRAVERSABLE_BY_ALL);
         // The root is not ours, and keeps its mode.
         assert_eq!(mode(folder.path()), 0o700);
         assert_eq!(impassable(&last).as_deref(), Some(folder.path()));

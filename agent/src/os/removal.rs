@@ -27,9 +27,10 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
-    let parent = match parent.as_os_str().is_empty() {
-        true => Path::new("."),
-        false => parent,
+    let parent = if parent.as_os_str().is_empty() {
+        Path::new(".")
+    } else {
+        parent
     };
     match openat(CWD, parent, DIRECTORY, Mode::empty()) {
         Ok(parent) => remove_in(&parent, name, path),
@@ -58,7 +59,7 @@ pub(crate) fn remove_in(parent: impl AsFd, name: &OsStr, display_path: &Path) ->
         mount: mount_of(parent)?,
         top: top.as_fd(),
         n_moved: 0,
-        last_name: 0,
+        last_name_suffix: 0,
         leftovers: Leftovers::default(),
     };
     if mount_of(&top)? == removal.mount {
@@ -66,7 +67,7 @@ pub(crate) fn remove_in(parent: impl AsFd, name: &OsStr, display_path: &Path) ->
         loop {
             let n_moved_before = removal.n_moved;
             removal.leftovers = Leftovers::default();
-            removal.clear(top.as_fd(), display_path, 0);
+            removal.remove_entries(top.as_fd(), display_path, 0);
             if removal.n_moved == n_moved_before {
                 break;
             }
@@ -121,19 +122,19 @@ impl fmt::Display for Leftovers {
 
 struct Removal<'a> {
     /// The mount to which the removal is confined.
-    mount: Mount,
+    mount: MountIdentity,
     /// The directory that is being removed.
     top: BorrowedFd<'a>,
     /// The number of directories that were moved up to `top`.
     n_moved: u64,
     /// The number in the last name that was tried for such a directory.
-    last_name: u64,
+    last_name_suffix: u64,
     leftovers: Leftovers,
 }
 
 impl Removal<'_> {
     /// Removes what is in a directory.
-    fn clear(&mut self, dir: BorrowedFd<'_>, path: &Path, depth: usize) {
+    fn remove_entries(&mut self, dir: BorrowedFd<'_>, path: &Path, depth: usize) {
         let entries = match Dir::read_from(dir) {
             Ok(entries) => entries,
             Err(errno) => return self.leftovers.add(path, Some(errno)),
@@ -149,9 +150,10 @@ impl Removal<'_> {
             }
             let entry_path = path.join(OsStr::from_bytes(name.to_bytes()));
             let is_file = !matches!(entry.file_type(), FileType::Directory | FileType::Unknown);
-            let result = match is_file {
-                true => unlinkat(dir, name, AtFlags::empty()),
-                false => self.remove_directory(dir, name, &entry_path, depth),
+            let result = if is_file {
+                unlinkat(dir, name, AtFlags::empty())
+            } else {
+                self.remove_directory(dir, name, &entry_path, depth)
             };
             match result {
                 // A process that runs there may have removed it already.
@@ -182,7 +184,7 @@ impl Removal<'_> {
             return self.move_up(dir, name);
         }
         let n_listed_before = self.leftovers.0.len();
-        self.clear(inner.as_fd(), path, depth + 1);
+        self.remove_entries(inner.as_fd(), path, depth + 1);
         let has_listed_content = self.leftovers.0.len() > n_listed_before;
         let was_list_full = n_listed_before == LEFTOVERS_MAX;
         match unlinkat(dir, name, AtFlags::REMOVEDIR) {
@@ -195,11 +197,15 @@ impl Removal<'_> {
     /// Moves a directory to the top, where the next round finds it.
     fn move_up(&mut self, dir: BorrowedFd<'_>, name: &std::ffi::CStr) -> rustix::io::Result<()> {
         loop {
-            self.last_name += 1;
-            let new_name = format!(".removed-{}", self.last_name);
+            self.last_name_suffix += 1;
+            let new_name = format!(".removed-{}", self.last_name_suffix);
             match renameat_with(dir, name, self.top, new_name, RenameFlags::NOREPLACE) {
                 Err(Errno::EXIST) => {}
-                other => return other.inspect(|()| self.n_moved += 1),
+                Err(error) => return Err(error),
+                Ok(()) => {
+                    self.n_moved += 1;
+                    return Ok(());
+                }
             }
         }
     }
@@ -207,15 +213,15 @@ impl Removal<'_> {
 
 /// The identity of a mount, which differs even between mounts of one file system.
 #[derive(Debug, PartialEq, Eq)]
-struct Mount {
+struct MountIdentity {
     /// 0 if the kernel reports no mount ids.
     id: u64,
     device: (u32, u32),
 }
 
-fn mount_of(dir: impl AsFd) -> rustix::io::Result<Mount> {
+fn mount_of(dir: impl AsFd) -> rustix::io::Result<MountIdentity> {
     let stat = statx(dir, "", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID)?;
-    Ok(Mount {
+    Ok(MountIdentity {
         id: stat.stx_mnt_id,
         device: (stat.stx_dev_major, stat.stx_dev_minor),
     })

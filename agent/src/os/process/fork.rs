@@ -15,9 +15,10 @@ pub(crate) fn is_single_threaded() -> bool {
 }
 
 fn require_single_thread() -> io::Result<()> {
-    match is_single_threaded() {
-        true => Ok(()),
-        false => Err(io::Error::other("a process with threads cannot be forked")),
+    if is_single_threaded() {
+        Ok(())
+    } else {
+        Err(io::Error::other("a process with threads cannot be forked"))
     }
 }
 

@@ -32,9 +32,10 @@ impl ProcessTitle {
         // The fields are `arg_start`, `arg_end`, `env_start` and `env_end`.
         let start = parse(addresses.next());
         let end = parse(addresses.nth(2));
-        let range = start.zip(end).filter(|(start, end)| start < end);
-        let (start, end) =
-            range.ok_or_else(|| io::Error::other("/proc does not locate the arguments"))?;
+        let (start, end) = match (start, end) {
+            (Some(start), Some(end)) if start < end => (start, end),
+            _ => return Err(io::Error::other("/proc does not locate the arguments")),
+        };
         let mut content = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
         memory()?.read_exact_at(&mut content, start)?;
         Ok(Self { start, content })
@@ -45,7 +46,7 @@ impl ProcessTitle {
         self.content.len()
     }
 
-    /// Overwrites it. Each string must be as long as the one it replaces, so that the C library's pointers stay valid
+    /// Overwrites the title. Each string must keep its length, so that the C library's pointers stay valid
     /// and the process sees the same as if it had been started with them.
     ///
     /// # Errors
