@@ -3,6 +3,7 @@
 //! It errs on the side of removing too much: after a keyword such as `password=`, the whole rest of the line or value
 //! is removed, because the end of the secret is unknown.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -21,6 +22,11 @@ static SECRET_FIELD: LazyLock<Regex> = LazyLock::new(|| {
     regex(&format!(
         r#"(?i){SECRET_WORD}[\w.-]*\\*["']?\s*[:=]|-----BEGIN"#
     ))
+});
+/// The first line of a PEM block, and the lines of Base64 after it (RFC 7468). An encrypted key of OpenSSL has two
+/// headers and an empty line between them.
+static PEM_BLOCK: LazyLock<Regex> = LazyLock::new(|| {
+    regex(r"(?m)(-----BEGIN.*)(?:\n[ \t]*(?:[A-Za-z0-9+/=]*|(?:Proc-Type|DEK-Info):.*)[ \t\r]*$)+")
 });
 /// Patterns that are redacted wherever they occur, with their replacements.
 static ANYWHERE: LazyLock<[(Regex, &str); 4]> = LazyLock::new(|| {
@@ -49,8 +55,15 @@ fn regex(pattern: &str) -> Regex {
 
 /// Redacts arbitrary text, line by line.
 pub(super) fn text(text: &str) -> String {
-    let lines: Vec<String> = text.split('\n').map(redact_line).collect();
+    let lines: Vec<String> = without_pem_bodies(text)
+        .split('\n')
+        .map(redact_line)
+        .collect();
     lines.join("\n")
+}
+
+fn without_pem_bodies(text: &str) -> Cow<'_, str> {
+    PEM_BLOCK.replace_all(text, "${1}")
 }
 
 fn redact_line(line: &str) -> String {
@@ -110,7 +123,7 @@ fn is_secret(name: &str) -> bool {
 pub(super) fn log(log: &str) -> String {
     let mut output = String::new();
     let mut is_dropped = false;
-    for record in log.lines() {
+    for record in without_pem_bodies(log).lines() {
         let object = serde_json::from_str(record).ok().filter(Value::is_object);
         let level = match &object {
             Some(object) => object["level"].as_str(),
@@ -159,6 +172,15 @@ mod tests {
             assert!(!output.contains("PLANTED"), "{output}");
             assert!(output.contains(REMOVED), "{output}");
         }
+    }
+
+    #[test]
+    fn no_line_of_a_key_is_left() {
+        let input = "key -----BEGIN KEY-----\r\nProc-Type: 4\r\n\r\nab/PLANTED/cd\r\n  PLANTED==\r\n\
+                     -----END KEY-----\nnext\n";
+        let expected = "key -----BEGIN[removed]\n-----END KEY-----\nnext\n";
+        assert_eq!(text(input), expected);
+        assert_eq!(log(input), expected);
     }
 
     #[test]
