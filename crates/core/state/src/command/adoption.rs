@@ -1,8 +1,12 @@
-//! Commands by which a cluster takes over an agent of an ancestor or relative.
+//! Commands by which a cluster adopts an agent that was registered under another cluster id.
 //!
-//! A restore from a backup gives a cluster a new id. The cluster of the backup is its *ancestor*, and others that
-//! are linked to it by restores are *relatives*. Their agents may run tasks that this state does not know, so each
-//! sends an *inventory*, the list of all that it runs.
+//! A restore from a backup gives the cluster a new id, and its agents may run tasks that were launched after the
+//! backup. So each agent sends an *inventory*: the list of all its tasks and executors. The log has, in this order:
+//!
+//! 1. [`AdoptAgent`], which registers the agent;
+//! 2. [`PrepareInventory`], which brings frameworks, reservations and volumes up to date;
+//! 3. [`ResyncExecutors`](super::ResyncExecutors) and [`TakeInventory`](super::TakeInventory), which add the
+//!    executors and tasks that the state lacks.
 
 use regency_resources::Resources;
 use regency_types::{AgentEpoch, AgentId, DurationMs, FrameworkId};
@@ -10,41 +14,45 @@ use regency_types::{AgentEpoch, AgentId, DurationMs, FrameworkId};
 use super::{ReportedExecutor, ReregisterAgent, TaskReport};
 use crate::model::FrameworkSpec;
 
-/// An agent comes from another cluster, and its inventory is due. An unknown one keeps its id if that is free: its
-/// sandboxes lie under it, and frameworks find their volumes by it.
+/// Registers an agent of another cluster. Its resources are not offered until its inventory has been applied.
+///
+/// An agent that is missing from the state keeps its id, unless the id could collide with an id in this cluster. The id
+/// matters because it is part of the paths of sandboxes, and frameworks locate their volumes by agent id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdoptAgent(pub ReregisterAgent);
 
-/// The first entry of an inventory. It frees what has ended on the agent, and records the frameworks, reservations and
-/// volumes that the executors and tasks of the next entries need. Changes nothing unless an inventory is due.
+/// Frees the resources of the agent's ended tasks and executors, and records the frameworks, reservations and volumes
+/// that its running tasks and executors need. Ignored unless the state is waiting for this agent's inventory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PrepareInventory {
     /// The agent.
     pub agent: AgentId,
-    /// Its checkpoint directory.
+    /// The identity of the agent's checkpoint directory.
     pub epoch: AgentEpoch,
-    /// Highest command number it checkpointed.
+    /// The sequence number of the masters' last command that the agent has written to its disk.
     pub command_seq: u64,
-    /// All its tasks, without updates.
+    /// All tasks on the agent, without their status updates.
     pub tasks: Vec<TaskReport>,
-    /// All its executors, without descriptions.
+    /// All executors on the agent, without their launch descriptions.
     pub executors: Vec<ReportedExecutor>,
-    /// Their frameworks that the state lacks.
+    /// The frameworks that own these tasks and executors, but are missing from the state.
     pub frameworks: Vec<RecoveredFramework>,
-    /// Its reservations and volumes, if it stores them. They replace those of the state.
+    /// The dynamic reservations and persistent volumes that the agent has stored on its disk. They replace the
+    /// state's record. `None` if the agent does not store them.
     pub checkpointed: Option<Resources>,
-    /// If the agent does not store them: the reservations and volumes of each task that has ended, such as in a
-    /// reboot. They are added to those of the state.
+    /// The reservations and volumes that each ended task used. They are added to the state's record, as a substitute
+    /// when `checkpointed` is `None`.
     pub of_ended_tasks: Vec<Resources>,
 }
 
-/// A framework that only an agent knows.
+/// A framework that an agent reports, and that is missing from the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveredFramework {
-    /// Its id.
+    /// The framework's id.
     pub id: FrameworkId,
-    /// Its description; with an empty `info` if the agent sent none.
+    /// The framework's description. `spec.info` is empty if the agent sent no `FrameworkInfo`.
     pub spec: FrameworkSpec,
-    /// The time that it gets to subscribe, unless its failover timeout is longer.
+    /// The framework is removed unless it subscribes within this time, or within its failover timeout if that is
+    /// longer.
     pub timeout: DurationMs,
 }

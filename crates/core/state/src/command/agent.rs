@@ -7,22 +7,22 @@ use crate::model::{AgentSpec, Evacuation};
 /// Registers an agent that has no id. A retry with the same epoch gets the same id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterAgent {
-    /// Its checkpoint directory.
+    /// The identity of the agent's checkpoint directory.
     pub epoch: AgentEpoch,
-    /// Its machine's boot.
+    /// The boot id of the agent's machine, which changes at each reboot.
     pub boot: BootId,
     /// Its description.
     pub spec: AgentSpec,
 }
 
-/// An agent attaches whose description or boot changed, or that was unreachable.
+/// Updates a known agent that reconnects with a new description, after a reboot, or after it was marked unreachable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReregisterAgent {
     /// Its id.
     pub agent: AgentId,
-    /// Its checkpoint directory; must be the registered one.
+    /// The identity of the agent's checkpoint directory; must be the registered one.
     pub epoch: AgentEpoch,
-    /// Its machine's boot.
+    /// The boot id of the agent's machine, which changes at each reboot.
     pub boot: BootId,
     /// Its current description.
     pub spec: AgentSpec,
@@ -49,7 +49,7 @@ pub struct MarkAgentUnreachable {
     pub agent: AgentId,
 }
 
-/// An operator wants an agent emptied.
+/// Deactivates an agent and kills all its tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainAgent {
     /// The agent.
@@ -60,21 +60,21 @@ pub struct DrainAgent {
     pub mark_gone: bool,
 }
 
-/// Nothing is left on an agent that is drained.
+/// Completes the drain of an agent that has no task and no unacknowledged operation left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentDrained {
     /// The agent.
     pub agent: AgentId,
 }
 
-/// An operator wants nothing offered on an agent.
+/// Stops offers of an agent's resources. Its tasks keep running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeactivateAgent {
     /// The agent.
     pub agent: AgentId,
 }
 
-/// An operator gives an agent back to use.
+/// Resumes offers of a deactivated agent's resources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReactivateAgent {
     /// The agent.
@@ -96,10 +96,10 @@ pub struct ForgetAgents {
     pub agents: Vec<AgentId>,
 }
 
-/// Begins or ends the evacuation of an agent.
+/// Begins or ends the evacuation of an agent, which empties the agent without killing tasks.
 ///
-/// An operator's decision outranks the leader's: scale-in leaves a deactivated agent alone, and maintenance one that is
-/// already being emptied. Such a command changes nothing.
+/// An operator's decision outranks the leader's. So an evacuation for scale-in is ignored if the agent is deactivated,
+/// and an evacuation for maintenance is ignored if the agent is already drained or evacuated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetEvacuation {
     /// The agent.

@@ -14,9 +14,9 @@ pub struct WriteDocuments {
 pub struct DocumentWrite {
     /// The document's key.
     pub key: String,
-    /// The version that it must have; `None` if there must be none.
+    /// The version that the stored document must have; `None` if the key must not exist.
     pub expected: Option<u64>,
-    /// `None` removes it.
+    /// The new content; `None` removes the document.
     pub value: Option<Bytes>,
     /// Its author.
     pub principal: Option<String>,

@@ -10,9 +10,9 @@ use crate::model::ExecutorKey;
 pub struct EndExecutors {
     /// The agent.
     pub agent: AgentId,
-    /// Its checkpoint directory.
+    /// The identity of the agent's checkpoint directory.
     pub epoch: AgentEpoch,
-    /// Highest command number it checkpointed.
+    /// The sequence number of the masters' last command that the agent has written to its disk.
     pub command_seq: u64,
     /// In ascending report number.
     pub exits: Vec<ExecutorExit>,
@@ -37,9 +37,9 @@ pub struct ExecutorExit {
 pub struct ResyncExecutors {
     /// The agent.
     pub agent: AgentId,
-    /// Its checkpoint directory.
+    /// The identity of the agent's checkpoint directory.
     pub epoch: AgentEpoch,
-    /// Highest command number it checkpointed.
+    /// The sequence number of the masters' last command that the agent has written to its disk.
     pub command_seq: u64,
     /// The executors that have not exited.
     pub executors: Vec<ReportedExecutor>,

@@ -11,7 +11,7 @@ use crate::model::OperationKind;
 pub enum ResourceOperation {
     /// Reserve; the resources as they are afterwards, innermost reservation included.
     Reserve(Resources),
-    /// Change reservations in one step (RESERVE with `source`): back to what both have in common, and on from there.
+    /// Replace the reservations of `source` by the reservations of `resources` in one step (RESERVE with `source`).
     /// For operators only, as in Mesos.
     UpdateReservation {
         /// The resources as they are before.
@@ -65,7 +65,7 @@ pub struct ConversionSpec {
     pub operation: Result<ResourceOperation, InvalidOperation>,
 }
 
-/// An operation that the edge refused.
+/// An operation that the API layer refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvalidOperation {
     /// The kind of the refused operation; `None` if the entry does not record it.

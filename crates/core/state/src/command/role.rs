@@ -13,7 +13,7 @@ pub struct QuotaConfig {
     pub quota: Quota,
 }
 
-/// An operator decides the quotas of roles: all that are named, or none.
+/// Sets the quotas of several roles atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdateQuota {
     /// Each role at most once.
@@ -22,7 +22,7 @@ pub struct UpdateQuota {
     pub force: bool,
 }
 
-/// An operator gives a role that has no quota one, in the older form of Mesos.
+/// Sets the quota of a role that has no quota yet (Mesos' older SET_QUOTA call).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetQuota {
     /// The role.

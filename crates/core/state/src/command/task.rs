@@ -14,7 +14,7 @@ pub struct TaskReport {
     pub task: TaskKey,
     /// The launch generation of the task.
     pub generation: Generation,
-    /// Number of the head within the task's stream, from 1; 0 when there is no head.
+    /// The sequence number of the oldest unacknowledged update among the task's updates, from 1; 0 if there is none.
     pub task_seq: u64,
     /// The oldest update that is not acknowledged, when there is one.
     pub head: Option<ReportedUpdate>,
@@ -33,16 +33,16 @@ pub struct ReportedUpdate {
     pub status: Bytes,
 }
 
-/// Reports of an agent, with its cursor in the command stream.
+/// Applies an agent's task reports, and records which commands the agent has received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplyReports {
     /// The agent.
     pub agent: AgentId,
-    /// Its checkpoint directory.
+    /// The identity of the agent's checkpoint directory.
     pub epoch: AgentEpoch,
-    /// Highest command number it checkpointed.
+    /// The sequence number of the masters' last command that the agent has written to its disk.
     pub command_seq: u64,
-    /// In ascending report number; may be empty (then only the cursor moves).
+    /// In ascending report number; empty if the agent only confirms commands.
     pub reports: Vec<TaskReport>,
 }
 
@@ -51,11 +51,11 @@ pub struct ApplyReports {
 pub struct ResyncAgent {
     /// The agent.
     pub agent: AgentId,
-    /// Its checkpoint directory.
+    /// The identity of the agent's checkpoint directory.
     pub epoch: AgentEpoch,
-    /// Highest command number it checkpointed.
+    /// The sequence number of the masters' last command that the agent has written to its disk.
     pub command_seq: u64,
-    /// Highest report number it assigned.
+    /// The sequence number of the agent's newest report.
     pub report_seq: u64,
     /// All its tasks.
     pub tasks: Vec<TaskReport>,
@@ -67,9 +67,9 @@ pub struct ResyncAgent {
 pub struct TakeInventory {
     /// The agent.
     pub agent: AgentId,
-    /// Its checkpoint directory.
+    /// The identity of the agent's checkpoint directory.
     pub epoch: AgentEpoch,
-    /// Highest report number it assigned.
+    /// The sequence number of the agent's newest report.
     pub report_seq: u64,
     /// All its tasks.
     pub tasks: Vec<InventoryTask>,

@@ -18,17 +18,17 @@ pub struct Transaction {
     /// The offers to accept. An offer that has ended, or one refused task or operation, refuses the transaction and
     /// leaves no status.
     pub accepts: Vec<AcceptOffers>,
-    /// The tasks to kill. One that has ended or is unknown is skipped.
+    /// The tasks to kill. A task that has ended or is unknown is skipped.
     pub kills: Vec<KillTask>,
-    /// The tasks to mark for a later kill. One that is being killed, has ended or is unknown is skipped.
+    /// The tasks to mark for a later kill. A task that is being killed, has ended or is unknown is skipped.
     pub withdrawals: Vec<Withdrawal>,
-    /// The updates to acknowledge. One that no longer waits is skipped.
+    /// The updates to acknowledge. An update that is no longer pending is skipped.
     pub acknowledgements: Vec<AcknowledgeUpdate>,
     /// The changes of claims. They are applied last and in this order, so they see the kills.
     pub claims: Vec<ClaimChange>,
 }
 
-/// The first half of a kill: the task counts as being killed, but its agent hears nothing until a [`KillTask`].
+/// The first half of a kill: the task counts as being killed, but its agent gets no command until a [`KillTask`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Withdrawal {
     /// The task.
@@ -40,7 +40,7 @@ pub struct Withdrawal {
 /// A change of the [`Claim`](crate::model::Claim) of one owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClaimChange {
-    /// Creates, replaces or renews it, and rescinds the offers that cut into it.
+    /// Creates, replaces or renews a claim, and rescinds the offers that hold resources which the claim needs.
     Put(ClaimRequest),
     /// Offers the whole claim of this owner to its framework, regardless of filters, shares and guarantees. Refused
     /// unless all of it is free and within the limits of its role.

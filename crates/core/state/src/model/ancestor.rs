@@ -1,6 +1,7 @@
 //! The record of a former cluster that this state was restored from.
 //!
-//! What a backup asks for, such as a drain, may be outdated. A *hold* suspends it until an operator decides.
+//! A backup may contain outdated orders, such as the drain of an agent. After a restore the leader suspends such an
+//! order until an operator decides on it; this suspension is a *hold*.
 
 use regency_types::{ClusterId, WallTime};
 
@@ -9,7 +10,7 @@ use regency_types::{ClusterId, WallTime};
 pub struct Ancestor {
     /// The id of the former cluster.
     pub cluster: ClusterId,
-    /// The last entry that was made under its id, as far as it is known.
+    /// The log index of the former cluster's last known entry.
     pub index: u64,
     /// The time at which the state got a new cluster id, for display.
     pub wall: WallTime,

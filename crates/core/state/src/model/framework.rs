@@ -125,7 +125,7 @@ pub struct Framework {
     pub n_unacked: u64,
     /// Tasks that ended and were acknowledged, newest last, bounded.
     pub completed_tasks: Vector<Arc<Task>>,
-    /// Statuses of refused launches, sent again at a subscription since they cannot be
+    /// Statuses of refused launches and lost tasks, sent again at a subscription since they cannot be
     /// acknowledged; bounded in number and age.
     pub retained: Vector<(ClusterTime, MasterStatus)>,
     /// Operations that were not carried out, sent again at a subscription like `retained`; bounded

@@ -49,7 +49,7 @@ pub struct MaintenanceWindow {
 pub struct ScheduledMachine {
     /// The period in which the machine is unavailable.
     pub unavailability: Unavailability,
-    /// Whether it was taken down: agents on it do not count and may not register.
+    /// Whether the machine was taken down. Its agents are then not registered, and may not register.
     pub down: bool,
 }
 
@@ -63,7 +63,7 @@ pub struct InverseOffer {
     pub framework: FrameworkId,
     /// The agent to vacate.
     pub agent: AgentId,
-    /// By when.
+    /// The period in which the agent's machine will be unavailable.
     pub unavailability: Unavailability,
     /// The expiry time; `None` means never.
     pub deadline: Option<ClusterTime>,
@@ -78,6 +78,6 @@ pub struct InverseAnswer {
     pub accepted: bool,
     /// The time of the answer, for display.
     pub wall: WallTime,
-    /// It is not asked again before this.
+    /// The framework gets no new inverse offer for the agent before this time.
     pub until: ClusterTime,
 }

@@ -7,7 +7,7 @@ use regency_types::{ClusterTime, Incarnation, NodeId, Term, WallTime};
 pub struct MasterInfo {
     /// Its number in the membership.
     pub node: NodeId,
-    /// Its data directory.
+    /// The identity of the master's data directory.
     pub incarnation: Incarnation,
     /// Identity of this run of its process, minted at every start.
     pub process: u128,
