@@ -33,7 +33,7 @@ impl State {
     /// Applies a command. If it is an accepted call of a framework, records that the framework knows its id.
     fn apply_and_confirm(&mut self, index: u64, command: &Command) -> ApplyResult {
         let applied = self.apply_command(index, command);
-        if let Some(framework) = command.caller()
+        if let Some(framework) = command.calling_framework()
             && applied.verdict.is_ok()
         {
             self.confirm_framework(framework);
@@ -77,7 +77,7 @@ impl State {
             None => ApplyResult::done(Vec::new()),
         };
         if !matches!(applied.verdict, Err(_) | Ok(Outcome::TaskUnknown)) {
-            access::record(self, index, audited);
+            access::append_to_audit_trail(self, index, audited);
         }
         applied
     }

@@ -55,9 +55,9 @@ pub const UNCONFIRMED_LIFE_MAX: DurationMs = DurationMs::from_secs(60);
 /// No failover deadline takes effect within this time of a `BeginTerm`.
 pub const RESUBSCRIBE_GRACE: DurationMs = DurationMs::from_secs(15);
 /// Highest command number accepted when an agent claims to have checkpointed it: numbers must not run out.
-pub const COMMAND_SEQ_BELIEVED_MAX: u64 = u64::MAX / 2;
+pub const REPORTED_COMMAND_SEQ_MAX: u64 = u64::MAX / 2;
 /// Highest launch generation accepted from an agent of another cluster: generations must not run out either.
-pub const GENERATION_BELIEVED_MAX: u64 = u64::MAX / 2;
+pub const REPORTED_GENERATION_MAX: u64 = u64::MAX / 2;
 /// State changes remembered per task for display.
 pub const STATUS_HISTORY_MAX: usize = 16;
 /// Longest a decline filter may last (Mesos: 365 days).
@@ -65,9 +65,9 @@ pub const REFUSE_MAX: DurationMs = DurationMs::from_secs(365 * 24 * 3600);
 /// Filter when a DECLINE or ACCEPT names none or an invalid one (Mesos: 5 s).
 pub const REFUSE_DEFAULT: DurationMs = DurationMs::from_secs(5);
 /// Maximum distance above the cluster's own counter at which a framework number is still adopted.
-pub const FRAMEWORK_NUMBERS_ADOPTED_MAX: u64 = 1_000_000;
+pub const FRAMEWORK_NUMBER_GAP_MAX: u64 = 1_000_000;
 /// Kills of one task that may wait for its agent; a further one replaces the last.
-pub const KILLS_WAITING_MAX: usize = 4;
+pub const QUEUED_KILLS_PER_TASK_MAX: usize = 4;
 /// Earlier cluster ids of this state that are remembered; a restore adds one.
 pub const ANCESTORS_MAX: usize = 32;
 /// Changes of leader that are remembered.

@@ -75,7 +75,7 @@ pub fn differences<'a, K: Ord, T: Eq>(
 
 /// Single records that differ from an earlier state.
 impl State {
-    /// Agents that are not what they were.
+    /// Agents that were added, changed or removed since `before`.
     pub fn agents_since<'a>(
         &'a self,
         before: &'a Self,
@@ -83,7 +83,7 @@ impl State {
         differences(&before.agents, &self.agents)
     }
 
-    /// Frameworks that are not what they were.
+    /// Frameworks that were added, changed or removed since `before`.
     pub fn frameworks_since<'a>(
         &'a self,
         before: &'a Self,
@@ -91,7 +91,7 @@ impl State {
         differences(&before.frameworks, &self.frameworks)
     }
 
-    /// Tasks that are not what they were; completed ones are gone.
+    /// Tasks that were added, changed or removed since `before`. A completed task counts as removed.
     pub fn tasks_since<'a>(
         &'a self,
         before: &'a Self,
@@ -112,7 +112,7 @@ impl State {
         &'a self,
         before: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, RoleConfig>> {
-        differences(&before.roles, &self.roles)
+        differences(&before.role_configs, &self.role_configs)
     }
 
     /// Returns the terminal state of a task that was in an earlier state and is completed in this one, if it is still
@@ -135,17 +135,22 @@ impl State {
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> Vec<Change> {
         let mut changes = Vec::new();
-        let mut gone = Vec::new();
-        self.agent_changes(before, &mut changes, &mut gone);
-        let mut ended = Vec::new();
-        self.framework_changes(before, &mut changes, &mut ended);
+        let mut removed_agents = Vec::new();
+        self.agent_changes(before, &mut changes, &mut removed_agents);
+        let mut removed_frameworks = Vec::new();
+        self.framework_changes(before, &mut changes, &mut removed_frameworks);
         self.task_changes(before, &mut changes);
-        changes.append(&mut ended);
-        changes.append(&mut gone);
+        changes.append(&mut removed_frameworks);
+        changes.append(&mut removed_agents);
         changes
     }
 
-    fn agent_changes(&self, before: &Self, changes: &mut Vec<Change>, gone: &mut Vec<Change>) {
+    fn agent_changes(
+        &self,
+        before: &Self,
+        changes: &mut Vec<Change>,
+        removed_agents: &mut Vec<Change>,
+    ) {
         for Difference { before, after } in self.agents_since(before) {
             let old = before.filter(|agent| agent.is_registered());
             let new = after.filter(|agent| agent.is_registered());
@@ -154,22 +159,28 @@ impl State {
                 (Some(old), Some(new)) if old.spec != new.spec => {
                     changes.push(Change::AgentAdded(Arc::clone(new)));
                 }
-                (Some(old), None) => gone.push(Change::AgentRemoved(old.id.clone())),
+                (Some(old), None) => removed_agents.push(Change::AgentRemoved(old.id.clone())),
                 _ => {}
             }
         }
     }
 
-    fn framework_changes(&self, before: &Self, changes: &mut Vec<Change>, ended: &mut Vec<Change>) {
+    fn framework_changes(
+        &self,
+        before: &Self,
+        changes: &mut Vec<Change>,
+        removed_frameworks: &mut Vec<Change>,
+    ) {
         for item in before.frameworks.diff(&self.frameworks) {
             match item {
                 DiffItem::Add(_, new) => changes.push(Change::FrameworkAdded(Arc::clone(new))),
-                DiffItem::Remove(_, old) => ended.push(Change::FrameworkRemoved(Arc::clone(old))),
+                DiffItem::Remove(_, old) => {
+                    removed_frameworks.push(Change::FrameworkRemoved(Arc::clone(old)));
+                }
                 DiffItem::Update {
                     old: (_, old),
                     new: (_, new),
                 } => {
-                    // `described` counts the updates of the framework's description.
                     if old.spec != new.spec
                         || old.described != new.described
                         || old.stream() != new.stream()
@@ -193,7 +204,7 @@ impl State {
                 } => {
                     if old.generation != new.generation {
                         changes.push(Change::TaskAdded(Arc::clone(new)));
-                    } else if differs(old, new) {
+                    } else if has_new_state_or_status(old, new) {
                         updates.push((old, Arc::clone(new)));
                     }
                 }
@@ -219,41 +230,39 @@ impl State {
         );
     }
 
-    /// A task that an earlier state had and this one has completed, as it is kept.
+    /// Looks up a task of an earlier state in its framework's history of completed tasks.
     #[must_use]
     pub fn completed(&self, task: &Task) -> Option<Arc<Task>> {
         let id = &task.key.framework;
-        let is_same_launch =
-            |kept: &&Arc<Task>| kept.key == task.key && kept.generation == task.generation;
+        let find_in_history = |framework: &Framework| {
+            let mut newest_first = framework.completed_tasks.iter().rev();
+            newest_first
+                .find(|kept| kept.key == task.key && kept.generation == task.generation)
+                .cloned()
+        };
         if let Some(framework) = self.frameworks.get(id) {
-            return framework
-                .completed_tasks
-                .iter()
-                .rev()
-                .find(is_same_launch)
-                .cloned();
+            return find_in_history(framework.as_ref());
         }
-        let mut ended = self.completed.iter().rev();
-        let ended = ended.find(|ended| &ended.framework.id == id)?;
-        let kept = ended
-            .framework
-            .completed_tasks
+        let removed = self
+            .completed_frameworks
             .iter()
             .rev()
-            .find(is_same_launch);
-        // A large framework does not keep all its completed tasks. One that still ran counts as killed with it.
-        kept.cloned().or_else(|| {
-            (!task.is_terminal()).then(|| {
-                Arc::new(Task {
-                    state: TaskState::Killed,
-                    ..task.clone()
-                })
-            })
-        })
+            .find(|removed| &removed.framework.id == id)?;
+        if let Some(kept) = find_in_history(&removed.framework) {
+            return Some(kept);
+        }
+        if task.is_terminal() {
+            return None;
+        }
+        // The history is bounded, and has dropped the task. A task that still ran was killed with its framework.
+        Some(Arc::new(Task {
+            state: TaskState::Killed,
+            ..task.clone()
+        }))
     }
 }
 
-fn differs(old: &Task, new: &Task) -> bool {
+fn has_new_state_or_status(old: &Task, new: &Task) -> bool {
     old.state != new.state || old.status != new.status
 }
 

@@ -185,7 +185,7 @@ impl Command {
     }
 
     /// The framework that made this call, if the call proves that the framework has learnt its id; otherwise `None`.
-    pub(crate) fn caller(&self) -> Option<&FrameworkId> {
+    pub(crate) fn calling_framework(&self) -> Option<&FrameworkId> {
         match self {
             Self::AcceptOffers(c) => Some(&c.framework),
             Self::DeclineOffers(c) => Some(&c.framework),

@@ -83,19 +83,22 @@ fn select_fields(mut message: &[u8], rule: MessageRule) -> Result<Vec<u8>, Decod
 
 /// Bytes that are no protobuf message stay as they are.
 fn compact(message: &Bytes, rule: MessageRule) -> Bytes {
-    select_fields(message, rule).map_or_else(|_| message.clone(), |it| Bytes::copy_from_slice(&it))
+    match select_fields(message, rule) {
+        Ok(selected) => Bytes::copy_from_slice(&selected),
+        Err(_) => message.clone(),
+    }
 }
 
 pub(crate) fn compact_status(status: &Bytes) -> Bytes {
     compact(status, task_status)
 }
 
-fn size(task: &Arc<Task>) -> usize {
+fn size_bytes(task: &Arc<Task>) -> usize {
     task.name.len() + task.info.len() + task.status.len()
 }
 
 /// Appends a task to a framework's history, and removes the oldest ones beyond the bound in bytes.
-pub(crate) fn push(history: &mut Vector<Arc<Task>>, mut task: Arc<Task>) {
+pub(crate) fn push_compacted(history: &mut Vector<Arc<Task>>, mut task: Arc<Task>) {
     let record = Arc::make_mut(&mut task);
     record.info = compact(&record.info, task_info);
     record.status = compact_status(&record.status);
@@ -103,12 +106,12 @@ pub(crate) fn push(history: &mut Vector<Arc<Task>>, mut task: Arc<Task>) {
     // needs the sum: it trims the history to the other half.
     let half = COMPLETED_TASKS_BYTES_MAX / 2;
     let small_task_bytes_max = half / COMPLETED_TASKS_PER_FRAMEWORK_MAX;
-    if size(&task) > small_task_bytes_max {
-        let mut bytes: usize = history.iter().chain([&task]).map(size).sum();
+    if size_bytes(&task) > small_task_bytes_max {
+        let mut bytes: usize = history.iter().chain([&task]).map(size_bytes).sum();
         while bytes > half
             && let Some(oldest) = history.pop_front()
         {
-            bytes -= size(&oldest);
+            bytes -= size_bytes(&oldest);
         }
     }
     history.push_back(task);
@@ -118,13 +121,13 @@ pub(crate) fn push(history: &mut Vector<Arc<Task>>, mut task: Arc<Task>) {
 pub(crate) fn compact_all(state: &mut State) {
     let convert = |framework: &mut Framework| {
         for task in std::mem::take(&mut framework.completed_tasks) {
-            push(&mut framework.completed_tasks, task);
+            push_compacted(&mut framework.completed_tasks, task);
         }
     };
     for id in state.frameworks.clone().keys() {
         convert(state.framework_mut(id).expect("it is listed"));
     }
-    for ended in state.completed.iter_mut() {
+    for ended in state.completed_frameworks.iter_mut() {
         convert(&mut Arc::make_mut(ended).framework);
     }
 }

@@ -42,30 +42,6 @@ fn check(
     }
 }
 
-/// I14: an agent's total is its declared resources with the checkpointed resources applied, and persistence ids are
-/// unique.
-fn check_volumes(agent: &Agent) -> Result<(), Violation> {
-    check(
-        // Checkpointed resources are dynamic reservations and persistent volumes, and must contain nothing else.
-        agent.spec.total.with_checkpointed(&agent.checkpointed) == Ok(agent.total.clone())
-            && agent.checkpointed.checkpointed() == agent.checkpointed,
-        "I14 an agent's total is what it says with what operations made of it",
-        || format!("{}: {} in all", agent.id, agent.total),
-    )?;
-    let mut seen = BTreeSet::new();
-    for entry in agent.checkpointed.entries() {
-        let persistence = entry.key.disk.as_ref().and_then(|d| d.persistence.as_ref());
-        if let Some(persistence) = persistence {
-            check(
-                entry.copies == 1 && seen.insert((entry.key.reserved_role(), &persistence.id)),
-                "persistence ids are unique",
-                || format!("{}: {entry}", agent.id),
-            )?;
-        }
-    }
-    Ok(())
-}
-
 impl State {
     /// Whether everything that must hold at every log index does. Costs O(size of the state);
     /// meant for tests, the simulation and audits.
@@ -73,13 +49,14 @@ impl State {
     /// # Errors
     /// The first rule found broken.
     pub fn check_invariants(&self) -> Result<(), Violation> {
-        self.check_promises()?;
+        self.check_resource_sums()?;
         self.check_agents()?;
         self.check_frameworks()?;
         self.check_tasks()?;
         self.check_offers()?;
         self.check_inverse_offers()?;
         self.check_maintenance()?;
+        self.check_agents_out_of_use()?;
         self.check_operations()?;
         self.check_roles()?;
         self.check_claims()?;
@@ -92,7 +69,7 @@ impl State {
     }
 
     /// I3: on each agent used + offered never exceeds the total, and the stored sums equal the recomputed ones.
-    fn check_promises(&self) -> Result<(), Violation> {
+    fn check_resource_sums(&self) -> Result<(), Violation> {
         let mut used: BTreeMap<&AgentId, Resources> = BTreeMap::new();
         let mut offered: BTreeMap<&AgentId, Resources> = BTreeMap::new();
         for task in self.tasks.values().filter(|t| !t.is_terminal()) {
@@ -141,13 +118,19 @@ impl State {
 
     fn check_agents(&self) -> Result<(), Violation> {
         check(
-            self.epochs.len() == self.agents.len(),
+            self.agents_by_epoch.len() == self.agents.len(),
             "I6 one agent per epoch",
-            || format!("{} epochs, {} agents", self.epochs.len(), self.agents.len()),
+            || {
+                format!(
+                    "{} epochs, {} agents",
+                    self.agents_by_epoch.len(),
+                    self.agents.len()
+                )
+            },
         )?;
         for agent in self.agents.values() {
             check(
-                self.epochs.get(&agent.epoch) == Some(&agent.id),
+                self.agents_by_epoch.get(&agent.epoch) == Some(&agent.id),
                 "I6 epochs lead back",
                 || agent.id.to_string(),
             )?;
@@ -165,8 +148,8 @@ impl State {
     /// Each executor has its framework, and its launch was or will be sent.
     fn check_executors(&self, agent: &Agent) -> Result<(), Violation> {
         for (key, executor) in &agent.executors {
-            let sent = executor.launch_seq <= agent.confirmed_seq;
-            let waits = matches!(
+            let is_launch_confirmed = executor.launch_seq <= agent.confirmed_seq;
+            let is_launch_queued = matches!(
                 agent.outbox.get(&executor.launch_seq),
                 Some(AgentCommand::LaunchExecutor { executor: waiting, instance })
                     if waiting == key && *instance == executor.instance
@@ -174,7 +157,7 @@ impl State {
             let holds = executor.key == *key
                 && self.frameworks.contains_key(&key.framework)
                 && executor.instance.0 <= self.counters.generation
-                && (sent || waits);
+                && (is_launch_confirmed || is_launch_queued);
             check(
                 holds,
                 "an executor is its framework's and on its way",
@@ -247,7 +230,7 @@ impl State {
                     )
                 },
             )?;
-            if let Some(n) = self.own_number(&framework.id) {
+            if let Some(n) = self.own_framework_number(&framework.id) {
                 check(
                     n < self.counters.framework,
                     "I6 ids are below their counter",
@@ -255,7 +238,7 @@ impl State {
                 )?;
             }
             let is_also_completed = self
-                .completed
+                .completed_frameworks
                 .iter()
                 .any(|c| c.framework.id == framework.id);
             check(
@@ -291,12 +274,12 @@ impl State {
                 "an unreachable task knows what it was",
                 || task.key.to_string(),
             )?;
-            let agent_counts = self
+            let is_agent_registered = self
                 .agents
                 .get(&task.agent)
                 .is_some_and(|a| a.is_registered());
             check(
-                task.state_before_unreachable.is_none() || !agent_counts,
+                task.state_before_unreachable.is_none() || !is_agent_registered,
                 "a task of an agent that counts is not unreachable",
                 || task.key.to_string(),
             )?;
@@ -326,7 +309,7 @@ impl State {
     fn check_offers(&self) -> Result<(), Violation> {
         for offer in self.offers.values() {
             check(
-                !self.consumed.contains_key(&offer.id),
+                !self.consumed_offers.contains_key(&offer.id),
                 "I2 an offer is used at most once",
                 || format!("offer {}", offer.id.0),
             )?;
@@ -353,22 +336,31 @@ impl State {
             check(
                 offer.id.0 < self.counters.offer
                     && !self.offers.contains_key(&offer.id)
-                    && !self.consumed.contains_key(&offer.id),
+                    && !self.consumed_offers.contains_key(&offer.id),
                 "I6 ids are below their counter",
                 subject,
             )?;
-            let agent = self.agents.get(&offer.agent).is_some_and(|a| {
+            let matches_agent = self.agents.get(&offer.agent).is_some_and(|a| {
                 a.inverse_offers.contains(&offer.id)
                     && self.unavailability_of(&a.spec) == Some(offer.unavailability)
             });
-            let framework = self
+            let matches_framework = self
                 .frameworks
                 .get(&offer.framework)
                 .is_some_and(|f| f.inverse_offers.contains(&offer.id) && f.is_subscribed());
-            check(agent, "an inverse offer tells what is planned", subject)?;
-            check(framework, "an inverse offer is its framework's", subject)?;
             check(
-                recipients.insert((&offer.framework, &offer.agent)),
+                matches_agent,
+                "an inverse offer tells what is planned",
+                subject,
+            )?;
+            check(
+                matches_framework,
+                "an inverse offer is its framework's",
+                subject,
+            )?;
+            let is_only_offer = recipients.insert((&offer.framework, &offer.agent));
+            check(
+                is_only_offer,
                 "a framework is asked once to leave an agent",
                 subject,
             )?;
@@ -388,26 +380,32 @@ impl State {
         )
     }
 
-    /// I14: the scheduled machines are those of the windows, and operators' decisions on agents hold.
+    /// I14: the scheduled machines are those of the windows.
     fn check_maintenance(&self) -> Result<(), Violation> {
         let mut named = BTreeSet::new();
-        for window in &self.windows {
+        for window in &self.maintenance_windows {
             for name in &window.machines {
-                let machine = self.machines.get(name);
+                let machine = self.scheduled_machines.get(name);
+                let is_first_mention = named.insert(name);
                 check(
                     machine.is_some_and(|m| m.unavailability == window.unavailability)
-                        && named.insert(name),
+                        && is_first_mention,
                     "I14 each machine is in one window",
                     || name.to_string(),
                 )?;
             }
         }
         check(
-            named.len() == self.machines.len()
+            named.len() == self.scheduled_machines.len()
                 && named.len() <= bounds::machines_max(self.feature_level()),
             "I14 machines are those of the windows",
-            || format!("{} of {}", named.len(), self.machines.len()),
+            || format!("{} of {}", named.len(), self.scheduled_machines.len()),
         )?;
+        Ok(())
+    }
+
+    /// I14: maintenance, drains, evacuations and gone marks have taken effect on each agent.
+    fn check_agents_out_of_use(&self) -> Result<(), Violation> {
         for agent in self.agents.values() {
             let subject = || agent.id.to_string();
             let machine = self.machine_of(&agent.spec);
@@ -455,7 +453,7 @@ impl State {
                 subject,
             )?;
             check(
-                !self.gone.contains_key(&agent.id),
+                !self.gone_agents.contains_key(&agent.id),
                 "I8 an agent that was marked gone does not come back",
                 subject,
             )?;
@@ -484,7 +482,7 @@ impl State {
 
     /// I14: role configurations are valid, and no empty one is kept.
     fn check_roles(&self) -> Result<(), Violation> {
-        for (name, config) in &self.roles {
+        for (name, config) in &self.role_configs {
             let weight = config
                 .weight
                 .map_or(Ok(()), |w| check_weight_range(name, w));
@@ -549,13 +547,13 @@ impl State {
     /// I18: what grows has a bound.
     fn check_bounds(&self) -> Result<(), Violation> {
         let document_limits = bounds::DocumentLimits::at(self.feature_level());
-        let are_histories_bounded = self.consumed.len() <= bounds::CONSUMED_OFFERS_MAX
-            && self.hashes.len() <= bounds::STATE_HASHES_MAX
+        let are_histories_bounded = self.consumed_offers.len() <= bounds::CONSUMED_OFFERS_MAX
+            && self.state_hashes.len() <= bounds::STATE_HASHES_MAX
             && self.ancestors.len() <= bounds::ANCESTORS_MAX
             && self.leader_changes.len() <= bounds::LEADER_CHANGES_MAX
             && self.audit_trail.len() <= bounds::AUDIT_RECORDS_MAX
-            && self.gone.len() <= bounds::GONE_AGENTS_MAX
-            && self.completed.len() <= bounds::COMPLETED_FRAMEWORKS_MAX;
+            && self.gone_agents.len() <= bounds::GONE_AGENTS_MAX
+            && self.completed_frameworks.len() <= bounds::COMPLETED_FRAMEWORKS_MAX;
         let are_documents_bounded = self.documents.len() <= document_limits.total_documents
             && self.documents_bytes <= document_limits.total_bytes;
         let do_owned_ids_exist = self.owners.keys().all(|owned| match owned {
@@ -573,7 +571,31 @@ impl State {
             && are_documents_bounded
             && do_owned_ids_exist
             && are_frameworks_bounded
-            && self.roles.len() <= bounds::ROLES_CONFIGURED_MAX;
+            && self.role_configs.len() <= bounds::ROLES_CONFIGURED_MAX;
         check(within, "I18 memory is bounded", String::new)
     }
+}
+
+/// I14: an agent's total is its declared resources with the checkpointed resources applied, and persistence ids are
+/// unique.
+fn check_volumes(agent: &Agent) -> Result<(), Violation> {
+    check(
+        // Checkpointed resources are dynamic reservations and persistent volumes, and must contain nothing else.
+        agent.spec.total.with_checkpointed(&agent.checkpointed) == Ok(agent.total.clone())
+            && agent.checkpointed.checkpointed() == agent.checkpointed,
+        "I14 an agent's total is what it says with what operations made of it",
+        || format!("{}: {} in all", agent.id, agent.total),
+    )?;
+    let mut seen = BTreeSet::new();
+    for entry in agent.checkpointed.entries() {
+        let persistence = entry.key.disk.as_ref().and_then(|d| d.persistence.as_ref());
+        if let Some(persistence) = persistence {
+            check(
+                entry.copies == 1 && seen.insert((entry.key.reserved_role(), &persistence.id)),
+                "persistence ids are unique",
+                || format!("{}: {entry}", agent.id),
+            )?;
+        }
+    }
+    Ok(())
 }

@@ -44,7 +44,8 @@ pub const FEATURE_LEVEL_APPLICATIONS: u32 = 17;
 pub const FEATURE_LEVEL_DISCOVERY: u32 = 16;
 /// The level from which on jobs can be paused and backfilled, and steps pass values.
 pub const FEATURE_LEVEL_PIPELINES: u32 = 15;
-/// The level from which on orphans are kept, and a restored cluster holds what its agents contradict.
+/// The level from which on a restored cluster keeps the tasks and reservations that only its agents know (*orphans*),
+/// and suspends the backup's orders that the agents contradict.
 pub const FEATURE_LEVEL_ORPHANS: u32 = 14;
 /// The level from which on requests share entries, stores have reserves, and completed tasks are small.
 pub const FEATURE_LEVEL_SHARED_STORE: u32 = 13;
@@ -63,8 +64,18 @@ pub const FEATURE_LEVEL_TRANSACTIONS: u32 = 8;
 pub(crate) const FEATURE_LEVEL_LARGE_WRITES: u32 = 7;
 /// The level from which on the state has an audit trail and owners of ids.
 pub const FEATURE_LEVEL_ACCESS: u32 = 6;
+/// The level from which on the state has documents.
+const FEATURE_LEVEL_DOCUMENTS: u32 = 6;
 /// The level from which on the state has the abilities of agents.
 pub const FEATURE_LEVEL_ABILITIES: u32 = 5;
+/// The level from which on the state records changes of leader.
+const FEATURE_LEVEL_LEADER_CHANGES: u32 = 4;
+/// The level from which on an agent's list of tasks or executors may span several entries.
+const FEATURE_LEVEL_SPLIT_LISTS: u32 = 3;
+/// The level from which on a launch that reuses the id of a live task is answered with that task's state.
+pub(crate) const FEATURE_LEVEL_DUPLICATE_LAUNCH_REPLY: u32 = 3;
+/// The level from which on the state has Mesos' operations, quotas, executors, task groups and maintenance.
+pub(crate) const FEATURE_LEVEL_MESOS_CALLS: u32 = 2;
 /// The level of a state without entries, where every log begins.
 pub const FEATURE_LEVEL_FIRST: u32 = 1;
 
@@ -101,34 +112,33 @@ impl Command {
             Self::RegisterAgent(c) => agent_spec_level(&c.spec),
             Self::ReregisterAgent(c) => agent_spec_level(&c.spec),
             Self::SubscribeFramework(c) => {
-                // `kept` is set if the framework changes its description.
-                if c.kept.is_some() || !c.spec.offer_constraints.is_empty() {
-                    2
+                let changes_description = c.kept.is_some();
+                if changes_description || !c.spec.offer_constraints.is_empty() {
+                    FEATURE_LEVEL_MESOS_CALLS
                 } else {
                     FEATURE_LEVEL_FIRST
                 }
             }
-            // It is proposed only in a restored state, which programs older than this command do not read. Here and
-            // below, `more` means that the command continues in another entry.
+            // It is proposed only in a restored state, which programs older than this command do not read.
             Self::TakeInventory(c) => {
                 if c.more {
-                    3
+                    FEATURE_LEVEL_SPLIT_LISTS
                 } else {
                     FEATURE_LEVEL_FIRST
                 }
             }
             Self::ResyncExecutors(c) => {
                 if c.more {
-                    3
+                    FEATURE_LEVEL_SPLIT_LISTS
                 } else {
-                    2
+                    FEATURE_LEVEL_MESOS_CALLS
                 }
             }
             Self::AcceptOffers(c) => {
                 if c.operations.iter().any(is_unauthorized) {
                     FEATURE_LEVEL_ACCESS
-                } else if c.operations.iter().any(is_of_level_2) {
-                    2
+                } else if c.operations.iter().any(converts_resources_or_uses_executor) {
+                    FEATURE_LEVEL_MESOS_CALLS
                 } else {
                     FEATURE_LEVEL_FIRST
                 }
@@ -153,14 +163,14 @@ impl Command {
             | Self::RemoveQuota(_)
             | Self::UpdateWeights(_)
             | Self::EndExecutors(_)
-            | Self::ShutdownExecutor(_) => 2,
-            Self::RecordLeaderChange(_) => 4,
+            | Self::ShutdownExecutor(_) => FEATURE_LEVEL_MESOS_CALLS,
+            Self::RecordLeaderChange(_) => FEATURE_LEVEL_LEADER_CHANGES,
             Self::Audited(c) => {
                 let inner = c.command.iter().map(|command| command.feature_level());
                 inner.fold(FEATURE_LEVEL_ACCESS, u32::max)
             }
             Self::SetOwner(_) | Self::RemoveSecrets(_) => FEATURE_LEVEL_ACCESS,
-            Self::WriteDocuments(_) => 6,
+            Self::WriteDocuments(_) => FEATURE_LEVEL_DOCUMENTS,
             Self::Transaction(c) if !c.withdrawals.is_empty() => FEATURE_LEVEL_DISCOVERY,
             Self::Transaction(c) if c.claims.is_empty() => FEATURE_LEVEL_TRANSACTIONS,
             Self::Transaction(_) | Self::UpdatePool(_) => FEATURE_LEVEL_POOLS,
@@ -181,7 +191,7 @@ fn agent_spec_level(spec: &AgentSpec) -> u32 {
     }
 }
 
-fn is_of_level_2(operation: &Operation) -> bool {
+fn converts_resources_or_uses_executor(operation: &Operation) -> bool {
     let in_executor =
         |task: &LaunchSpec| matches!(task, LaunchSpec::Valid(spec) if spec.executor.is_some());
     match operation {

@@ -14,7 +14,7 @@ use crate::model::{
     FinishedOperation, Framework, InverseOffer, LeaderChange, MachineId, MaintenanceWindow, Offer,
     OwnedId, RoleConfig, Task,
 };
-use crate::state::{State, report};
+use crate::state::{State, state_hash_report};
 
 /// One of the records of a state, as in [`Parts`](crate::Parts).
 #[derive(Debug, Clone, Copy)]
@@ -58,84 +58,108 @@ impl State {
     /// twice, as it was and as it is. Unchanged records may be visited too, on both sides. The records of this state
     /// come in the order in which they are stored.
     pub fn parts_since(&self, before: &Self, mut visit: impl FnMut(DiffSide, Part<'_>)) {
-        differ(&before.agents, &self.agents, |side, _, agent| {
+        diff_maps(&before.agents, &self.agents, |side, _, agent| {
             visit(side, Part::Agent(agent));
         });
-        differ(
+        diff_maps(
             &before.frameworks,
             &self.frameworks,
             |side, _, framework| {
                 visit(side, Part::Framework(framework));
             },
         );
-        differ_shared(&before.completed, &self.completed, |side, completed| {
-            visit(side, Part::Completed(completed));
-        });
-        differ(&before.tasks, &self.tasks, |side, _, task| {
+        diff_lists_by_address(
+            &before.completed_frameworks,
+            &self.completed_frameworks,
+            |side, completed| {
+                visit(side, Part::Completed(completed));
+            },
+        );
+        diff_maps(&before.tasks, &self.tasks, |side, _, task| {
             visit(side, Part::Task(task));
         });
-        differ(&before.offers, &self.offers, |side, _, offer| {
+        diff_maps(&before.offers, &self.offers, |side, _, offer| {
             visit(side, Part::Offer(offer));
         });
-        differ(&before.consumed, &self.consumed, |side, id, consumed| {
-            visit(side, Part::Consumed(*id, consumed));
-        });
-        differ(&before.hashes, &self.hashes, |side, key, digest| {
-            visit(side, Part::Hash(report(key, digest)));
-        });
-        differ_few(&before.ancestors, &self.ancestors, |side, ancestor| {
+        diff_maps(
+            &before.consumed_offers,
+            &self.consumed_offers,
+            |side, id, consumed| {
+                visit(side, Part::Consumed(*id, consumed));
+            },
+        );
+        diff_maps(
+            &before.state_hashes,
+            &self.state_hashes,
+            |side, key, digest| {
+                visit(side, Part::Hash(state_hash_report(key, digest)));
+            },
+        );
+        diff_short_lists(&before.ancestors, &self.ancestors, |side, ancestor| {
             visit(side, Part::Ancestor(ancestor));
         });
         let earlier = &before.leader_changes;
         let later = &self.leader_changes;
-        differ_few(earlier, later, |side, change| {
+        diff_short_lists(earlier, later, |side, change| {
             visit(side, Part::LeaderChange(change));
         });
-        differ(
+        diff_maps(
             &before.operations,
             &self.operations,
             |side, _, operation| {
                 visit(side, Part::Operation(operation));
             },
         );
-        differ(&before.roles, &self.roles, |side, _, config| {
-            visit(side, Part::Role(config));
-        });
-        differ_few(&before.windows, &self.windows, |side, window| {
-            visit(side, Part::Window(window));
-        });
-        differ(&before.machines, &self.machines, |side, name, machine| {
-            if machine.down {
-                visit(side, Part::DownMachine(name));
-            }
-        });
-        differ(&before.gone, &self.gone, |side, agent, at| {
+        diff_maps(
+            &before.role_configs,
+            &self.role_configs,
+            |side, _, config| {
+                visit(side, Part::Role(config));
+            },
+        );
+        diff_short_lists(
+            &before.maintenance_windows,
+            &self.maintenance_windows,
+            |side, window| {
+                visit(side, Part::Window(window));
+            },
+        );
+        diff_maps(
+            &before.scheduled_machines,
+            &self.scheduled_machines,
+            |side, name, machine| {
+                if machine.down {
+                    visit(side, Part::DownMachine(name));
+                }
+            },
+        );
+        diff_maps(&before.gone_agents, &self.gone_agents, |side, agent, at| {
             visit(side, Part::Gone(agent, *at));
         });
-        differ(
+        diff_maps(
             &before.inverse_offers,
             &self.inverse_offers,
             |side, _, offer| {
                 visit(side, Part::InverseOffer(offer));
             },
         );
-        differ_shared(&before.audit_trail, &self.audit_trail, |side, record| {
+        diff_lists_by_address(&before.audit_trail, &self.audit_trail, |side, record| {
             visit(side, Part::AuditRecord(record));
         });
-        differ(&before.owners, &self.owners, |side, owned, principal| {
+        diff_maps(&before.owners, &self.owners, |side, owned, principal| {
             visit(side, Part::Owner(owned, principal));
         });
-        differ(&before.documents, &self.documents, |side, _, document| {
+        diff_maps(&before.documents, &self.documents, |side, _, document| {
             visit(side, Part::Document(document));
         });
-        differ(&before.claims, &self.claims, |side, _, claim| {
+        diff_maps(&before.claims, &self.claims, |side, _, claim| {
             visit(side, Part::Claim(claim));
         });
     }
 }
 
 /// Visits the entries in which two maps differ.
-fn differ<K: Ord, V: PartialEq>(
+fn diff_maps<K: Ord, V: PartialEq>(
     before: &OrdMap<K, V>,
     after: &OrdMap<K, V>,
     mut visit: impl FnMut(DiffSide, &K, &V),
@@ -155,7 +179,7 @@ fn differ<K: Ord, V: PartialEq>(
 
 /// Visits the records that only one list has. They are compared by address, because they are large, and two states
 /// share a record as long as it does not change.
-fn differ_shared<T>(
+fn diff_lists_by_address<T>(
     before: &Vector<Arc<T>>,
     after: &Vector<Arc<T>>,
     mut visit: impl FnMut(DiffSide, &T),
@@ -178,7 +202,7 @@ fn differ_shared<T>(
 }
 
 /// Visits all records of two short lists if the lists differ at all.
-fn differ_few<T: Clone + PartialEq>(
+fn diff_short_lists<T: Clone + PartialEq>(
     before: &Vector<T>,
     after: &Vector<T>,
     mut visit: impl FnMut(DiffSide, &T),

@@ -52,25 +52,25 @@ pub struct State {
     pub(crate) counters: Counters,
     pub(crate) agents: OrdMap<AgentId, Arc<Agent>>,
     /// The agent of each checkpoint directory.
-    pub(crate) epochs: OrdMap<AgentEpoch, AgentId>,
+    pub(crate) agents_by_epoch: OrdMap<AgentEpoch, AgentId>,
     pub(crate) frameworks: OrdMap<FrameworkId, Arc<Framework>>,
     /// The frameworks that were removed, oldest first.
-    pub(crate) completed: Vector<Arc<CompletedFramework>>,
+    pub(crate) completed_frameworks: Vector<Arc<CompletedFramework>>,
     pub(crate) tasks: OrdMap<TaskKey, Arc<Task>>,
     pub(crate) offers: OrdMap<OfferId, Arc<Offer>>,
     pub(crate) inverse_offers: OrdMap<OfferId, Arc<InverseOffer>>,
     /// The offers that have ended, kept to recognize retried calls.
-    pub(crate) consumed: OrdMap<OfferId, ConsumedOffer>,
-    pub(crate) windows: Vector<MaintenanceWindow>,
-    /// The machines of the windows.
-    pub(crate) machines: OrdMap<MachineId, ScheduledMachine>,
+    pub(crate) consumed_offers: OrdMap<OfferId, ConsumedOffer>,
+    pub(crate) maintenance_windows: Vector<MaintenanceWindow>,
+    /// The machines that the maintenance windows name.
+    pub(crate) scheduled_machines: OrdMap<MachineId, ScheduledMachine>,
     /// The time at which each gone agent was marked gone.
-    pub(crate) gone: OrdMap<AgentId, ClusterTime>,
+    pub(crate) gone_agents: OrdMap<AgentId, ClusterTime>,
     pub(crate) operations: OrdMap<OperationKey, Arc<FinishedOperation>>,
     /// Roles with a quota, a weight or a pool policy.
-    pub(crate) roles: OrdMap<String, Arc<RoleConfig>>,
+    pub(crate) role_configs: OrdMap<String, Arc<RoleConfig>>,
     /// The digests of the state that masters reported, by log index, schema (version of the digested form) and master.
-    pub(crate) hashes: OrdMap<(u64, u32, NodeId), u128>,
+    pub(crate) state_hashes: OrdMap<(u64, u32, NodeId), u128>,
     /// The feature level minus 1, so that the default state has level 1.
     pub(crate) levels_raised: u32,
     /// The clusters from which this state was restored, the oldest first.
@@ -102,6 +102,11 @@ impl State {
     #[must_use]
     pub fn feature_level(&self) -> u32 {
         self.levels_raised.saturating_add(1)
+    }
+
+    /// Raises the feature level. A lower `level` changes nothing.
+    pub(crate) fn raise_feature_level(&mut self, level: u32) {
+        self.levels_raised = self.levels_raised.max(level.saturating_sub(1));
     }
 
     /// Clusters whose state this was before, the oldest first, bounded.
@@ -140,12 +145,14 @@ impl State {
 
     /// Returns the state hashes that masters reported, by index, schema and master.
     pub fn state_hashes(&self) -> impl DoubleEndedIterator<Item = ReportStateHash> {
-        self.hashes.iter().map(|(key, digest)| report(key, digest))
+        self.state_hashes
+            .iter()
+            .map(|(key, digest)| state_hash_report(key, digest))
     }
 }
 
-/// A record of `State::hashes`.
-pub(crate) fn report(key: &(u64, u32, NodeId), digest: &u128) -> ReportStateHash {
+/// Converts an entry of the map of state hashes back to its report.
+pub(crate) fn state_hash_report(key: &(u64, u32, NodeId), digest: &u128) -> ReportStateHash {
     let (index, schema, node) = *key;
     ReportStateHash {
         node,

@@ -24,11 +24,11 @@ pub struct AcceptOffers {
 /// One operation of an ACCEPT.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
-    /// Launch each of these.
+    /// Launch each of these tasks independently.
     Launch(Vec<LaunchSpec>),
-    /// Launch all of these in the one executor they name, or none. Where one is invalid, all are.
+    /// Launch these tasks together in their common executor. If one task is invalid, all tasks are refused.
     LaunchGroup(Vec<LaunchSpec>),
-    /// Turn resources into others.
+    /// Change reservations or persistent volumes.
     Convert(ConversionSpec),
 }
 
@@ -41,7 +41,7 @@ pub enum LaunchSpec {
     Invalid {
         /// The id as it was given.
         task_id: String,
-        /// The agent as it was given, when it could be one.
+        /// The agent that the task names; `None` if that is not a valid agent id.
         agent: Option<AgentId>,
         /// The validation error.
         message: String,
@@ -58,6 +58,21 @@ pub enum LaunchSpec {
 }
 
 impl LaunchSpec {
+    /// The task id as the framework gave it, valid or not.
+    pub(crate) fn task_id(&self) -> &str {
+        match self {
+            Self::Valid(spec) => spec.task.as_str(),
+            Self::Invalid { task_id, .. } | Self::Unauthorized { task_id, .. } => task_id.as_str(),
+        }
+    }
+
+    pub(crate) fn agent(&self) -> Option<&AgentId> {
+        match self {
+            Self::Valid(spec) => Some(&spec.agent),
+            Self::Invalid { agent, .. } | Self::Unauthorized { agent, .. } => agent.as_ref(),
+        }
+    }
+
     pub(crate) fn is_unauthorized(&self) -> bool {
         matches!(self, Self::Unauthorized { .. })
     }

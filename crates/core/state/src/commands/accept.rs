@@ -1,11 +1,9 @@
 //! The handler of ACCEPT: validates and consumes offers, launches tasks, and applies operations on resources.
 //!
-//! A consumed offer is remembered with a hash of the call (`content`) and the call's *verdict*, its outcome or refusal.
-//! That is how a retry is recognized. What the call leaves unused gets a *filter*: it is not offered to that role of
-//! the framework again for the time that the call names.
+//! A consumed offer is remembered with a digest of the call and the call's *verdict*, its outcome or refusal. That is
+//! how a retry is recognized. Resources that the call leaves unused get a decline filter.
 //!
-//! To *convert* resources is to change their reservations or volumes. An offer id in a call is `None` if it is not of
-//! this cluster.
+//! To *convert* resources is to change their reservations or volumes.
 
 pub(crate) mod cx;
 mod group;
@@ -20,10 +18,10 @@ use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{AcceptOffers, LaunchSpec, Operation};
 use crate::commands::accept::cx::AcceptCx;
-use crate::commands::offer::reoffer;
+use crate::commands::offer::reoffer_effects;
 use crate::commands::{filter, operation};
 use crate::effect::Effect;
-use crate::model::{Consumption, Framework, MasterStatus, Offer, StatusReason};
+use crate::model::{Consumption, Framework, MasterStatus, Offer, OperationOutcome, StatusReason};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
@@ -50,7 +48,7 @@ pub(crate) fn accept(state: &mut State, command: &AcceptOffers) -> ApplyResult {
         remaining += &offer.resources;
     }
     // The offers are consumed first, so that what is launched is never counted as offered too. `Rescinded` is a
-    // placeholder, which is replaced below once the verdict is known.
+    // placeholder, which `finish_accept` replaces once the verdict is known.
     for offer in &offers {
         state.consume_offer(offer.id, Consumption::Rescinded);
     }
@@ -59,8 +57,8 @@ pub(crate) fn accept(state: &mut State, command: &AcceptOffers) -> ApplyResult {
         role,
         remaining,
         converted: Resources::default(),
-        launched: 0,
-        refused: 0,
+        n_launched: 0,
+        n_refused: 0,
         effects: Vec::new(),
         operations: Vec::new(),
     };
@@ -77,13 +75,23 @@ pub(crate) fn accept(state: &mut State, command: &AcceptOffers) -> ApplyResult {
             Operation::Convert(spec) => operation::convert(state, &framework, &mut cx, spec),
         }
     }
+    finish_accept(state, command, offers, cx)
+}
+
+/// Declines the unused resources, stores the verdict for retries, and adds the effects for agent and allocator.
+fn finish_accept(
+    state: &mut State,
+    command: &AcceptOffers,
+    offers: Vec<Arc<Offer>>,
+    cx: AcceptCx,
+) -> ApplyResult {
     let AcceptCx {
         agent,
         role,
         remaining,
         converted,
-        launched,
-        refused,
+        n_launched,
+        n_refused,
         mut effects,
         operations,
     } = cx;
@@ -101,26 +109,26 @@ pub(crate) fn accept(state: &mut State, command: &AcceptOffers) -> ApplyResult {
         command.refuse,
     );
     let verdict = Ok(Outcome::Accepted {
-        n_launched: launched,
-        n_refused: refused,
+        n_launched,
+        n_refused,
     });
     for offer in &offers {
-        if let Some(consumed) = state.consumed.get_mut(&offer.id) {
+        if let Some(consumed) = state.consumed_offers.get_mut(&offer.id) {
             consumed.consumption = Consumption::Call {
                 content: command.content,
                 verdict: verdict.clone(),
             };
         }
     }
-    if launched > 0 || !converted.is_empty() {
+    if n_launched > 0 || !converted.is_empty() {
         effects.push(Effect::SyncAgent {
             agent: agent.clone(),
         });
     }
     if !converted.is_empty() {
         effects.push(Effect::WakeAllocator);
-    } else if launched == 0 {
-        effects.extend(reoffer(offers));
+    } else if n_launched == 0 {
+        effects.extend(reoffer_effects(offers));
     } else if !remaining.is_empty() {
         effects.push(Effect::ReofferAgent { agent });
     }
@@ -135,8 +143,9 @@ pub(crate) fn accept(state: &mut State, command: &AcceptOffers) -> ApplyResult {
 fn earlier_verdict(state: &State, command: &AcceptOffers) -> Option<Result<Outcome, Refusal>> {
     let mut first = None;
     for offer in &command.offers {
+        // `None` stands for an offer id of another cluster.
         let id = (*offer)?;
-        let consumed = state.consumed.get(&id)?;
+        let consumed = state.consumed_offers.get(&id)?;
         match &consumed.consumption {
             Consumption::Call { content, verdict }
                 if *content == command.content && consumed.framework == command.framework =>
@@ -225,13 +234,16 @@ fn refuse_all(state: &mut State, command: &AcceptOffers, reason: String) -> Appl
         match operation {
             Operation::Launch(tasks) | Operation::LaunchGroup(tasks) => {
                 for task in tasks {
-                    let status = invalid_offers(task, &reason);
-                    launch::refuse(state, &command.framework, status, &mut effects);
+                    let status = invalid_offers_status(task, &reason);
+                    launch::report_refusal(state, &command.framework, status, &mut effects);
                 }
             }
             Operation::Convert(spec) => {
-                operations.push(operation::refused(spec));
-                operation::refuse(
+                operations.push(OperationOutcome {
+                    kind: operation::kind_of(spec),
+                    finished: false,
+                });
+                operation::report_refusal(
                     state,
                     &command.framework,
                     spec.feedback.as_ref(),
@@ -241,7 +253,7 @@ fn refuse_all(state: &mut State, command: &AcceptOffers, reason: String) -> Appl
             }
         }
     }
-    effects.extend(reoffer(released_offers));
+    effects.extend(reoffer_effects(released_offers));
     ApplyResult {
         verdict: Err(refusal),
         effects,
@@ -249,15 +261,10 @@ fn refuse_all(state: &mut State, command: &AcceptOffers, reason: String) -> Appl
     }
 }
 
-fn invalid_offers(task: &LaunchSpec, reason: &str) -> MasterStatus {
-    let (task_id, agent) = match task {
-        LaunchSpec::Valid(t) => (t.task.as_str(), Some(t.agent.clone())),
-        LaunchSpec::Invalid { task_id, agent, .. }
-        | LaunchSpec::Unauthorized { task_id, agent, .. } => (task_id.as_str(), agent.clone()),
-    };
+fn invalid_offers_status(task: &LaunchSpec, reason: &str) -> MasterStatus {
     MasterStatus {
-        task_id: task_id.to_owned(),
-        agent,
+        task_id: task.task_id().to_owned(),
+        agent: task.agent().cloned(),
         state: TaskState::Dropped,
         reason: StatusReason::InvalidOffers,
         message: format!("Task launched with invalid offers: {reason}"),

@@ -10,7 +10,7 @@ use crate::outcome::Refusal;
 use crate::state::State;
 
 /// Adds a change that was made to the audit trail.
-pub(crate) fn record(state: &mut State, index: u64, command: &Audited) {
+pub(crate) fn append_to_audit_trail(state: &mut State, index: u64, command: &Audited) {
     let truncate =
         |text: &str| text[..text.floor_char_boundary(bounds::AUDIT_TEXT_BYTES_MAX)].to_owned();
     state.audit_trail.push_back(Arc::new(AuditRecord {
@@ -51,11 +51,13 @@ pub(crate) fn set_owner(state: &mut State, command: &SetOwner) -> ApplyResult {
 pub(crate) fn remove_secrets(state: &mut State, command: &RemoveSecrets) -> ApplyResult {
     let id = &command.task.framework;
     let completed_position = state
-        .completed
+        .completed_frameworks
         .iter()
         .position(|ended| ended.framework.id == *id);
     let framework = match completed_position {
-        Some(position) => Some(&mut Arc::make_mut(&mut state.completed[position]).framework),
+        Some(position) => {
+            Some(&mut Arc::make_mut(&mut state.completed_frameworks[position]).framework)
+        }
         None => state.framework_mut(id),
     };
     if let Some(tasks) = framework.map(|framework| &mut framework.completed_tasks)
@@ -152,7 +154,10 @@ mod tests {
         given.ok(Command::TeardownFramework(TeardownFramework { framework }));
         given.ok(Command::RemoveSecrets(remove));
         assert_eq!(
-            given.state.completed[0].framework.completed_tasks[0].info,
+            given.state.completed_frameworks[0]
+                .framework
+                .completed_tasks[0]
+                .info,
             info
         );
     }

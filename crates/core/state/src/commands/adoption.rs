@@ -3,9 +3,10 @@
 //! A state that was restored from a backup continues under a new cluster id, and its agents know more than it does.
 //! *Adopting* such an agent takes three steps:
 //!
-//! 1. `AdoptAgent` registers it, and sets `Agent::inventory_due`, so that nothing is offered on it.
-//! 2. `PrepareInventory` frees what has ended there, and records its frameworks, reservations and volumes.
-//! 3. `ResyncExecutors` and `TakeInventory` add what it runs. Its list of all that is its *inventory*.
+//! 1. `AdoptAgent` registers the agent. Nothing is offered on it until its *inventory*, the list of all its tasks and
+//!    executors, has been applied.
+//! 2. `PrepareInventory` frees the resources of ended tasks, and records frameworks, reservations and volumes.
+//! 3. `ResyncExecutors` and `TakeInventory` add the executors and tasks that the state lacks.
 //!
 //! A *generation* is a number from one counter of the cluster that tells apart the launches of a task or executor id.
 
@@ -17,9 +18,9 @@ use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{AdoptAgent, PrepareInventory, RegisterAgent};
 use crate::commands::agent::{
-    known_agent, register_as, reregister, rescind_all, withdraw_launches,
+    agent_with_epoch, register_as, reregister, rescind_offers_on_agent, withdraw_launches,
 };
-use crate::commands::{executor, framework, inventory, report};
+use crate::commands::{executor, framework, inventory, outbox, report};
 use crate::model::AgentCommand;
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
@@ -39,11 +40,11 @@ pub(crate) fn adopt_agent(state: &mut State, AdoptAgent(command): &AdoptAgent) -
             boot: command.boot,
             spec: command.spec.clone(),
         };
-        let kept_id = is_free(state, &command.agent).then(|| command.agent.clone());
+        let kept_id = may_keep_id(state, &command.agent).then(|| command.agent.clone());
         register_as(state, &registration, kept_id)
     };
     if let Ok(Outcome::AgentRegistered { agent }) = &result.verdict {
-        rescind_all(state, agent, &mut result.effects);
+        rescind_offers_on_agent(state, agent, &mut result.effects);
         if let Some(agent) = state.agent_mut(agent) {
             agent.inventory_due = true;
             // Withdraw all unconfirmed launches: the agent may have run and forgotten them in the other cluster.
@@ -53,8 +54,9 @@ pub(crate) fn adopt_agent(state: &mut State, AdoptAgent(command): &AdoptAgent) -
     result
 }
 
-/// Whether an unknown agent may keep its id: this cluster does not issue it, and no task of a removed agent names it.
-fn is_free(state: &State, id: &AgentId) -> bool {
+/// Whether an unknown agent may keep its id: the id lacks the prefix of this cluster, and no leftover task of a
+/// removed agent refers to the id.
+fn may_keep_id(state: &State, id: &AgentId) -> bool {
     let is_issued_here = state
         .cluster
         .is_some_and(|cluster| id.as_str().starts_with(&cluster.to_string()));
@@ -70,7 +72,7 @@ fn is_free(state: &State, id: &AgentId) -> bool {
 /// Frees what has ended on the agent, and records what its running tasks and executors need.
 /// Refused if the agent now declares less disk than its volumes take: none of them may be forgotten.
 pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -> ApplyResult {
-    let agent = match known_agent(state, &command.agent, command.epoch) {
+    let agent = match agent_with_epoch(state, &command.agent, command.epoch) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
@@ -88,13 +90,13 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
         let message = format!("{shortage}; raise --resources until its persistent volumes fit");
         return Refusal::TotalBelowUsed(message).into();
     }
-    withdraw_destructions(state, command);
-    skip_generations(state, command);
+    drop_queued_volume_destructions(state, command);
+    raise_generation_counter(state, command);
     for recovered in &command.frameworks {
-        framework::recover(state, recovered);
+        framework::add_recovered(state, recovered);
     }
-    complete_relaunched(state, command);
-    inventory::lose_unlisted(state, &agent, command.tasks.iter(), &mut effects);
+    complete_superseded_launches(state, command);
+    inventory::mark_unlisted_tasks_lost(state, &agent, command.tasks.iter(), &mut effects);
     executor::remove_unlisted(
         state,
         &agent,
@@ -107,7 +109,7 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
         .iter()
         .filter(|task| task.latest_state.is_terminal());
     for ended in ended_tasks {
-        report::apply_one(state, &agent.id, ended, &mut effects);
+        report::apply_task_report(state, &agent.id, ended, &mut effects);
     }
     if let Some(reported) = &command.checkpointed {
         reservations::replace(state, &agent.id, reported);
@@ -115,18 +117,18 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
     for resources in &command.of_ended_tasks {
         // An agent that stores no reservations reports those of its ended tasks. If they do not fit, they were released
         // after the task ended, so the result is ignored.
-        reservations::make_room(state, &agent.id, resources);
+        reservations::try_make_room(state, &agent.id, resources);
     }
     ApplyResult::done(effects)
 }
 
-/// Drops the pending orders to destroy volumes. The agent may have carried one out, and got a new volume of the same
-/// name since. One that it still has comes back with its report.
-fn withdraw_destructions(state: &mut State, command: &PrepareInventory) {
+/// Drops the queued commands that destroy volumes: since the backup, the agent may have destroyed such a volume and
+/// created a new volume of the same name. If the old volume still exists, the agent's report restores its record.
+fn drop_queued_volume_destructions(state: &mut State, command: &PrepareInventory) {
     let Some(agent) = state.agent_mut(&command.agent) else {
         return;
     };
-    agent.confirm(command.command_seq);
+    agent.confirm_commands_up_to(command.command_seq);
     let destroys = |order: &AgentCommand| matches!(order, AgentCommand::DestroyVolume { .. });
     if agent.outbox.values().any(destroys) {
         let pending = std::mem::take(&mut agent.outbox).into_iter();
@@ -134,24 +136,24 @@ fn withdraw_destructions(state: &mut State, command: &PrepareInventory) {
         // Renumber the remaining commands to close the gaps. Nothing is sent during an inventory, so the numbers above
         // the confirmed one are free.
         let confirmed = agent.confirmed_seq;
-        report::requeue(state, &command.agent, confirmed);
+        outbox::renumber_after(state, &command.agent, confirmed);
     }
 }
 
 /// Raises the generation counter to the highest one reported: the other cluster may have counted
 /// further.
-fn skip_generations(state: &mut State, command: &PrepareInventory) {
+fn raise_generation_counter(state: &mut State, command: &PrepareInventory) {
     let tasks = command.tasks.iter().map(|task| task.generation.0);
     let executors = command.executors.iter().map(|executor| executor.instance.0);
     let plausible = tasks
         .chain(executors)
-        .filter(|n| *n <= bounds::GENERATION_BELIEVED_MAX);
+        .filter(|n| *n <= bounds::REPORTED_GENERATION_MAX);
     state.counters.generation = plausible.fold(state.counters.generation, u64::max);
 }
 
 /// Frees the task ids that a framework has used again since the backup. No status of the earlier launch is sent: the
 /// framework has already seen it end, and would mistake a second terminal status for the end of the new launch.
-fn complete_relaunched(state: &mut State, command: &PrepareInventory) {
+fn complete_superseded_launches(state: &mut State, command: &PrepareInventory) {
     let listed: BTreeSet<_> = command
         .tasks
         .iter()
@@ -180,10 +182,10 @@ fn complete_relaunched(state: &mut State, command: &PrepareInventory) {
             continue;
         }
         state.set_task_state(key, TaskState::Gone);
-        let had_unacked = state
-            .task_mut(key)
-            .is_some_and(|task| task.unacked.take().is_some());
-        if had_unacked && let Some(framework) = state.framework_mut(&key.framework) {
+        let dropped_update = state.task_mut(key).and_then(|task| task.unacked.take());
+        if dropped_update.is_some()
+            && let Some(framework) = state.framework_mut(&key.framework)
+        {
             framework.n_unacked -= 1;
         }
         state.complete_task(key);

@@ -7,19 +7,17 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use regency_resources::Resources;
 use regency_types::{AgentId, TaskKey, TaskState};
 
 use crate::applied::ApplyResult;
 use crate::command::{
     ClearSuspicion, MarkAgentUnreachable, RegisterAgent, ReregisterAgent, SuspectAgents,
 };
-use crate::commands::inverse_offer::take_back as take_back_inverse;
+use crate::commands::inverse_offer;
+use crate::commands::offer::rescind_offer;
 use crate::effect::Effect;
-use crate::model::{
-    Agent, AgentCommand, AgentPhase, AgentSpec, Consumption, MasterStatus, OwnedId, StatusReason,
-    Task,
-};
+use crate::level::FEATURE_LEVEL_MESOS_CALLS;
+use crate::model::{Agent, AgentPhase, AgentSpec, MasterStatus, OwnedId, StatusReason};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
@@ -29,11 +27,11 @@ pub(crate) fn register(state: &mut State, command: &RegisterAgent) -> ApplyResul
     register_as(state, command, None)
 }
 
-/// As [`register`], with `kept`, which must be free, in place of a new id.
+/// As [`register`], but the agent gets `former_id`, if given, instead of a new id. No other agent may have that id.
 pub(crate) fn register_as(
     state: &mut State,
     command: &RegisterAgent,
-    kept: Option<AgentId>,
+    former_id: Option<AgentId>,
 ) -> ApplyResult {
     if let Some(agent) = state.agent_of_epoch(command.epoch) {
         return ApplyResult::ok(
@@ -46,7 +44,7 @@ pub(crate) fn register_as(
     let Some(cluster) = state.cluster else {
         return Refusal::WrongCluster.into();
     };
-    if let Some(refusal) = machine_down(state, &command.spec) {
+    if let Some(refusal) = refusal_if_machine_down(state, &command.spec) {
         return refusal.into();
     }
     let mut effects = Vec::new();
@@ -58,9 +56,9 @@ pub(crate) fn register_as(
         let end = TaskState::Gone;
         let reason = StatusReason::AgentRemoved;
         let message = "The agent lost its checkpoints and registered anew";
-        remove(state, &id, end, reason, message, &mut effects);
+        remove_agent_and_tasks(state, &id, end, reason, message, &mut effects);
     }
-    let id = kept.unwrap_or_else(|| cluster.agent_id(state.counters.agent));
+    let id = former_id.unwrap_or_else(|| cluster.agent_id(state.counters.agent));
     state.counters.agent += 1;
     state.insert_agent(Agent {
         // In a restored cluster (one with ancestors) the agent may have tasks that the backup lacks, so it must first
@@ -79,13 +77,13 @@ pub(crate) fn register_as(
 }
 
 /// Returns the refusal for an agent with this description if its machine is down.
-fn machine_down(state: &State, spec: &AgentSpec) -> Option<Refusal> {
+fn refusal_if_machine_down(state: &State, spec: &AgentSpec) -> Option<Refusal> {
     let (name, machine) = state.machine_of(spec)?;
     machine.down.then(|| Refusal::MachineDown(name.to_string()))
 }
 
 /// Removes an agent permanently. Its tasks end in the state `end`.
-pub(crate) fn remove(
+pub(crate) fn remove_agent_and_tasks(
     state: &mut State,
     id: &AgentId,
     end: TaskState,
@@ -93,7 +91,7 @@ pub(crate) fn remove(
     message: &str,
     effects: &mut Vec<Effect>,
 ) {
-    rescind_all(state, id, effects);
+    rescind_offers_on_agent(state, id, effects);
     let Some(agent) = state.agents.get(id).cloned() else {
         return;
     };
@@ -142,7 +140,7 @@ pub(crate) fn mark_task_lost_as(
         return;
     }
     let status = master_status(key, Some(&task.agent), task.state, reason, message);
-    state.retain_status(&key.framework, status.clone());
+    state.keep_status_for_resending(&key.framework, status.clone());
     effects.push(Effect::SendStatus {
         framework: key.framework.clone(),
         status,
@@ -155,20 +153,21 @@ pub(crate) fn mark_task_lost_as(
 /// Updates a known agent that attaches with a changed description or boot id, or after it was
 /// marked unreachable.
 pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyResult {
-    let agent = match known_agent(state, &command.agent, command.epoch) {
+    let agent = match agent_with_epoch(state, &command.agent, command.epoch) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    if let Some(refusal) = machine_down(state, &command.spec) {
+    if let Some(refusal) = refusal_if_machine_down(state, &command.spec) {
         return refusal.into();
     }
     // The agent keeps its checkpointed resources, whatever its new description says.
-    let total = command.spec.total.with_checkpointed(&agent.checkpointed);
-    let fits = |total: Resources| total.without_used(&agent.allocated).map(|_| total);
-    let total = match total.and_then(fits) {
+    let total = match command.spec.total.with_checkpointed(&agent.checkpointed) {
         Ok(total) => total,
         Err(shortage) => return Refusal::TotalBelowUsed(shortage.to_string()).into(),
     };
+    if let Err(shortage) = total.without_used(&agent.allocated) {
+        return Refusal::TotalBelowUsed(shortage.to_string()).into();
+    }
     let mut effects = Vec::new();
     // The new description may name another machine, with another maintenance window.
     let has_other_window =
@@ -179,10 +178,10 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
     let has_changed =
         agent.spec.total != command.spec.total || agent.spec.info != command.spec.info;
     if has_other_window || has_lost_ability || has_changed {
-        rescind_all(state, &command.agent, &mut effects);
+        rescind_offers_on_agent(state, &command.agent, &mut effects);
     }
-    // Masters below feature level 2 keep the filters, and all must apply an entry alike.
-    if agent.spec.info != command.spec.info && state.feature_level() >= 2 {
+    // Masters below this feature level keep the filters, and all must apply an entry alike.
+    if agent.spec.info != command.spec.info && state.feature_level() >= FEATURE_LEVEL_MESOS_CALLS {
         forget_filters(state, &command.agent);
     }
     let wall = state.wall;
@@ -201,7 +200,7 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
     // `agent` is still the record from before the update.
     if !agent.is_registered() {
         for key in &agent.tasks {
-            restore(state, key, &mut effects);
+            restore_unreachable_task(state, key, &mut effects);
         }
     }
     effects.push(Effect::SyncAgent {
@@ -219,7 +218,7 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
 }
 
 /// Restores the previous state of an unreachable task whose agent has returned; Mesos reports this without a uuid.
-fn restore(state: &mut State, key: &TaskKey, effects: &mut Vec<Effect>) {
+fn restore_unreachable_task(state: &mut State, key: &TaskKey, effects: &mut Vec<Effect>) {
     let Some(task) = state.tasks.get(key).cloned() else {
         return;
     };
@@ -255,7 +254,6 @@ pub(crate) fn suspect(state: &mut State, command: &SuspectAgents) -> ApplyResult
             n += 1;
         }
     }
-    // `Removed` is the general outcome with a count; nothing is removed here.
     ApplyResult::ok(Outcome::Removed { n }, Vec::new())
 }
 
@@ -264,8 +262,9 @@ pub(crate) fn clear_suspicion(state: &mut State, command: &ClearSuspicion) -> Ap
     let mut n = 0;
     for id in &command.agents {
         if let Some(agent) = state.agent_mut(id)
-            && agent.suspect_since.take().is_some()
+            && agent.suspect_since.is_some()
         {
+            agent.suspect_since = None;
             n += 1;
         }
     }
@@ -284,7 +283,7 @@ pub(crate) fn mark_unreachable(state: &mut State, command: &MarkAgentUnreachable
         return Refusal::AgentNotOverdue(command.agent.clone()).into();
     }
     let mut effects = Vec::new();
-    rescind_all(state, &command.agent, &mut effects);
+    rescind_offers_on_agent(state, &command.agent, &mut effects);
     let now = state.now;
     let wall = state.wall;
     state.update_agent(&command.agent, |agent| {
@@ -295,7 +294,8 @@ pub(crate) fn mark_unreachable(state: &mut State, command: &MarkAgentUnreachable
         let Some(before) = state.tasks.get(key).map(|t| t.state) else {
             continue;
         };
-        if !state.set_task_state(key, TaskState::Unreachable) {
+        let has_changed = state.set_task_state(key, TaskState::Unreachable);
+        if !has_changed {
             continue;
         }
         if let Some(task) = state.task_mut(key) {
@@ -330,36 +330,29 @@ pub(crate) fn withdraw_launches(agent: &mut Agent, is_selected: impl Fn(&TaskKey
         .map(|(seq, _)| *seq)
         .collect();
     for seq in withdrawn {
-        agent.withdraw(seq);
+        agent.withdraw_launch(seq);
     }
 }
 
 /// Takes back all offers on an agent, and the inverse offers for it.
-pub(crate) fn rescind_all(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
+pub(crate) fn rescind_offers_on_agent(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
     let Some(agent) = state.agents.get(id).cloned() else {
         return;
     };
     for offer in &agent.offers {
-        if let Some(offer) = state.consume_offer(*offer, Consumption::Rescinded) {
-            effects.push(Effect::SendRescind {
-                framework: offer.framework.clone(),
-                offer: offer.id,
-            });
-        }
+        rescind_offer(state, *offer, effects);
     }
     for offer in &agent.inverse_offers {
-        take_back_inverse(state, *offer, effects);
+        inverse_offer::rescind(state, *offer, effects);
     }
 }
 
 /// Removes all decline filters for an agent that has changed, so that frameworks are offered it again, as in Mesos.
 fn forget_filters(state: &mut State, id: &AgentId) {
-    let declined =
-        |framework: &&std::sync::Arc<crate::model::Framework>| framework.filters.contains_key(id);
     let frameworks: Vec<_> = state
         .frameworks
         .values()
-        .filter(declined)
+        .filter(|framework| framework.filters.contains_key(id))
         .map(|framework| framework.id.clone())
         .collect();
     for framework in frameworks {
@@ -370,7 +363,7 @@ fn forget_filters(state: &mut State, id: &AgentId) {
 }
 
 /// The agent with this id, if it is the one with this checkpoint directory.
-pub(crate) fn known_agent(
+pub(crate) fn agent_with_epoch(
     state: &State,
     id: &AgentId,
     epoch: regency_types::AgentEpoch,
@@ -396,14 +389,6 @@ pub(crate) fn master_status(
         reason,
         message: message.to_owned(),
         unreachable: None,
-    }
-}
-
-/// Returns the agent command that launches this task.
-pub(crate) fn launch_command(task: &Task) -> AgentCommand {
-    AgentCommand::Launch {
-        task: task.key.clone(),
-        generation: task.generation,
     }
 }
 

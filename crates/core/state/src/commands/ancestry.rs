@@ -5,7 +5,7 @@
 use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::ChangeCluster;
-use crate::commands::report::renumber;
+use crate::commands::outbox;
 use crate::model::{Ancestor, Consumption};
 use crate::outcome::Refusal;
 use crate::state::State;
@@ -30,13 +30,13 @@ pub(crate) fn change_cluster(state: &mut State, command: ChangeCluster) -> Apply
     for offer in inverse_offers {
         state.remove_inverse_offer(offer);
     }
-    state.consumed.clear();
-    state.hashes.clear();
+    state.consumed_offers.clear();
+    state.state_hashes.clear();
     let agents: Vec<_> = state.agents.keys().cloned().collect();
     for id in agents {
         // The agent is treated as ahead of this state, so that no pending launch is sent: it may have run already.
         let checkpointed_seq = state.agents.get(&id).map_or(0, |a| a.command_seq) + 1;
-        renumber(state, &id, checkpointed_seq);
+        outbox::renumber_if_agent_is_ahead(state, &id, checkpointed_seq);
         if let Some(agent) = state.agent_mut(&id) {
             agent.inventory_due = true;
         }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use regency_resources::{Resources, role::top};
 use regency_types::{AgentId, OfferId};
 
-use super::role::{exceeded, rescind};
+use super::offer::rescind_offer;
+use super::role::exceeded_limits;
 use crate::bounds;
 use crate::command::{ClaimChange, ClaimRequest};
 use crate::effect::Effect;
@@ -27,10 +28,13 @@ pub(super) fn change_all(
 ) -> Result<(), Refusal> {
     for change in changes {
         match change {
-            ClaimChange::Put(request) => put(state, request, effects)?,
-            ClaimChange::Offer(owner) => offer(state, owner, effects)?,
+            ClaimChange::Put(request) => put_claim(state, request, effects)?,
+            ClaimChange::Offer(owner) => offer_claim(state, owner, effects)?,
             ClaimChange::Release(owner) => {
-                effects.extend(state.claims.remove(owner).map(|_| Effect::WakeAllocator));
+                let released = state.claims.remove(owner);
+                if released.is_some() {
+                    effects.push(Effect::WakeAllocator);
+                }
             }
         }
     }
@@ -44,11 +48,15 @@ pub(super) fn expire(state: &mut State) -> Vec<Effect> {
     for owner in &owners {
         state.claims.remove(owner);
     }
-    Vec::from_iter((!owners.is_empty()).then_some(Effect::WakeAllocator))
+    if owners.is_empty() {
+        Vec::new()
+    } else {
+        vec![Effect::WakeAllocator]
+    }
 }
 
 /// Creates or replaces the owner's claim with a new expiry time, and rescinds the offers that conflict with it.
-fn put(
+fn put_claim(
     state: &mut State,
     request: &ClaimRequest,
     effects: &mut Vec<Effect>,
@@ -114,18 +122,36 @@ fn covers_assured_claims(state: &State, agent: &Agent) -> bool {
     free_after_kills.contains(&parts.map(|part| &part.resources).sum())
 }
 
-/// Rescinds, newest first, the ordinary offers that take from the claims on its agents, or from the room that the
-/// claim needs below the limits of its role.
+/// Rescinds the offers that keep the claim from being offered. Offers that were made for claims are spared.
 fn rescind_conflicting_offers(state: &mut State, claim: &Claim, effects: &mut Vec<Effect>) {
-    let claim_offers: BTreeSet<OfferId> = state.claims().flat_map(|it| it.offers()).collect();
-    let claimed = state.claimed();
+    let claim_offers: BTreeSet<OfferId> = state.claims().flat_map(|claim| claim.offers()).collect();
     let n_effects_before = effects.len();
-    // The claims on an agent lack whatever is not `unpromised` there, that is, neither used nor offered. An offer
-    // takes from them if it holds some of what they lack.
+    rescind_offers_of_claimed_resources(state, claim, &claim_offers, effects);
+    rescind_offers_above_pool_limits(state, top(&claim.role), &claim_offers, effects);
+    let has_rescinded = effects.len() > n_effects_before;
+    if has_rescinded {
+        // The rescinded offers may have held more than the claim needs.
+        effects.push(Effect::WakeAllocator);
+    }
+}
+
+/// Rescinds, newest first, the offers on the claim's agents that hold resources which the claims there lack.
+fn rescind_offers_of_claimed_resources(
+    state: &mut State,
+    claim: &Claim,
+    claim_offers: &BTreeSet<OfferId>,
+    effects: &mut Vec<Effect>,
+) {
+    let claimed_by_agent = state.claimed();
     let takes_from_claim = |state: &State, offer: &Offer| {
-        let needed = state.agent(&offer.agent).zip(claimed.get(&offer.agent));
-        let missing = needed.map(|(agent, claimed)| claimed.less(&agent.unpromised()));
-        missing.is_some_and(|missing| missing.less(&offer.resources) != missing)
+        let Some(agent) = state.agent(&offer.agent) else {
+            return false;
+        };
+        let Some(claimed) = claimed_by_agent.get(&offer.agent) else {
+            return false;
+        };
+        let missing = claimed.less(&agent.unused_and_unoffered());
+        missing.less(&offer.resources) != missing
     };
     let agents = claim.parts.keys().filter_map(|id| state.agent(id));
     let on_agents: BTreeSet<OfferId> = agents
@@ -137,14 +163,21 @@ fn rescind_conflicting_offers(state: &mut State, claim: &Claim, effects: &mut Ve
             .offer(id)
             .is_some_and(|offer| takes_from_claim(state, offer))
         {
-            rescind(state, id, effects);
+            rescind_offer(state, id, effects);
         }
     }
-    let pool = top(&claim.role);
+}
+
+/// Rescinds the pool's offers, newest first, while its consumption, offers and claims together exceed its limits.
+fn rescind_offers_above_pool_limits(
+    state: &mut State,
+    pool: &str,
+    claim_offers: &BTreeSet<OfferId>,
+    effects: &mut Vec<Effect>,
+) {
     let quota = state.quota_of(pool);
-    // The pool's consumption, offers and claims.
     let mut committed = state.committed_quota(pool);
-    let is_over_limits = exceeded(&quota, &committed).next().is_some();
+    let is_over_limits = exceeded_limits(&quota, &committed).next().is_some();
     if is_over_limits {
         let in_pool = state
             .offers()
@@ -152,20 +185,17 @@ fn rescind_conflicting_offers(state: &mut State, claim: &Claim, effects: &mut Ve
             .filter(|offer| top(&offer.role) == pool && !claim_offers.contains(&offer.id));
         for offer in in_pool.cloned().collect::<Vec<_>>() {
             let amounts = charged(&offer.resources);
-            if exceeded(&quota, &committed).any(|name| amounts.has(name)) {
-                rescind(state, offer.id, effects);
+            if exceeded_limits(&quota, &committed).any(|name| amounts.has(name)) {
+                rescind_offer(state, offer.id, effects);
                 committed = committed.less(&amounts);
             }
         }
     }
-    // The rescinded offers may have held more than the claim needs.
-    let has_rescinded = effects.len() > n_effects_before;
-    effects.extend(has_rescinded.then_some(Effect::WakeAllocator));
 }
 
 /// Offers each part of the owner's claim that has no outstanding offer. Refused unless the framework is subscribed to
 /// the role, all those parts are available, and the pool stays within its limits for the claimed resources.
-fn offer(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
+fn offer_claim(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
     let unknown = || Refusal::OperationInvalid(format!("{owner} has no claim"));
     let mut claim = Claim::clone(state.claim(owner).ok_or_else(unknown)?);
     let framework = state.frameworks.get(&claim.framework);
@@ -212,14 +242,16 @@ fn offer(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Result<()
     let quota = state.quota_of(pool);
     // The pool's consumption and offers, including those just made.
     let promised = state.consumed_quota(pool).promised();
-    if exceeded(&quota, &promised).any(|name| amounts.has(name)) {
+    if exceeded_limits(&quota, &promised).any(|name| amounts.has(name)) {
         return Err(Refusal::QuotaExceeded(format!(
             "the claim of {owner} exceeds the limits '{}' of role '{pool}'",
             quota.limits_text()
         )));
     }
     let framework = claim.framework.clone();
-    effects.extend((!offers.is_empty()).then_some(Effect::SendOffers { framework, offers }));
+    if !offers.is_empty() {
+        effects.push(Effect::SendOffers { framework, offers });
+    }
     state.claims.insert(owner.to_owned(), Arc::new(claim));
     Ok(())
 }

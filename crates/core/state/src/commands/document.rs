@@ -14,18 +14,20 @@ use crate::outcome::Refusal;
 use crate::state::State;
 
 pub(crate) fn write(state: &mut State, command: &WriteDocuments) -> ApplyResult {
-    write_all(state, &command.writes)
-        .map_or_else(ApplyResult::from, |()| ApplyResult::done(Vec::new()))
+    match write_all(state, &command.writes) {
+        Ok(()) => ApplyResult::done(Vec::new()),
+        Err(refusal) => refusal.into(),
+    }
 }
 
 /// Applies all writes or none. The written documents all get the same new version.
 pub(super) fn write_all(state: &mut State, writes: &[DocumentWrite]) -> Result<(), Refusal> {
     let limits = DocumentLimits::at(state.feature_level());
-    within("writes in one entry", writes.len(), limits.writes)?;
+    check_limit("writes in one entry", writes.len(), limits.writes)?;
     let mut documents = state.documents.clone();
     let version = state.documents_version.saturating_add(1);
-    let mut added = 0;
-    let mut removed = 0;
+    let mut added_bytes = 0;
+    let mut removed_bytes = 0;
     let mut keys = BTreeSet::new();
     for write in writes {
         let old = documents.remove(&write.key);
@@ -33,7 +35,7 @@ pub(super) fn write_all(state: &mut State, writes: &[DocumentWrite]) -> Result<(
         if !keys.insert(&write.key) || old.as_ref().map(|old| old.version) != write.expected {
             return Err(Refusal::DocumentChanged(write.key.clone()));
         }
-        removed += old.map_or(0, |old| old.bytes());
+        removed_bytes += old.map_or(0, |old| old.bytes());
         let Some(value) = &write.value else { continue };
         let document = Document {
             key: write.key.clone(),
@@ -41,25 +43,29 @@ pub(super) fn write_all(state: &mut State, writes: &[DocumentWrite]) -> Result<(
             value: value.clone(),
             principal: write.principal.clone(),
         };
-        within(
+        check_limit(
             &format!("bytes in document '{}'", write.key),
             document.bytes(),
             limits.document_bytes,
         )?;
-        added += document.bytes();
+        added_bytes += document.bytes();
         documents.insert(write.key.clone(), Arc::new(document));
     }
-    let bytes = state.documents_bytes + added - removed;
-    within("bytes of documents in one entry", added, limits.entry_bytes)?;
-    within("bytes in all documents", bytes, limits.total_bytes)?;
-    within("documents", documents.len(), limits.total_documents)?;
+    let bytes = state.documents_bytes + added_bytes - removed_bytes;
+    check_limit(
+        "bytes of documents in one entry",
+        added_bytes,
+        limits.entry_bytes,
+    )?;
+    check_limit("bytes in all documents", bytes, limits.total_bytes)?;
+    check_limit("documents", documents.len(), limits.total_documents)?;
     state.documents = documents;
     state.documents_version = version;
     state.documents_bytes = bytes;
     Ok(())
 }
 
-fn within(unit: &str, n: usize, max: usize) -> Result<(), Refusal> {
+fn check_limit(unit: &str, n: usize, max: usize) -> Result<(), Refusal> {
     if n > max {
         return Err(Refusal::DocumentLimit(format!(
             "{n} {unit} exceed the limit of {max}"

@@ -17,8 +17,8 @@ use crate::command::{
     AgentDrained, DeactivateAgent, DrainAgent, ForgetAgents, MarkAgentGone, ReactivateAgent,
     SetEvacuation,
 };
-use crate::commands::agent::{remove, rescind_all};
-use crate::commands::task::order_kill;
+use crate::commands::agent::{remove_agent_and_tasks, rescind_offers_on_agent};
+use crate::commands::task::queue_kill;
 use crate::effect::Effect;
 use crate::model::{
     Agent, AgentCommand, AgentPhase, Drain, DrainProgress, Evacuation, StatusReason, Task,
@@ -48,19 +48,20 @@ pub(crate) fn drain(state: &mut State, command: &DrainAgent) -> ApplyResult {
     if state.machine_of(&agent.spec).is_some() {
         return Refusal::AgentScheduled(command.agent.clone()).into();
     }
+    let ongoing = if agent.is_draining() {
+        agent.drain
+    } else {
+        None
+    };
     let drain = Drain {
         progress: DrainProgress::Draining,
         max_grace: command.max_grace,
         mark_gone: command.mark_gone,
-        since: state.wall,
+        since: ongoing.map_or(state.wall, |ongoing| ongoing.since),
     };
-    // A drain that is in progress keeps its start time.
-    let before = agent.drain.filter(|_| agent.is_draining());
-    let since = before.map_or(drain.since, |before| before.since);
-    let drain = Drain { since, ..drain };
-    let repeated = before == Some(drain);
+    let repeated = ongoing == Some(drain);
     let mut effects = Vec::new();
-    rescind_all(state, &command.agent, &mut effects);
+    rescind_offers_on_agent(state, &command.agent, &mut effects);
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.deactivated = true;
         agent.drain = Some(drain);
@@ -98,7 +99,7 @@ fn kill_all(
             max_grace: drain.max_grace,
             gone: drain.mark_gone && is_partition_aware,
         };
-        order_kill(state, &task, order, drain.max_grace);
+        queue_kill(state, &task, order, drain.max_grace);
     }
     effects.push(Effect::SyncAgent { agent: id.clone() });
 }
@@ -154,32 +155,46 @@ pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> Appl
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    // The current and the requested evacuation decide whether the agent is deactivated afterwards.
-    let deactivated = match (agent.evacuation, command.evacuation) {
-        (_, Some(Drain | Decommission)) if agent.is_draining() => {
-            return Refusal::AgentDraining(command.agent.clone()).into();
-        }
+    let ignored = ApplyResult::done(Vec::new());
+    let deactivated = match command.evacuation {
         // An operator's evacuation replaces any other.
-        (_, Some(Drain | Decommission)) => true,
-        // Scaling in takes only an agent that is not deactivated, and reactivates it when it is cancelled.
-        (_, Some(ScaleIn)) if !agent.deactivated => true,
-        (Some(ScaleIn), None) => false,
+        Some(Drain | Decommission) => {
+            if agent.is_draining() {
+                return Refusal::AgentDraining(command.agent.clone()).into();
+            }
+            true
+        }
+        Some(ScaleIn) => {
+            if agent.deactivated {
+                return ignored;
+            }
+            true
+        }
         // Maintenance replaces no drain or other evacuation, and neither deactivates nor reactivates.
-        (None, Some(Maintenance)) | (Some(Maintenance), None) if agent.drain.is_none() => {
+        Some(Maintenance) => {
+            if agent.evacuation.is_some() || agent.drain.is_some() {
+                return ignored;
+            }
             agent.deactivated
         }
-        // Any other request is ignored.
-        _ => return ApplyResult::done(Vec::new()),
+        // Only the leader's own evacuations end this way. A cancelled scale-in reactivates the agent.
+        None => match agent.evacuation {
+            Some(ScaleIn) => false,
+            Some(Maintenance) if agent.drain.is_none() => agent.deactivated,
+            _ => return ignored,
+        },
     };
     let mut effects = Vec::new();
-    match deactivated {
-        true => rescind_all(state, &command.agent, &mut effects),
-        false => effects.push(Effect::WakeAllocator),
+    if deactivated {
+        rescind_offers_on_agent(state, &command.agent, &mut effects);
+    } else {
+        effects.push(Effect::WakeAllocator);
     }
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.deactivated = deactivated;
         agent.evacuation = command.evacuation;
-        if agent.drain.take().is_some() {
+        if agent.drain.is_some() {
+            agent.drain = None;
             effects.push(Effect::SyncAgent {
                 agent: agent.id.clone(),
             });
@@ -188,16 +203,18 @@ pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> Appl
     ApplyResult::done(effects)
 }
 
-/// Stops offering the agent's resources; its tasks keep running. It is no longer scaled in.
+/// Stops offering the agent's resources; its tasks keep running. An evacuation for scale-in is cancelled.
 pub(crate) fn deactivate(state: &mut State, command: &DeactivateAgent) -> ApplyResult {
     if let Err(refusal) = agent_for_activation(state, &command.agent) {
         return refusal.into();
     }
     let mut effects = Vec::new();
-    rescind_all(state, &command.agent, &mut effects);
+    rescind_offers_on_agent(state, &command.agent, &mut effects);
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.deactivated = true;
-        agent.evacuation.take_if(|it| *it == Evacuation::ScaleIn);
+        if agent.evacuation == Some(Evacuation::ScaleIn) {
+            agent.evacuation = None;
+        }
     }
     ApplyResult::done(effects)
 }
@@ -212,7 +229,7 @@ pub(crate) fn reactivate(state: &mut State, command: &ReactivateAgent) -> ApplyR
     if !agent.deactivated {
         return Refusal::AgentNotDeactivated(command.agent.clone()).into();
     }
-    if agent.is_draining() && !may_be_outdated(state, &agent) {
+    if agent.is_draining() && !may_be_stale_from_backup(state, &agent) {
         return Refusal::AgentDraining(command.agent.clone()).into();
     }
     if let Some(agent) = state.agent_mut(&command.agent) {
@@ -241,7 +258,7 @@ pub(crate) fn mark_gone(state: &mut State, command: &MarkAgentGone) -> ApplyResu
 }
 
 fn remove_as_gone(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
-    remove(
+    remove_agent_and_tasks(
         state,
         id,
         TaskState::GoneByOperator,
@@ -249,7 +266,7 @@ fn remove_as_gone(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
         "Agent has been marked gone",
         effects,
     );
-    state.note_gone(id.clone());
+    state.record_gone_agent(id.clone());
 }
 
 /// Forgets gone agents, and removes unreachable ones permanently, with their tasks. An agent that
@@ -260,7 +277,7 @@ pub(crate) fn forget(state: &mut State, command: &ForgetAgents) -> ApplyResult {
     for id in &command.agents {
         let phase = state.agents.get(id).map(|agent| &agent.phase);
         if matches!(phase, Some(AgentPhase::Unreachable { .. })) {
-            remove(
+            remove_agent_and_tasks(
                 state,
                 id,
                 TaskState::Gone,
@@ -269,7 +286,8 @@ pub(crate) fn forget(state: &mut State, command: &ForgetAgents) -> ApplyResult {
                 &mut effects,
             );
             n += 1;
-        } else if state.gone.remove(id).is_some() {
+        } else if state.is_gone(id) {
+            state.gone_agents.remove(id);
             n += 1;
         }
     }
@@ -278,14 +296,14 @@ pub(crate) fn forget(state: &mut State, command: &ForgetAgents) -> ApplyResult {
 
 /// Whether the record may be that of a backup, whose drain or maintenance the former cluster has ended since. Below
 /// `FEATURE_LEVEL_ORPHANS` a restored cluster takes such a record as current.
-fn may_be_outdated(state: &State, agent: &Agent) -> bool {
+fn may_be_stale_from_backup(state: &State, agent: &Agent) -> bool {
     agent.inventory_due && state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS
 }
 
 /// Returns an agent that can be deactivated and reactivated.
 fn agent_for_activation(state: &State, id: &AgentId) -> Result<Arc<Agent>, Refusal> {
     match state.agents.get(id) {
-        Some(agent) if may_be_outdated(state, agent) => Ok(Arc::clone(agent)),
+        Some(agent) if may_be_stale_from_backup(state, agent) => Ok(Arc::clone(agent)),
         _ => agent_unless_down(state, id),
     }
 }

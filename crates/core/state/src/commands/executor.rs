@@ -14,8 +14,8 @@ use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{EndExecutors, ReportedExecutor, ResyncExecutors, ShutdownExecutor, TaskSpec};
 use crate::commands::accept::cx::AcceptCx;
-use crate::commands::adoption::reservations::make_room;
-use crate::commands::agent::known_agent;
+use crate::commands::adoption::reservations::try_make_room;
+use crate::commands::agent::agent_with_epoch;
 use crate::effect::Effect;
 use crate::level::FEATURE_LEVEL_ORPHANS;
 use crate::model::{Agent, AgentCommand, AgentPhase, Executor, ExecutorKey, TaskExecutor};
@@ -99,7 +99,7 @@ pub(crate) fn ensure_executor(
             let agent = state
                 .agent_mut(&cx.agent)
                 .expect("an offer that was usable has its agent");
-            let launch_seq = agent.push(AgentCommand::LaunchExecutor {
+            let launch_seq = agent.queue_command(AgentCommand::LaunchExecutor {
                 executor: key.clone(),
                 instance,
             });
@@ -124,7 +124,7 @@ pub(crate) fn ensure_executor(
 }
 
 /// Takes an executor off its agent, if it is still that instance.
-fn remove(
+fn remove_instance(
     state: &mut State,
     agent: &AgentId,
     key: &ExecutorKey,
@@ -134,24 +134,25 @@ fn remove(
         return None;
     }
     let executor = state.remove_executor(agent, key)?;
-    state.free(agent, &executor.resources);
+    state.free_allocated(agent, &executor.resources);
     Some(executor)
 }
 
 /// Removes an executor from an agent whose machine is down, and queues its shutdown in case the
 /// agent returns.
-pub(crate) fn forget(
+pub(crate) fn remove_for_maintenance(
     state: &mut State,
     agent: &AgentId,
     key: &ExecutorKey,
     instance: Generation,
     effects: &mut Vec<Effect>,
 ) {
-    if remove(state, agent, key, instance).is_none() {
+    let removed = remove_instance(state, agent, key, instance);
+    if removed.is_none() {
         return;
     }
     if let Some(agent) = state.agent_mut(agent) {
-        agent.push(AgentCommand::ShutdownExecutor {
+        agent.queue_command(AgentCommand::ShutdownExecutor {
             executor: key.clone(),
             instance,
         });
@@ -159,7 +160,7 @@ pub(crate) fn forget(
     push_exit_effects(agent, key, None, effects);
 }
 
-/// Takes all executors of a framework off their agents; gives those agents.
+/// Takes all executors of a framework off their agents, and returns those agents.
 pub(crate) fn remove_all_of(state: &mut State, framework: &FrameworkId) -> BTreeSet<AgentId> {
     let all: Vec<_> = state
         .executors_of(framework)
@@ -167,7 +168,7 @@ pub(crate) fn remove_all_of(state: &mut State, framework: &FrameworkId) -> BTree
         .collect();
     let mut agents = BTreeSet::new();
     for (agent, key, instance) in all {
-        remove(state, &agent, &key, instance);
+        remove_instance(state, &agent, &key, instance);
         agents.insert(agent);
     }
     agents
@@ -175,12 +176,12 @@ pub(crate) fn remove_all_of(state: &mut State, framework: &FrameworkId) -> BTree
 
 /// Frees the resources of executors that exited. Exits that were already reported are skipped by their report number.
 pub(crate) fn end(state: &mut State, command: &EndExecutors) -> ApplyResult {
-    if let Err(refusal) = known_agent(state, &command.agent, command.epoch) {
+    if let Err(refusal) = agent_with_epoch(state, &command.agent, command.epoch) {
         return refusal.into();
     }
     let mut effects = Vec::new();
     if let Some(agent) = state.agent_mut(&command.agent) {
-        agent.confirm(command.command_seq);
+        agent.confirm_commands_up_to(command.command_seq);
         agent.suspect_since = None;
     }
     for exit in &command.exits {
@@ -195,7 +196,8 @@ pub(crate) fn end(state: &mut State, command: &EndExecutors) -> ApplyResult {
             continue;
         }
         agent.report_seq = exit.report_seq;
-        if remove(state, &command.agent, &exit.executor, exit.instance).is_some() {
+        let removed = remove_instance(state, &command.agent, &exit.executor, exit.instance);
+        if removed.is_some() {
             push_exit_effects(&command.agent, &exit.executor, exit.status, &mut effects);
         }
     }
@@ -223,13 +225,13 @@ fn push_exit_effects(
 /// checkpointed its launch and no longer lists it. A listed executor that the masters do not know is shut down, or
 /// adopted where possible if the agent is from a former cluster.
 pub(crate) fn resync(state: &mut State, command: &ResyncExecutors) -> ApplyResult {
-    let agent = match known_agent(state, &command.agent, command.epoch) {
+    let agent = match agent_with_epoch(state, &command.agent, command.epoch) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
     let mut effects = Vec::new();
     // The number comes from the agent, so an absurdly high one is capped.
-    let checkpointed_seq = command.command_seq.min(bounds::COMMAND_SEQ_BELIEVED_MAX);
+    let checkpointed_seq = command.command_seq.min(bounds::REPORTED_COMMAND_SEQ_MAX);
     remove_unlisted(
         state,
         &agent,
@@ -242,16 +244,18 @@ pub(crate) fn resync(state: &mut State, command: &ResyncExecutors) -> ApplyResul
             let existing = a.executors.get(&reported.key);
             existing.is_some_and(|e| e.instance == reported.instance)
         });
-        // `more` means that another log entry follows, with the descriptions that this one omits.
-        let is_only_named = command.more && reported.spec.is_none();
-        if is_known
-            || is_only_named
-            || (agent.inventory_due && take_over(state, &command.agent, reported))
-        {
+        let is_described_later = command.more && reported.spec.is_none();
+        if is_known || is_described_later {
             continue;
         }
+        if agent.inventory_due {
+            let is_adopted = try_adopt(state, &command.agent, reported);
+            if is_adopted {
+                continue;
+            }
+        }
         if let Some(agent) = state.agent_mut(&command.agent) {
-            agent.push(AgentCommand::ShutdownExecutor {
+            agent.queue_command(AgentCommand::ShutdownExecutor {
                 executor: reported.key.clone(),
                 instance: reported.instance,
             });
@@ -278,10 +282,11 @@ pub(crate) fn remove_unlisted(
     for (key, executor) in &agent.executors {
         // While the inventory is due, the agent's list alone decides, whatever the command numbers are.
         let has_received_launch = agent.inventory_due || executor.launch_seq <= checkpointed_seq;
-        if has_received_launch
-            && !listed_instances.contains(&(key, executor.instance))
-            && remove(state, &agent.id, key, executor.instance).is_some()
-        {
+        if !has_received_launch || listed_instances.contains(&(key, executor.instance)) {
+            continue;
+        }
+        let removed = remove_instance(state, &agent.id, key, executor.instance);
+        if removed.is_some() {
             push_exit_effects(&agent.id, key, None, effects);
         }
     }
@@ -289,7 +294,7 @@ pub(crate) fn remove_unlisted(
 
 /// Adds an executor that the former cluster launched, and returns whether it was added. It is not if its framework is
 /// unknown, its id is taken, it cannot be decoded, or it does not fit.
-fn take_over(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) -> bool {
+fn try_adopt(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) -> bool {
     let (Some(spec), Some(record), Some(framework)) = (
         &reported.spec,
         state.agents.get(agent),
@@ -301,7 +306,7 @@ fn take_over(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
         .total
         .without_used(&record.allocated)
         .is_ok_and(|rest| rest.contains(&spec.resources));
-    // From `FEATURE_LEVEL_ORPHANS` on, `make_room` below may still make the executor fit by changing reservations.
+    // From `FEATURE_LEVEL_ORPHANS` on, `try_make_room` below may still make the executor fit by changing reservations.
     let cannot_fit = !fits && state.feature_level() < FEATURE_LEVEL_ORPHANS;
     let is_agent_down = matches!(record.phase, AgentPhase::Down { .. });
     let is_instance_unissued = reported.instance.0 > state.counters.generation;
@@ -325,7 +330,8 @@ fn take_over(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
         shutdown: false,
         launched: state.now,
     };
-    if !make_room(state, agent, &spec.resources) {
+    let has_room = try_make_room(state, agent, &spec.resources);
+    if !has_room {
         return false;
     }
     state.insert_executor(agent, executor);
@@ -347,7 +353,7 @@ pub(crate) fn shutdown(state: &mut State, command: &ShutdownExecutor) -> ApplyRe
     };
     Arc::make_mut(executor).shutdown = true;
     let instance = executor.instance;
-    agent.push(AgentCommand::ShutdownExecutor {
+    agent.queue_command(AgentCommand::ShutdownExecutor {
         executor: command.executor.clone(),
         instance,
     });

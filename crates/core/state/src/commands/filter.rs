@@ -16,13 +16,13 @@ pub(crate) fn add(
     agent: &AgentId,
     role: &str,
     refused: Resources,
-    refuse: DurationMs,
+    duration: DurationMs,
 ) {
-    if refused.is_empty() || refuse.0 == 0 {
+    if refused.is_empty() || duration.0 == 0 {
         return;
     }
     let now = state.now;
-    let until = now + refuse.min(bounds::REFUSE_MAX);
+    let until = now + duration.min(bounds::REFUSE_MAX);
     let Some(framework) = state.framework_mut(framework) else {
         return;
     };
@@ -63,7 +63,8 @@ pub(crate) fn expire(state: &mut State) -> ApplyResult {
             framework.filters.insert(agent, filters);
         }
     }
-    ApplyResult::ok(Outcome::Removed { n }, super::claim::expire(state))
+    let effects = super::claim::expire(state);
+    ApplyResult::ok(Outcome::Removed { n }, effects)
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
         Some(id) if state.is_removed(id) => return Refusal::FrameworkRemoved.into(),
         Some(id) => {
             // A framework that ended unconfirmed and without tasks may return, with the same principal.
-            let former = state.completed_unused(id);
+            let former = state.resumable_completed_framework(id);
             if former.is_some_and(|former| former.spec.principal != command.spec.principal) {
                 return Refusal::PrincipalChanged.into();
             }
@@ -50,13 +50,13 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
             cluster.framework_id(state.counters.framework)
         }
     };
-    if let Some(n) = state.own_number(&id)
+    if let Some(n) = state.own_framework_number(&id)
         && n >= state.counters.framework
     {
         // A new framework, or one whose id was issued after the backup that this cluster was
         // restored from. A number far ahead was never issued, and accepting it would waste all
         // numbers below it.
-        if n - state.counters.framework >= bounds::FRAMEWORK_NUMBERS_ADOPTED_MAX {
+        if n - state.counters.framework >= bounds::FRAMEWORK_NUMBER_GAP_MAX {
             return Refusal::FrameworkUnknown(id).into();
         }
         let Some(next) = n.checked_add(1) else {
@@ -66,7 +66,7 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
     }
     match state.frameworks.get(&id).cloned() {
         None => {
-            add(state, &id, command, suppressed);
+            add_subscribed(state, &id, command, suppressed);
             ApplyResult::ok(
                 Outcome::Subscribed { framework: id },
                 vec![Effect::WakeAllocator],
@@ -76,7 +76,7 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
     }
 }
 
-fn add(
+fn add_subscribed(
     state: &mut State,
     id: &FrameworkId,
     command: &SubscribeFramework,
@@ -94,8 +94,9 @@ fn add(
     insert(state, framework);
 }
 
-/// Records a framework that only an agent knows as disconnected, unless this state has removed it.
-pub(crate) fn recover(state: &mut State, recovered: &RecoveredFramework) {
+/// Adds a framework that an agent reported after a restore, in the disconnected phase. A removed framework stays
+/// removed.
+pub(crate) fn add_recovered(state: &mut State, recovered: &RecoveredFramework) {
     let RecoveredFramework { id, spec, timeout } = recovered;
     // An undescribed framework counts as unknown if this agent supplies its description.
     let is_known = state
@@ -103,7 +104,7 @@ pub(crate) fn recover(state: &mut State, recovered: &RecoveredFramework) {
         .get(id)
         .is_some_and(|known| !known.is_undescribed() || spec.info.is_empty());
     let is_unissued = state
-        .own_number(id)
+        .own_framework_number(id)
         .is_some_and(|n| n >= state.counters.framework);
     if is_known || is_unissued || state.is_removed(id) {
         return;
@@ -151,7 +152,7 @@ fn new_record(
 
 fn insert(state: &mut State, framework: Framework) {
     state
-        .completed
+        .completed_frameworks
         .retain(|completed| completed.framework.id != framework.id);
     state
         .frameworks
@@ -193,8 +194,8 @@ fn resubscribe(
         }
     }
     if let Some(kept) = &command.kept {
-        // The description changes, and `kept` lists the offers that still fit it. The others need no RESCIND event: the
-        // framework learns that they are gone because the new stream does not repeat them.
+        // The description changes, and the command lists the offers that still fit it. The others need no RESCIND
+        // event: the framework learns that they are gone because the new stream does not repeat them.
         framework_update::invalidate_for_new_description(state, &old.id, &command.spec.roles, kept);
     }
     let now = state.now;
@@ -255,7 +256,7 @@ pub(crate) fn disconnected(state: &mut State, command: &FrameworkDisconnected) -
     for offer in &framework.offers {
         state.consume_offer(*offer, Consumption::Rescinded);
     }
-    inverse_offer::leave(state, &command.framework);
+    inverse_offer::reset_for_disconnected_framework(state, &command.framework);
     let now = state.now;
     if let Some(framework) = state.framework_mut(&command.framework) {
         framework.filters = OrdMap::new();
@@ -277,17 +278,17 @@ pub(crate) fn expire(state: &mut State, command: &ExpireFramework) -> ApplyResul
     let Some(framework) = state.frameworks.get(&command.framework) else {
         return Refusal::FrameworkUnknown(command.framework.clone()).into();
     };
-    let began = state
+    let term_began = state
         .term
         .as_ref()
         .map_or_else(Default::default, |t| t.began);
     match framework.phase {
         FrameworkPhase::Disconnected { since, deadline } => {
-            // `graced`: the grace after the change of leader is over, or is not needed because the framework
-            // disconnected in this term.
-            let graced = since >= began || state.now >= began + bounds::RESUBSCRIBE_GRACE;
+            // The grace after a change of leader does not apply to a framework that disconnected in this term.
+            let is_grace_over =
+                since >= term_began || state.now >= term_began + bounds::RESUBSCRIBE_GRACE;
             let is_early = state.now < deadline;
-            if is_early || !graced {
+            if is_early || !is_grace_over {
                 return Refusal::DeadlineNotReached.into();
             }
         }
@@ -345,7 +346,7 @@ fn remove(state: &mut State, id: &FrameworkId) -> Vec<Effect> {
     for agent in agents {
         if let Some(record) = state.agent_mut(&agent) {
             withdraw_launches(record, |task| &task.framework == id);
-            record.push(AgentCommand::ShutdownFramework {
+            record.queue_command(AgentCommand::ShutdownFramework {
                 framework: id.clone(),
             });
             effects.push(Effect::SyncAgent { agent });
@@ -353,22 +354,29 @@ fn remove(state: &mut State, id: &FrameworkId) -> Vec<Effect> {
     }
     state.forget_operations(id);
     state.owners.remove(&OwnedId::Framework(id.clone()));
+    move_to_completed(state, id);
+    effects.push(Effect::WakeAllocator);
+    effects
+}
+
+/// Moves the record of a framework to the bounded history of completed frameworks.
+fn move_to_completed(state: &mut State, id: &FrameworkId) {
     if let Some(framework) = state.frameworks.remove(id) {
         let mut framework = Framework::clone(&framework);
         framework.filters = OrdMap::new();
         framework.retained = Vector::new();
         framework.refused_operations = Vector::new();
         framework.n_unacked = 0;
-        state.completed.push_back(Arc::new(CompletedFramework {
-            framework,
-            unregistered: state.wall,
-        }));
-        while state.completed.len() > bounds::COMPLETED_FRAMEWORKS_MAX {
-            state.completed.pop_front();
+        state
+            .completed_frameworks
+            .push_back(Arc::new(CompletedFramework {
+                framework,
+                unregistered: state.wall,
+            }));
+        while state.completed_frameworks.len() > bounds::COMPLETED_FRAMEWORKS_MAX {
+            state.completed_frameworks.pop_front();
         }
     }
-    effects.push(Effect::WakeAllocator);
-    effects
 }
 
 /// The framework wants offers again.

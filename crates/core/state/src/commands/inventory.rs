@@ -2,7 +2,7 @@
 //!
 //! A restored state does not know what the former cluster did after the backup. So each agent sends an *inventory*, the
 //! list of all its tasks, and `Agent::inventory_due` is set until that is applied. A long inventory takes several log
-//! entries: each lists all tasks but describes (`spec`) only some, and all but the last have `more` set.
+//! entries: each lists all tasks but describes (`spec`) only some.
 //! A *generation* tells apart the launches of one task id.
 
 use std::collections::BTreeSet;
@@ -13,10 +13,10 @@ use regency_types::{AgentId, TaskState};
 
 use crate::applied::ApplyResult;
 use crate::command::{InventoryTask, TakeInventory, TaskReport, TaskSpec};
-use crate::commands::adoption::reservations::make_room;
-use crate::commands::agent::{known_agent, mark_task_lost};
+use crate::commands::adoption::reservations::try_make_room;
+use crate::commands::agent::{agent_with_epoch, mark_task_lost};
 use crate::commands::drain;
-use crate::commands::report::{acknowledge_stale, apply_one};
+use crate::commands::report::{acknowledge_without_forwarding, apply_task_report};
 use crate::effect::Effect;
 use crate::level::FEATURE_LEVEL_ORPHANS;
 use crate::model::{
@@ -29,7 +29,7 @@ use crate::state::State;
 /// Adopts an agent's full task list. Tasks that it omits are gone. Tasks that this state does not know were launched
 /// after it was saved: they are added to their framework, or killed if that is impossible.
 pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
-    let agent = match known_agent(state, &command.agent, command.epoch) {
+    let agent = match agent_with_epoch(state, &command.agent, command.epoch) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
@@ -37,7 +37,7 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
     if agent.inventory_due {
         // Omitted tasks end first, to free their resources for the tasks launched after them.
         let listed = command.tasks.iter().map(|task| &task.report);
-        lose_unlisted(state, &agent, listed, &mut effects);
+        mark_unlisted_tasks_lost(state, &agent, listed, &mut effects);
         if let Some(agent) = state.agent_mut(&command.agent) {
             agent.inventory_due = command.more;
             agent.suspect_since = None;
@@ -45,24 +45,7 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
                 agent.report_seq = agent.report_seq.max(command.report_seq);
             }
         }
-        let mut shut_down_frameworks = BTreeSet::new();
-        for task in &command.tasks {
-            let framework = &task.report.task.framework;
-            if state.frameworks.contains_key(framework) {
-                let is_described_later = command.more && task.spec.is_none();
-                if is_described_later && !is_known_on_agent(state, &command.agent, task) {
-                    continue;
-                }
-                take_task(state, &command.agent, task, &mut effects);
-            } else if shut_down_frameworks.insert(framework)
-                && let Some(agent) = state.agent_mut(&command.agent)
-            {
-                // The state does not know the framework. One shutdown ends all its tasks on the agent.
-                agent.push(AgentCommand::ShutdownFramework {
-                    framework: framework.clone(),
-                });
-            }
-        }
+        adopt_listed_tasks(state, command, &mut effects);
         drain::drain_adopted_tasks(state, &command.agent, &mut effects);
         effects.push(Effect::SyncAgent {
             agent: command.agent.clone(),
@@ -73,8 +56,31 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
     ApplyResult::ok(Outcome::ReportsApplied { report_seq }, effects)
 }
 
+/// Adopts the listed tasks of known frameworks, and shuts the unknown frameworks down on the agent.
+fn adopt_listed_tasks(state: &mut State, command: &TakeInventory, effects: &mut Vec<Effect>) {
+    let mut shut_down_frameworks = BTreeSet::new();
+    for task in &command.tasks {
+        let framework = &task.report.task.framework;
+        if state.frameworks.contains_key(framework) {
+            let is_described_later = command.more && task.spec.is_none();
+            if is_described_later && !is_known_on_agent(state, &command.agent, task) {
+                continue;
+            }
+            adopt_or_reject_task(state, &command.agent, task, effects);
+            continue;
+        }
+        let is_first_task_of_framework = shut_down_frameworks.insert(framework);
+        if is_first_task_of_framework && let Some(agent) = state.agent_mut(&command.agent) {
+            // The state does not know the framework. One shutdown ends all its tasks on the agent.
+            agent.queue_command(AgentCommand::ShutdownFramework {
+                framework: framework.clone(),
+            });
+        }
+    }
+}
+
 /// Ends the tasks of an agent that its inventory omits.
-pub(crate) fn lose_unlisted<'a>(
+pub(crate) fn mark_unlisted_tasks_lost<'a>(
     state: &mut State,
     agent: &Agent,
     listed: impl Iterator<Item = &'a TaskReport>,
@@ -107,33 +113,45 @@ pub(crate) fn is_completed(state: &State, report: &TaskReport) -> bool {
     framework.is_some_and(|framework| framework.completed_tasks.iter().any(is_same_launch))
 }
 
-/// Applies the report of a listed task, which is added first if it is unknown. A task that cannot be added is killed
-/// unless it has ended, and its update is acknowledged without being forwarded.
-fn take_task(state: &mut State, agent: &AgentId, task: &InventoryTask, effects: &mut Vec<Effect>) {
+/// Applies the report of a listed task, which is added first if it is unknown.
+fn adopt_or_reject_task(
+    state: &mut State,
+    agent: &AgentId,
+    task: &InventoryTask,
+    effects: &mut Vec<Effect>,
+) {
     let report = &task.report;
-    if is_known_on_agent(state, agent, task) || add(state, agent, task) {
-        apply_one(state, agent, report, effects);
-        // A report has no status once all updates of its task are acknowledged. From this feature level on, the newest
-        // status is then taken from `last_status`.
-        if state.feature_level() >= FEATURE_LEVEL_ORPHANS
-            && let Some(last) = &task.last_status
-            && let Some(known) = state.task_mut(&report.task)
-            && last.task_seq > known.task_seq
-        {
-            known.status = last.status.clone();
+    if !is_known_on_agent(state, agent, task) {
+        let is_added = try_add_task(state, agent, task);
+        if !is_added {
+            reject_task(state, agent, report, effects);
+            return;
         }
-        return;
     }
+    apply_task_report(state, agent, report, effects);
+    // A report has no status once all updates of its task are acknowledged. From this feature level on, the newest
+    // status is then taken from `last_status`.
+    if state.feature_level() >= FEATURE_LEVEL_ORPHANS
+        && let Some(last) = &task.last_status
+        && let Some(known) = state.task_mut(&report.task)
+        && last.task_seq > known.task_seq
+    {
+        known.status = last.status.clone();
+    }
+}
+
+/// Kills a task that cannot be adopted, unless it has ended. Its update is acknowledged without being forwarded.
+fn reject_task(state: &mut State, agent: &AgentId, report: &TaskReport, effects: &mut Vec<Effect>) {
     if !report.latest_state.is_terminal()
         && let Some(record) = state.agent_mut(agent)
     {
-        record.push(AgentCommand::Kill {
+        record.queue_command(AgentCommand::Kill {
             task: report.task.clone(),
             generation: report.generation,
             grace: None,
         });
     }
-    acknowledge_stale(state, agent, report, effects);
+    acknowledge_without_forwarding(state, agent, report, effects);
 }
 
 fn is_known_on_agent(state: &State, agent: &AgentId, task: &InventoryTask) -> bool {
@@ -144,7 +162,7 @@ fn is_known_on_agent(state: &State, agent: &AgentId, task: &InventoryTask) -> bo
 
 /// Adds a task that the former cluster launched, unless its id is taken, it cannot be decoded, it does not fit, or its
 /// terminal state was already reported, which is final. Returns whether it was added.
-fn add(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
+fn try_add_task(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
     let InventoryTask {
         report, spec, role, ..
     } = task;
@@ -165,21 +183,24 @@ fn add(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
     {
         return false;
     }
-    let role = role.clone().unwrap_or_else(|| role_of(framework));
+    let role = role.clone().unwrap_or_else(|| default_role(framework));
     let executor = executor_of(record, report, spec);
     // The next two rules changed at this feature level. Entries below it must be applied as they always were.
     let has_orphans_level = state.feature_level() >= FEATURE_LEVEL_ORPHANS;
     // No launch command is queued. Any number up to `confirmed_seq` marks the launch as one that the agent has
     // confirmed, so both values do.
     let launch_seq = if has_orphans_level {
-        0
+        Task::LAUNCH_SEQ_ADOPTED
     } else {
         record.confirmed_seq
     };
     // An ended task needs no room: its report frees its resources in this entry, and others may use them by now.
     let has_ended = has_orphans_level && report.latest_state.is_terminal();
-    if !has_ended && !make_room(state, agent, &spec.resources) {
-        return false;
+    if !has_ended {
+        let has_room = try_make_room(state, agent, &spec.resources);
+        if !has_room {
+            return false;
+        }
     }
     let added = Task {
         key: report.task.clone(),
@@ -224,7 +245,7 @@ fn executor_of(agent: &Agent, report: &TaskReport, spec: &TaskSpec) -> Option<Ta
 
 /// The role of a task that names none: the first role of its framework. Tasks of a framework with one role need not
 /// name it.
-fn role_of(framework: &Arc<Framework>) -> String {
+fn default_role(framework: &Arc<Framework>) -> String {
     let first = framework.spec.roles.first();
     first.cloned().unwrap_or_else(|| "*".to_owned())
 }

@@ -117,7 +117,7 @@ pub(crate) fn answer(state: &mut State, command: &AnswerInverseOffers) -> ApplyR
 }
 
 /// Rescinds an unanswered inverse offer and notifies its framework.
-pub(crate) fn take_back(state: &mut State, id: OfferId, effects: &mut Vec<Effect>) {
+pub(crate) fn rescind(state: &mut State, id: OfferId, effects: &mut Vec<Effect>) {
     if let Some(offer) = state.remove_inverse_offer(id) {
         effects.push(Effect::SendRescindInverse {
             framework: offer.framework.clone(),
@@ -127,14 +127,14 @@ pub(crate) fn take_back(state: &mut State, id: OfferId, effects: &mut Vec<Effect
 }
 
 /// Handles a framework's disconnection: it gets new inverse offers when it returns.
-pub(crate) fn leave(state: &mut State, framework: &FrameworkId) {
-    withdraw(state, framework);
+pub(crate) fn reset_for_disconnected_framework(state: &mut State, framework: &FrameworkId) {
+    remove_all_of(state, framework);
     expire_answers(state, framework);
 }
 
 /// Removes the inverse offers and answers of a removed framework.
 pub(crate) fn forget_framework(state: &mut State, framework: &FrameworkId) {
-    withdraw(state, framework);
+    remove_all_of(state, framework);
     for agent in agents_with_answers(state, framework) {
         if let Some(agent) = state.agent_mut(&agent) {
             agent.answers.remove(framework);
@@ -156,7 +156,7 @@ pub(crate) fn expire_answers(state: &mut State, framework: &FrameworkId) {
 }
 
 /// Removes a framework's inverse offers without notifying it.
-fn withdraw(state: &mut State, framework: &FrameworkId) {
+fn remove_all_of(state: &mut State, framework: &FrameworkId) {
     let Some(record) = state.frameworks.get(framework).cloned() else {
         return;
     };
@@ -166,7 +166,7 @@ fn withdraw(state: &mut State, framework: &FrameworkId) {
 }
 
 fn agents_with_answers(state: &State, framework: &FrameworkId) -> Vec<AgentId> {
-    if state.machines.is_empty() {
+    if state.scheduled_machines.is_empty() {
         // No machine is scheduled for maintenance, so no agent has answers.
         return Vec::new();
     }

@@ -9,7 +9,7 @@ use crate::state::State;
 
 /// Records how the current term began. The first record counts, so a proposal with an unknown outcome may be retried.
 pub(crate) fn record(state: &mut State, command: &RecordLeaderChange) -> ApplyResult {
-    let Some(began) = state.term.as_ref().filter(|t| t.term == command.term) else {
+    let Some(current_term) = state.term.as_ref().filter(|t| t.term == command.term) else {
         return Refusal::TermOver(command.term.0).into();
     };
     let newest = state.leader_changes.last().map(|change| change.term);
@@ -20,15 +20,15 @@ pub(crate) fn record(state: &mut State, command: &RecordLeaderChange) -> ApplyRe
         term: command.term,
         from: command.from.clone(),
         to: MasterName {
-            node: began.master.node,
-            hostname: began.master.hostname.clone(),
+            node: current_term.master.node,
+            hostname: current_term.master.hostname.clone(),
         },
         reason: command.reason,
         stages: command.stages,
         agents_expected: command.agents_expected,
         agents_returned: command.agents_returned.min(command.agents_expected),
-        at: began.began,
-        wall: began.wall,
+        at: current_term.began,
+        wall: current_term.wall,
     });
     while state.leader_changes.len() > bounds::LEADER_CHANGES_MAX {
         state.leader_changes.pop_front();

@@ -15,8 +15,7 @@ pub(crate) fn raise(state: &mut State, command: RaiseFeatureLevel) -> ApplyResul
     {
         completed_task::compact_all(state);
     }
-    // Levels begin at 1, and the state stores the distance from there.
-    state.levels_raised = state.levels_raised.max(command.level.saturating_sub(1));
+    state.raise_feature_level(command.level);
     ApplyResult::done(Vec::new())
 }
 

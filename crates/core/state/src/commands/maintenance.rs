@@ -8,7 +8,7 @@ use regency_types::{AgentId, TaskState};
 use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{StartMaintenance, StopMaintenance, UpdateMaintenance};
-use crate::commands::agent::{mark_task_lost_as, rescind_all, withdraw_launches};
+use crate::commands::agent::{mark_task_lost_as, rescind_offers_on_agent, withdraw_launches};
 use crate::commands::executor;
 use crate::effect::Effect;
 use crate::model::{
@@ -47,17 +47,17 @@ enum MaintenanceError {
 /// Replaces the schedule. Offers on agents whose unavailability changes are rescinded, so that new ones announce it. A
 /// machine that is down stays in the schedule.
 pub(crate) fn update(state: &mut State, command: &UpdateMaintenance) -> ApplyResult {
-    if let Err(error) = check(state, &command.windows) {
+    if let Err(error) = check_schedule(state, &command.windows) {
         return Refusal::MaintenanceInvalid(error.to_string()).into();
     }
     let mut effects = Vec::new();
     let windows = command.windows.iter().cloned().collect();
-    replace(state, windows, &[], &mut effects);
+    replace_schedule(state, windows, &[], &mut effects);
     ApplyResult::done(effects)
 }
 
 /// Validates a maintenance schedule.
-fn check(state: &State, windows: &[MaintenanceWindow]) -> Result<(), MaintenanceError> {
+fn check_schedule(state: &State, windows: &[MaintenanceWindow]) -> Result<(), MaintenanceError> {
     let mut named = BTreeSet::new();
     for window in windows {
         if window.machines.is_empty() {
@@ -82,7 +82,10 @@ fn check(state: &State, windows: &[MaintenanceWindow]) -> Result<(), Maintenance
             n_max,
         });
     }
-    let mut down = state.machines.iter().filter(|(_, machine)| machine.down);
+    let mut down = state
+        .scheduled_machines
+        .iter()
+        .filter(|(_, machine)| machine.down);
     match down.find(|(name, _)| !named.contains(name)) {
         Some((name, _)) => Err(MaintenanceError::RemovedWhileDown(name.clone())),
         None => Ok(()),
@@ -90,7 +93,7 @@ fn check(state: &State, windows: &[MaintenanceWindow]) -> Result<(), Maintenance
 }
 
 /// Replaces the schedule. The machines in `up` are no longer down.
-fn replace(
+fn replace_schedule(
     state: &mut State,
     windows: Vector<MaintenanceWindow>,
     up: &[MachineId],
@@ -106,8 +109,8 @@ fn replace(
             .collect()
     };
     let before = unavailabilities(state);
-    let old_machines = state.machines.clone();
-    state.set_windows(windows, |name| {
+    let old_machines = state.scheduled_machines.clone();
+    state.set_maintenance_windows(windows, |name| {
         old_machines.get(name).is_some_and(|machine| machine.down) && !up.contains(name)
     });
     let after = unavailabilities(state);
@@ -116,7 +119,7 @@ fn replace(
         if before.get(id) == after.get(id) {
             continue;
         }
-        rescind_all(state, id, effects);
+        rescind_offers_on_agent(state, id, effects);
         if let Some(agent) = state.agent_mut(id) {
             // The frameworks' answers to inverse offers were about the former unavailability.
             agent.answers = OrdMap::new();
@@ -128,11 +131,11 @@ fn replace(
 /// Takes scheduled machines down, all or none. The tasks of their agents are reported as lost. The
 /// agents may reregister when the machines are up again.
 pub(crate) fn start(state: &mut State, command: &StartMaintenance) -> ApplyResult {
-    if let Err(error) = check_all(state, &command.machines, MachineMode::Draining) {
+    if let Err(error) = check_machines_in_mode(state, &command.machines, MachineMode::Draining) {
         return Refusal::MaintenanceInvalid(error.to_string()).into();
     }
     for name in &command.machines {
-        if let Some(machine) = state.machines.get_mut(name) {
+        if let Some(machine) = state.scheduled_machines.get_mut(name) {
             machine.down = true;
         }
     }
@@ -161,7 +164,7 @@ enum MachineMode {
 }
 
 /// Checks that each machine is scheduled, is listed once, and is in the `expected` mode.
-fn check_all(
+fn check_machines_in_mode(
     state: &State,
     machines: &[MachineId],
     expected: MachineMode,
@@ -171,7 +174,7 @@ fn check_all(
     }
     let mut named = BTreeSet::new();
     for name in machines {
-        let Some(machine) = state.machines.get(name) else {
+        let Some(machine) = state.scheduled_machines.get(name) else {
             return Err(MaintenanceError::NotScheduled(name.clone()));
         };
         match expected {
@@ -192,7 +195,7 @@ fn check_all(
 
 /// Marks an agent as down: its offers are rescinded, its tasks are lost, and it is detached.
 fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
-    rescind_all(state, id, effects);
+    rescind_offers_on_agent(state, id, effects);
     let since = state.now;
     state.update_agent(id, |agent| agent.phase = AgentPhase::Down { since });
     let Some(agent) = state.agent_mut(id) else {
@@ -210,7 +213,7 @@ fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
         let generation = task.generation;
         if is_live && let Some(agent) = state.agent_mut(id) {
             // In case the agent returns without having received the order to kill its tasks.
-            agent.push(AgentCommand::Kill {
+            agent.queue_command(AgentCommand::Kill {
                 task: key.clone(),
                 generation,
                 grace: None,
@@ -226,7 +229,7 @@ fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
         );
     }
     for (key, record) in &executors {
-        executor::forget(state, id, key, record.instance, effects);
+        executor::remove_for_maintenance(state, id, key, record.instance, effects);
     }
     effects.push(Effect::SendFailure { agent: id.clone() });
     effects.push(Effect::DetachAgent { agent: id.clone() });
@@ -234,12 +237,12 @@ fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
 
 /// Machines that were down leave the schedule: agents may register there again.
 pub(crate) fn stop(state: &mut State, command: &StopMaintenance) -> ApplyResult {
-    if let Err(error) = check_all(state, &command.machines, MachineMode::Down) {
+    if let Err(error) = check_machines_in_mode(state, &command.machines, MachineMode::Down) {
         return Refusal::MaintenanceInvalid(error.to_string()).into();
     }
     let up: BTreeSet<&MachineId> = command.machines.iter().collect();
     let windows = state
-        .windows
+        .maintenance_windows
         .iter()
         .map(|window| {
             let rest = window.machines.iter().filter(|name| !up.contains(name));
@@ -251,7 +254,7 @@ pub(crate) fn stop(state: &mut State, command: &StopMaintenance) -> ApplyResult 
         .filter(|window| !window.machines.is_empty())
         .collect();
     let mut effects = Vec::new();
-    replace(state, windows, &command.machines, &mut effects);
+    replace_schedule(state, windows, &command.machines, &mut effects);
     ApplyResult::done(effects)
 }
 

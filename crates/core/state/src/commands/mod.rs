@@ -19,6 +19,7 @@ pub(crate) mod level;
 pub(crate) mod maintenance;
 pub(crate) mod offer;
 pub(crate) mod operation;
+pub(crate) mod outbox;
 pub(crate) mod pool;
 pub(crate) mod report;
 pub(crate) mod role;

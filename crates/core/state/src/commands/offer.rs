@@ -27,8 +27,11 @@ pub(crate) fn issue(state: &mut State, command: &IssueOffers) -> ApplyResult {
     let mut limits = RemainingLimits::for_roles(state, roles);
     let claimed = state.claimed();
     for plan in &command.plans {
-        if !fits(state, plan, claimed.get(&plan.agent)) || !limits.take(&plan.role, &plan.resources)
-        {
+        if !is_still_valid(state, plan, claimed.get(&plan.agent)) {
+            continue;
+        }
+        let is_within_limits = limits.try_deduct(&plan.role, &plan.resources);
+        if !is_within_limits {
             continue;
         }
         let id = OfferId(state.counters.offer);
@@ -63,8 +66,7 @@ pub(crate) fn issue(state: &mut State, command: &IssueOffers) -> ApplyResult {
 }
 
 /// Whether a planned offer is still valid. `claimed` is what claims keep on its agent for waiting runs and apps.
-fn fits(state: &State, plan: &OfferPlan, claimed: Option<&Resources>) -> bool {
-    // `described` counts the changes of the framework's description, so a plan for an older one does not fit.
+fn is_still_valid(state: &State, plan: &OfferPlan, claimed: Option<&Resources>) -> bool {
     let framework_wants_offer = state.frameworks.get(&plan.framework).is_some_and(|f| {
         f.is_subscribed()
             && f.described == plan.described
@@ -72,20 +74,23 @@ fn fits(state: &State, plan: &OfferPlan, claimed: Option<&Resources>) -> bool {
             && !f.suppressed.contains(&plan.role)
     });
     let agent_has_resources = state.agents.get(&plan.agent).is_some_and(|a| {
-        let unclaimed = claimed.map_or_else(|| a.available(), |it| a.available().less(it));
+        let unclaimed = match claimed {
+            Some(claimed) => a.available().less(claimed),
+            None => a.available(),
+        };
         a.is_active() && unclaimed.contains(&plan.resources)
     });
     let usable = |entry: &Resource| entry.key.is_allocatable_to(&plan.role);
     framework_wants_offer
         && agent_has_resources
-        && !is_only_shared_again(state, plan)
+        && !only_repeats_shared_resources(state, plan)
         && !plan.resources.is_empty()
         && plan.resources.entries().iter().all(usable)
 }
 
 /// Whether a plan has nothing but shared resources, and the framework is offered some of them
 /// already. Those are always available: without this there would be another offer in every round.
-fn is_only_shared_again(state: &State, plan: &OfferPlan) -> bool {
+fn only_repeats_shared_resources(state: &State, plan: &OfferPlan) -> bool {
     let of_framework = |offer: &Arc<Offer>| {
         offer.framework == plan.framework && offer.resources.shares_any(&plan.resources)
     };
@@ -109,7 +114,7 @@ pub(crate) fn decline(state: &mut State, command: &DeclineOffers) -> ApplyResult
         if offer.is_none_or(|offer| offer.framework != command.framework) {
             continue;
         }
-        // `content` is the digest by which a repeated ACCEPT is recognized. A DECLINE needs no digest.
+        // Only a repeated ACCEPT is recognized by its digest, so a DECLINE stores 0.
         let consumption = Consumption::Call {
             content: 0,
             verdict: Ok(Outcome::Done),
@@ -130,11 +135,11 @@ pub(crate) fn decline(state: &mut State, command: &DeclineOffers) -> ApplyResult
         }
     }
     let n = declined.len() as u64;
-    ApplyResult::ok(Outcome::Removed { n }, reoffer(declined))
+    ApplyResult::ok(Outcome::Removed { n }, reoffer_effects(declined))
 }
 
 /// Returns the effects of a framework declining these offers.
-pub(crate) fn reoffer(declined: Vec<Arc<Offer>>) -> Vec<Effect> {
+pub(crate) fn reoffer_effects(declined: Vec<Arc<Offer>>) -> Vec<Effect> {
     if declined.is_empty() {
         return Vec::new();
     }
@@ -143,19 +148,19 @@ pub(crate) fn reoffer(declined: Vec<Arc<Offer>>) -> Vec<Effect> {
 
 /// The leader takes offers and inverse offers back.
 pub(crate) fn rescind(state: &mut State, command: &RescindOffers) -> ApplyResult {
-    take_back(state, &command.offers, |_| true)
+    rescind_selected(state, &command.offers, |_| true)
 }
 
 /// Offers and inverse offers whose deadline came are taken back.
 pub(crate) fn expire(state: &mut State, command: &ExpireOffers) -> ApplyResult {
     let now = state.now;
-    take_back(state, &command.offers, |deadline| {
+    rescind_selected(state, &command.offers, |deadline| {
         deadline.is_some_and(|d| d <= now)
     })
 }
 
 /// Rescinds the offers and inverse offers whose deadline `is_selected` accepts.
-fn take_back(
+fn rescind_selected(
     state: &mut State,
     offers: &[OfferId],
     is_selected: impl Fn(Option<ClusterTime>) -> bool,
@@ -165,7 +170,7 @@ fn take_back(
     for id in offers {
         let inverse = state.inverse_offers.get(id);
         if inverse.is_some_and(|o| is_selected(o.deadline)) {
-            inverse_offer::take_back(state, *id, &mut effects);
+            inverse_offer::rescind(state, *id, &mut effects);
         }
         let offer = state.offers.get(id);
         if !offer.is_some_and(|offer| is_selected(offer.deadline)) {
@@ -184,6 +189,16 @@ fn take_back(
     let free = agents.into_iter();
     effects.extend(free.map(|agent| Effect::ReofferAgent { agent }));
     ApplyResult::ok(Outcome::Removed { n }, effects)
+}
+
+/// Rescinds an offer, if it is outstanding, and notifies its framework.
+pub(crate) fn rescind_offer(state: &mut State, id: OfferId, effects: &mut Vec<Effect>) {
+    if let Some(offer) = state.consume_offer(id, Consumption::Rescinded) {
+        effects.push(Effect::SendRescind {
+            framework: offer.framework.clone(),
+            offer: id,
+        });
+    }
 }
 
 #[cfg(test)]

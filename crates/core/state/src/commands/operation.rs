@@ -16,10 +16,11 @@ use crate::command::{
     AcknowledgeOperation, ApplyOperation, ConversionSpec, Feedback, ResourceOperation,
 };
 use crate::commands::accept::cx::AcceptCx;
+use crate::commands::offer::rescind_offer;
 use crate::effect::Effect;
 use crate::level::FEATURE_LEVEL_ORPHANS;
 use crate::model::{
-    AgentCommand, Consumption, FinishedOperation, Framework, Offer, OperationOutcome,
+    Agent, AgentCommand, FinishedOperation, Framework, Offer, OperationKind, OperationOutcome,
     RefusedOperation,
 };
 use crate::outcome::Refusal;
@@ -43,33 +44,25 @@ pub(crate) fn convert(
     cx: &mut AcceptCx,
     spec: &ConversionSpec,
 ) {
-    let error = match &spec.operation {
-        Ok(operation) => carry_out(state, framework, cx, spec.feedback.as_ref(), operation).err(),
-        Err(invalid) => Some(OperationError(invalid.message.clone())),
+    let feedback = spec.feedback.as_ref();
+    let result = match &spec.operation {
+        Ok(operation) => apply_for_framework(state, framework, cx, feedback, operation),
+        Err(invalid) => Err(OperationError(invalid.message.clone())),
     };
-    // `refused` only supplies the kind of the operation here.
     cx.operations.push(OperationOutcome {
-        finished: error.is_none(),
-        ..refused(spec)
+        kind: kind_of(spec),
+        finished: result.is_ok(),
     });
-    match (error, &spec.feedback) {
-        (Some(OperationError(message)), feedback) => {
-            refuse(
-                state,
-                &framework.id,
-                feedback.as_ref(),
-                message,
-                &mut cx.effects,
-            );
-        }
-        (None, Some(feedback)) => finish(state, &framework.id, cx, feedback),
-        (None, None) => {}
+    if let Err(OperationError(message)) = result {
+        report_refusal(state, &framework.id, feedback, message, &mut cx.effects);
+    } else if let Some(feedback) = feedback {
+        report_finished(state, &framework.id, cx, feedback);
     }
 }
 
 /// Validates a framework's operation, and applies it to the agent and to the remaining offered resources. The error is
 /// the message for the framework.
-fn carry_out(
+fn apply_for_framework(
     state: &mut State,
     framework: &Framework,
     cx: &mut AcceptCx,
@@ -97,15 +90,15 @@ fn carry_out(
                 "The offered resources do not contain what it needs: {shortage}"
             ))
         })?;
-    if holds_shared(&agent.allocated, &conversion.consumed) {
+    if overlap_in_shared(&agent.allocated, &conversion.consumed) {
         return Err(OperationError(
             "A shared persistent volume is in use by a task".to_owned(),
         ));
     }
     let agent = cx.agent.clone();
-    change_agent(state, &agent, operation, &conversion)?;
+    convert_agent_resources(state, &agent, operation, &conversion)?;
     // Other frameworks may hold offers with the shared resources; these are rescinded, as in Mesos.
-    take_back_shared(state, &agent, &conversion.consumed, &mut cx.effects);
+    rescind_offers_of_shared(state, &agent, &conversion.consumed, &mut cx.effects);
     // Further copies of a consumed shared resource leave the offered resources too.
     cx.remaining = rest.filter(|entry| {
         let has_same_key = |consumed: &Resource| consumed.key == entry.key;
@@ -124,18 +117,18 @@ fn carry_out(
 }
 
 /// Whether `resources` contain any of the shared resources in `consumed`.
-fn holds_shared(resources: &Resources, consumed: &Resources) -> bool {
+fn overlap_in_shared(resources: &Resources, consumed: &Resources) -> bool {
     resources.shared().shares_any(&consumed.shared())
 }
 
-/// Rescinds every offer on the agent that contains one of the shared resources in `gone`.
-fn take_back_shared(
+/// Rescinds every offer on the agent that contains one of the shared resources in `consumed`.
+fn rescind_offers_of_shared(
     state: &mut State,
     agent: &AgentId,
-    gone: &Resources,
+    consumed: &Resources,
     effects: &mut Vec<Effect>,
 ) {
-    if gone.shared().is_empty() {
+    if consumed.shared().is_empty() {
         return;
     }
     let offers: Vec<OfferId> = state
@@ -144,19 +137,11 @@ fn take_back_shared(
         .map(|agent| agent.offers.iter().copied().collect())
         .unwrap_or_default();
     for id in offers {
-        let is_affected = |offer: &std::sync::Arc<Offer>| holds_shared(&offer.resources, gone);
+        let is_affected =
+            |offer: &std::sync::Arc<Offer>| overlap_in_shared(&offer.resources, consumed);
         if state.offers.get(&id).is_some_and(is_affected) {
-            take_back(state, id, effects);
+            rescind_offer(state, id, effects);
         }
-    }
-}
-
-fn take_back(state: &mut State, offer: OfferId, effects: &mut Vec<Effect>) {
-    if let Some(offer) = state.consume_offer(offer, Consumption::Rescinded) {
-        effects.push(Effect::SendRescind {
-            framework: offer.framework.clone(),
-            offer: offer.id,
-        });
     }
 }
 
@@ -187,19 +172,21 @@ fn check_feedback(
     Ok(key)
 }
 
-/// The outcome of an operation that was refused.
-pub(crate) fn refused(spec: &ConversionSpec) -> OperationOutcome {
-    OperationOutcome {
-        kind: match &spec.operation {
-            Ok(operation) => Some(operation.into()),
-            Err(invalid) => invalid.kind,
-        },
-        finished: false,
+/// The kind of an operation; `None` for an invalid operation whose log entry does not record the kind.
+pub(crate) fn kind_of(spec: &ConversionSpec) -> Option<OperationKind> {
+    match &spec.operation {
+        Ok(operation) => Some(operation.into()),
+        Err(invalid) => invalid.kind,
     }
 }
 
 /// Records a finished operation, which is kept until the framework acknowledges it.
-fn finish(state: &mut State, framework: &FrameworkId, cx: &mut AcceptCx, feedback: &Feedback) {
+fn report_finished(
+    state: &mut State,
+    framework: &FrameworkId,
+    cx: &mut AcceptCx,
+    feedback: &Feedback,
+) {
     // Cannot fail: `check_feedback` has accepted the id.
     let Ok(id) = OperationId::new(&feedback.id) else {
         return;
@@ -227,7 +214,7 @@ fn finish(state: &mut State, framework: &FrameworkId, cx: &mut AcceptCx, feedbac
 }
 
 /// Notifies the framework that the operation was refused, if it requested feedback.
-pub(crate) fn refuse(
+pub(crate) fn report_refusal(
     state: &mut State,
     framework: &FrameworkId,
     feedback: Option<&Feedback>,
@@ -241,7 +228,7 @@ pub(crate) fn refuse(
         id: feedback.id.clone(),
         message,
     };
-    state.retain_refused_operation(framework, refused.clone());
+    state.keep_refused_operation_for_resending(framework, refused.clone());
     effects.push(Effect::SendRefusedOperation {
         framework: framework.clone(),
         refused,
@@ -250,7 +237,7 @@ pub(crate) fn refuse(
 
 /// Gives the agent the resources that it has after the conversion, and has the data of destroyed
 /// volumes removed.
-fn change_agent(
+fn convert_agent_resources(
     state: &mut State,
     id: &AgentId,
     operation: &ResourceOperation,
@@ -278,7 +265,7 @@ fn change_agent(
     agent.checkpointed = checkpointed;
     if let ResourceOperation::Destroy(volumes) = operation {
         for entry in volumes.entries() {
-            agent.push(AgentCommand::DestroyVolume {
+            agent.queue_command(AgentCommand::DestroyVolume {
                 volume: Resources::from(vec![entry.clone()]),
             });
         }
@@ -315,30 +302,14 @@ pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) ->
     if let Err(shortage) = unused.and_then(|unused| unused.checked_sub(&conversion.consumed)) {
         return Refusal::ResourcesInUse(shortage.to_string()).into();
     }
-    if holds_shared(&agent.allocated, &conversion.consumed) {
+    if overlap_in_shared(&agent.allocated, &conversion.consumed) {
         return Refusal::ResourcesInUse(conversion.consumed.to_string()).into();
     }
     let before = state.clone();
     let mut effects = Vec::new();
-    // Offers that overlap with the needed resources are rescinded until those are free.
-    for offer in &agent.offers {
-        let is_free = state.agents.get(&command.agent).is_some_and(|a| {
-            a.unpromised().contains(&conversion.consumed)
-                && !holds_shared(&a.offered, &conversion.consumed)
-        });
-        if is_free {
-            break;
-        }
-        let overlaps = state
-            .offers
-            .get(offer)
-            .is_some_and(|o| o.resources.shares_any(&conversion.consumed));
-        if overlaps {
-            take_back(state, *offer, &mut effects);
-        }
-    }
+    rescind_until_free(state, &agent, &conversion.consumed, &mut effects);
     if let Err(OperationError(message)) =
-        change_agent(state, &command.agent, &command.operation, &conversion)
+        convert_agent_resources(state, &command.agent, &command.operation, &conversion)
     {
         // A refusal changes nothing but the time.
         *state = before;
@@ -354,6 +325,30 @@ pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) ->
             finished: true,
         }],
         ..ApplyResult::done(effects)
+    }
+}
+
+/// Rescinds the agent's offers that overlap with `needed`, oldest first, until `needed` is free.
+fn rescind_until_free(
+    state: &mut State,
+    agent: &Agent,
+    needed: &Resources,
+    effects: &mut Vec<Effect>,
+) {
+    for offer in &agent.offers {
+        let is_free = state.agents.get(&agent.id).is_some_and(|a| {
+            a.unused_and_unoffered().contains(needed) && !overlap_in_shared(&a.offered, needed)
+        });
+        if is_free {
+            break;
+        }
+        let overlaps = state
+            .offers
+            .get(offer)
+            .is_some_and(|o| o.resources.shares_any(needed));
+        if overlaps {
+            rescind_offer(state, *offer, effects);
+        }
     }
 }
 

@@ -36,23 +36,27 @@ fn check(state: &State, command: &UpdatePool, quota: &[QuotaConfig]) -> Result<(
         )));
     }
     after.quota.check(name, level)?;
-    after
-        .weight
-        .map_or(Ok(()), |weight| check_weight(name, weight, level))?;
-    after.pool.map_or(Ok(()), |policy| policy.check())?;
-    let stored = state.role_config(name);
-    let current = stored.map_or_else(|| RoleConfig::new(name), |it| RoleConfig::clone(it));
+    if let Some(weight) = after.weight {
+        check_weight(name, weight, level)?;
+    }
+    if let Some(policy) = after.pool {
+        policy.check()?;
+    }
+    let current = match state.role_config(name) {
+        Some(stored) => RoleConfig::clone(stored),
+        None => RoleConfig::new(name),
+    };
     if command.before != current {
         return Err(Refusal::PoolChanged(name.to_owned()));
     }
     // An empty configuration is not stored, so it does not count against the limit of configured roles.
-    let configured_role = (!after.is_empty()).then_some(name);
-    role::check_room(state, configured_role.into_iter())?;
+    let configured_role = if after.is_empty() { None } else { Some(name) };
+    role::check_configured_roles_limit(state, configured_role.into_iter())?;
     // A cluster that has shrunk must not keep operators from lowering a guarantee.
     let old_guarantees = &command.before.quota.guarantees;
     let skips_capacity_check = command.force || old_guarantees.contains(&after.quota.guarantees);
-    match skips_capacity_check {
-        true => Ok(()),
-        false => role::check_capacity(state, quota),
+    if skips_capacity_check {
+        return Ok(());
     }
+    role::check_capacity(state, quota)
 }

@@ -13,14 +13,14 @@
 //! due, its reports and resyncs are not applied.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use regency_types::{AgentId, TaskKey, TaskState};
 
 use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{ApplyReports, ReportedUpdate, ResyncAgent, TaskReport};
-use crate::commands::agent::{known_agent, mark_task_lost};
+use crate::commands::agent::{agent_with_epoch, mark_task_lost};
+use crate::commands::outbox;
 use crate::effect::Effect;
 use crate::model::{AgentCommand, StatusReason, Task, UnackedUpdate};
 use crate::outcome::Outcome;
@@ -28,12 +28,12 @@ use crate::state::State;
 
 /// Applies reports in order; those applied before are skipped by their number.
 pub(crate) fn apply_reports(state: &mut State, command: &ApplyReports) -> ApplyResult {
-    if let Err(refusal) = known_agent(state, &command.agent, command.epoch) {
+    if let Err(refusal) = agent_with_epoch(state, &command.agent, command.epoch) {
         return refusal.into();
     }
     let mut effects = Vec::new();
     if let Some(agent) = state.agent_mut(&command.agent) {
-        agent.confirm(command.command_seq);
+        agent.confirm_commands_up_to(command.command_seq);
         agent.suspect_since = None;
     }
     for report in &command.reports {
@@ -48,7 +48,7 @@ pub(crate) fn apply_reports(state: &mut State, command: &ApplyReports) -> ApplyR
             continue;
         }
         agent.report_seq = report.report_seq;
-        apply_one(state, &command.agent, report, &mut effects);
+        apply_task_report(state, &command.agent, report, &mut effects);
     }
     let report_seq = state.agents.get(&command.agent).map_or(0, |a| a.report_seq);
     ApplyResult::ok(Outcome::ReportsApplied { report_seq }, effects)
@@ -57,7 +57,7 @@ pub(crate) fn apply_reports(state: &mut State, command: &ApplyReports) -> ApplyR
 /// Applies an agent's full list of tasks. A task that the masters placed there is gone if the agent checkpointed its
 /// launch and no longer lists it: it ended without a trace.
 pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
-    let agent = match known_agent(state, &command.agent, command.epoch) {
+    let agent = match agent_with_epoch(state, &command.agent, command.epoch) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
@@ -71,18 +71,18 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
     }
     let mut effects = Vec::new();
     // Renumbering continues from this number, so it is capped, lest the numbers run out. The raw value is safe below:
-    // `confirm` clamps it itself, and otherwise it is only compared.
-    let checkpointed_seq = command.command_seq.min(bounds::COMMAND_SEQ_BELIEVED_MAX);
-    renumber(state, &command.agent, checkpointed_seq);
+    // `confirm_commands_up_to` clamps it itself, and otherwise it is only compared.
+    let checkpointed_seq = command.command_seq.min(bounds::REPORTED_COMMAND_SEQ_MAX);
+    outbox::renumber_if_agent_is_ahead(state, &command.agent, checkpointed_seq);
     if let Some(agent) = state.agent_mut(&command.agent) {
-        agent.confirm(command.command_seq);
+        agent.confirm_commands_up_to(command.command_seq);
         agent.suspect_since = None;
         agent.report_seq = agent.report_seq.max(command.report_seq);
     }
     let mut listed_launches = BTreeSet::new();
     for report in &command.tasks {
         listed_launches.insert((report.task.clone(), report.generation));
-        apply_one(state, &command.agent, report, &mut effects);
+        apply_task_report(state, &command.agent, report, &mut effects);
     }
     for key in &agent.tasks {
         let Some(task) = state.tasks.get(key).cloned() else {
@@ -110,74 +110,8 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
     ApplyResult::ok(Outcome::ReportsApplied { report_seq }, effects)
 }
 
-/// Renumbers the pending commands of an agent that is ahead of this state (which was restored from a backup), to above
-/// the numbers that the agent has already used.
-///
-/// Launches are not renumbered: the agent may have checkpointed any of them under another number, run it and forgotten
-/// it. They count as checkpointed, so the resync decides: the tasks that it lists run there, the rest are gone.
-pub(crate) fn renumber(state: &mut State, id: &AgentId, checkpointed_seq: u64) {
-    if state
-        .agent(id)
-        .is_some_and(|agent| checkpointed_seq > agent.command_seq)
-    {
-        requeue(state, id, checkpointed_seq);
-    }
-}
-
-/// Queues the pending commands, except launches, again from `checkpointed_seq + 1` on.
-pub(crate) fn requeue(state: &mut State, id: &AgentId, checkpointed_seq: u64) {
-    let Some(agent) = state.agent_mut(id) else {
-        return;
-    };
-    let waiting: Vec<AgentCommand> = agent.outbox.values().cloned().collect();
-    agent.outbox.clear();
-    agent.command_seq = checkpointed_seq;
-    agent.confirmed_seq = checkpointed_seq;
-    for command in waiting {
-        match &command {
-            AgentCommand::Launch { task, .. } | AgentCommand::DropLaunch { task, .. } => {
-                if let Some(task) = state.task_mut(task) {
-                    task.launch_seq = checkpointed_seq;
-                }
-            }
-            AgentCommand::LaunchGroup { tasks } | AgentCommand::DropGroup { tasks } => {
-                for (task, _) in tasks {
-                    if let Some(task) = state.task_mut(task) {
-                        task.launch_seq = checkpointed_seq;
-                    }
-                }
-            }
-            AgentCommand::LaunchExecutor { executor, instance } => {
-                // Like the launch of a task, it counts as checkpointed and is not queued again.
-                if let Some(agent) = state.agent_mut(id)
-                    && let Some(executor) = agent.executors.get_mut(executor)
-                    && executor.instance == *instance
-                {
-                    Arc::make_mut(executor).launch_seq = checkpointed_seq;
-                }
-            }
-            AgentCommand::Kill { task, .. } | AgentCommand::DrainTask { task, .. } => {
-                let key = task.clone();
-                let seq = state.agent_mut(id).map(|agent| agent.push(command));
-                let pending = state.task_mut(&key).and_then(|task| task.kill.as_mut());
-                if let (Some(seq), Some(pending)) = (seq, pending) {
-                    pending.command_seq = seq;
-                }
-            }
-            AgentCommand::Acknowledge { .. }
-            | AgentCommand::ShutdownFramework { .. }
-            | AgentCommand::DestroyVolume { .. }
-            | AgentCommand::ShutdownExecutor { .. } => {
-                if let Some(agent) = state.agent_mut(id) {
-                    agent.push(command);
-                }
-            }
-        }
-    }
-}
-
 /// Applies the report of one task: stores and forwards its pending update, and advances its state.
-pub(crate) fn apply_one(
+pub(crate) fn apply_task_report(
     state: &mut State,
     agent: &AgentId,
     report: &TaskReport,
@@ -188,7 +122,7 @@ pub(crate) fn apply_one(
         is_same_launch && &t.agent == agent && !t.lost
     });
     let Some(task) = current.cloned() else {
-        acknowledge_stale(state, agent, report, effects);
+        acknowledge_without_forwarding(state, agent, report, effects);
         return;
     };
     let mut latest = report.latest_state;
@@ -199,19 +133,7 @@ pub(crate) fn apply_one(
             // A terminal state is final, whatever later state the agent reports.
             latest = head.state;
         }
-        let had_no_unacked = task.unacked.is_none();
-        if let Some(task) = state.task_mut(&report.task) {
-            task.task_seq = task.task_seq.max(report.task_seq);
-            task.status = head.status.clone();
-            task.unacked = Some(UnackedUpdate {
-                uuid: head.uuid,
-                state: head.state,
-                status: head.status.clone(),
-            });
-        }
-        if had_no_unacked && let Some(framework) = state.framework_mut(&report.task.framework) {
-            framework.n_unacked += 1;
-        }
+        store_unacked_update(state, &task, report, head);
         effects.push(Effect::SendUpdate {
             task: report.task.clone(),
         });
@@ -221,6 +143,28 @@ pub(crate) fn apply_one(
         // masters assign when an agent is silent.
         TaskState::Staging | TaskState::Unreachable | TaskState::Unknown => {}
         _ => advance_task_state(state, agent, &report.task, latest, effects),
+    }
+}
+
+/// Stores `head` as the update that the framework must acknowledge next.
+fn store_unacked_update(
+    state: &mut State,
+    task: &Task,
+    report: &TaskReport,
+    head: &ReportedUpdate,
+) {
+    let had_no_unacked = task.unacked.is_none();
+    if let Some(task) = state.task_mut(&report.task) {
+        task.task_seq = task.task_seq.max(report.task_seq);
+        task.status = head.status.clone();
+        task.unacked = Some(UnackedUpdate {
+            uuid: head.uuid,
+            state: head.state,
+            status: head.status.clone(),
+        });
+    }
+    if had_no_unacked && let Some(framework) = state.framework_mut(&report.task.framework) {
+        framework.n_unacked += 1;
     }
 }
 
@@ -239,7 +183,8 @@ fn advance_task_state(
     to: TaskState,
     effects: &mut Vec<Effect>,
 ) {
-    if state.set_task_state(key, to) && to.is_terminal() {
+    let has_changed = state.set_task_state(key, to);
+    if has_changed && to.is_terminal() {
         effects.push(Effect::ReofferAgent {
             agent: agent.clone(),
         });
@@ -247,7 +192,7 @@ fn advance_task_state(
 }
 
 /// Acknowledges an update of a stale launch so that the agent drops it; the update is not forwarded.
-pub(crate) fn acknowledge_stale(
+pub(crate) fn acknowledge_without_forwarding(
     state: &mut State,
     agent: &AgentId,
     report: &TaskReport,
@@ -257,7 +202,7 @@ pub(crate) fn acknowledge_stale(
     let Some(record) = state.agent_mut(agent) else {
         return;
     };
-    record.push(AgentCommand::Acknowledge {
+    record.queue_command(AgentCommand::Acknowledge {
         task: report.task.clone(),
         generation: report.generation,
         uuid: head.uuid,

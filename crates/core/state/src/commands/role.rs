@@ -6,7 +6,7 @@
 //! A quota has *guarantees*, which are kept available for the role, and *limits*. The *charged* amounts of resources
 //! are those that count against a quota. What is *promised* to a role is its consumption including its offers.
 //!
-//! Each handler succeeds with `Outcome::Removed`, whose `n` is the number of rescinded offers.
+//! The outcome of each handler is the number of rescinded offers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,11 +17,12 @@ use regency_types::OfferId;
 use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{QuotaConfig, RemoveQuota, SetQuota, UpdateQuota, UpdateWeights};
+use crate::commands::offer::rescind_offer;
 use crate::effect::Effect;
-use crate::model::{Consumption, InvalidRoleConfig, Offer, Quota, RoleConfig, check_weight};
+use crate::model::{InvalidRoleConfig, Offer, Quota, RoleConfig, check_weight};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
-use crate::state::role::{ConsumedQuota, charged};
+use crate::state::role::charged;
 
 impl From<InvalidRoleConfig> for Refusal {
     fn from(error: InvalidRoleConfig) -> Self {
@@ -34,19 +35,18 @@ impl From<InvalidRoleConfig> for Refusal {
 /// Invalid quotas are refused. Without force, so are guarantees beyond the cluster's capacity, and limits below what a
 /// role has reserved or in use.
 pub(crate) fn update_quota(state: &mut State, command: &UpdateQuota) -> ApplyResult {
-    if let Err(refusal) = check(state, &command.configs) {
+    if let Err(refusal) = check_quota_configs(state, &command.configs) {
         return refusal.into();
     }
-    let checked = if command.force {
-        Ok(())
-    } else {
-        check_capacity(state, &command.configs)
-            .and_then(|()| check_consumption(state, &command.configs))
-    };
-    match checked {
-        Ok(()) => store_quotas(state, &command.configs),
-        Err(refusal) => refusal.into(),
+    if !command.force {
+        if let Err(refusal) = check_capacity(state, &command.configs) {
+            return refusal.into();
+        }
+        if let Err(refusal) = check_consumption(state, &command.configs) {
+            return refusal.into();
+        }
     }
+    store_quotas(state, &command.configs)
 }
 
 /// Sets a quota in the older form: a guarantee that is also the limit, for a role without a quota. Does not check
@@ -59,7 +59,7 @@ pub(crate) fn set_quota(state: &mut State, command: &SetQuota) -> ApplyResult {
             limits: command.guarantee.clone().into(),
         },
     }];
-    if let Err(refusal) = check(state, &configs) {
+    if let Err(refusal) = check_quota_configs(state, &configs) {
         return refusal.into();
     }
     if command.guarantee.is_empty() {
@@ -69,15 +69,12 @@ pub(crate) fn set_quota(state: &mut State, command: &SetQuota) -> ApplyResult {
     if !state.quota_of(&command.role).is_empty() {
         return Refusal::QuotaExists(command.role.clone()).into();
     }
-    let checked = if command.force {
-        Ok(())
-    } else {
-        check_capacity(state, &configs)
-    };
-    match checked {
-        Ok(()) => store_quotas(state, &configs),
-        Err(refusal) => refusal.into(),
+    if !command.force
+        && let Err(refusal) = check_capacity(state, &configs)
+    {
+        return refusal.into();
     }
+    store_quotas(state, &configs)
 }
 
 /// Takes the quota of a role away.
@@ -104,11 +101,16 @@ pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> Appl
             return Refusal::from(error).into();
         }
     }
-    if command.initial && state.roles.values().any(|config| config.weight.is_some()) {
+    if command.initial
+        && state
+            .role_configs
+            .values()
+            .any(|config| config.weight.is_some())
+    {
         return ApplyResult::ok(Outcome::Removed { n: 0 }, Vec::new());
     }
     let named = command.weights.iter().map(|(role, _)| role.as_str());
-    if let Err(refusal) = check_room(state, named) {
+    if let Err(refusal) = check_configured_roles_limit(state, named) {
         return refusal.into();
     }
     let mut changed = BTreeSet::new();
@@ -128,7 +130,7 @@ pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> Appl
     if affects_framework {
         let all: Vec<OfferId> = state.offers.keys().copied().collect();
         for id in all {
-            rescind(state, id, &mut effects);
+            rescind_offer(state, id, &mut effects);
         }
     }
     let n = effects.len() as u64;
@@ -139,7 +141,7 @@ pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> Appl
 }
 
 /// Validates each quota configuration on its own.
-fn check(state: &State, configs: &[QuotaConfig]) -> Result<(), Refusal> {
+fn check_quota_configs(state: &State, configs: &[QuotaConfig]) -> Result<(), Refusal> {
     let mut seen = BTreeSet::new();
     for config in configs {
         if !seen.insert(&config.role) {
@@ -158,7 +160,7 @@ pub(super) fn check_capacity(state: &State, configs: &[QuotaConfig]) -> Result<(
         .map(|c| (c.role.as_str(), &c.quota))
         .collect();
     let mut guaranteed = Quantities::new();
-    for config in state.roles.values() {
+    for config in state.role_configs.values() {
         if !named.contains_key(config.role.as_str()) {
             guaranteed.add_all(&config.quota.guarantees);
         }
@@ -188,7 +190,7 @@ fn check_consumption(state: &State, configs: &[QuotaConfig]) -> Result<(), Refus
     for (role, consumption) in state.consumed_quotas(&roles) {
         let consumed = consumption.without_offers();
         let quota = &limited[role].quota;
-        if exceeded(quota, &consumed).next().is_some() {
+        if exceeded_limits(quota, &consumed).next().is_some() {
             return Err(Refusal::QuotaExceeded(format!(
                 "role '{role}' already consumes '{consumed}', which exceeds the limits '{}' (use \
                  'force' flag to bypass this check)",
@@ -200,7 +202,7 @@ fn check_consumption(state: &State, configs: &[QuotaConfig]) -> Result<(), Refus
 }
 
 /// The resources of which there is more than the quota allows.
-pub(super) fn exceeded<'a>(
+pub(super) fn exceeded_limits<'a>(
     quota: &'a Quota,
     amounts: &'a Quantities,
 ) -> impl Iterator<Item = &'a str> {
@@ -212,14 +214,14 @@ pub(super) fn exceeded<'a>(
 }
 
 /// Checks that configuring these roles stays within the limit of configured roles.
-pub(super) fn check_room<'a>(
+pub(super) fn check_configured_roles_limit<'a>(
     state: &State,
     named: impl Iterator<Item = &'a str>,
 ) -> Result<(), Refusal> {
     let new: BTreeSet<&str> = named
-        .filter(|role| !state.roles.contains_key(*role))
+        .filter(|role| !state.role_configs.contains_key(*role))
         .collect();
-    let n = state.roles.len() + new.len();
+    let n = state.role_configs.len() + new.len();
     if n <= bounds::ROLES_CONFIGURED_MAX {
         return Ok(());
     }
@@ -232,7 +234,9 @@ pub(super) fn check_room<'a>(
 /// Stores validated quotas, and rescinds the offers that conflict with them. The outcome counts those offers.
 pub(super) fn store_quotas(state: &mut State, configs: &[QuotaConfig]) -> ApplyResult {
     let named = configs.iter().filter(|config| !config.quota.is_empty());
-    if let Err(refusal) = check_room(state, named.map(|config| config.role.as_str())) {
+    if let Err(refusal) =
+        check_configured_roles_limit(state, named.map(|config| config.role.as_str()))
+    {
         return refusal.into();
     }
     for config in configs {
@@ -252,24 +256,15 @@ pub(super) fn store_quotas(state: &mut State, configs: &[QuotaConfig]) -> ApplyR
 
 /// Changes a role's configuration, and removes it if it becomes empty.
 pub(super) fn configure(state: &mut State, role: &str, change: impl FnOnce(&mut RoleConfig)) {
-    let mut config = match state.roles.get(role) {
+    let mut config = match state.role_configs.get(role) {
         Some(config) => RoleConfig::clone(config),
         None => RoleConfig::new(role),
     };
     change(&mut config);
     if config.is_empty() {
-        state.roles.remove(role);
+        state.role_configs.remove(role);
     } else {
-        state.roles.insert(role.to_owned(), Arc::new(config));
-    }
-}
-
-pub(super) fn rescind(state: &mut State, id: OfferId, effects: &mut Vec<Effect>) {
-    if let Some(offer) = state.consume_offer(id, Consumption::Rescinded) {
-        effects.push(Effect::SendRescind {
-            framework: offer.framework.clone(),
-            offer: id,
-        });
+        state.role_configs.insert(role.to_owned(), Arc::new(config));
     }
 }
 
@@ -279,7 +274,7 @@ fn rescind_above_limits(state: &mut State, config: &QuotaConfig, effects: &mut V
     if config.quota.limits.is_empty() {
         return;
     }
-    let mut consumption = consumed_by(state, &config.role);
+    let mut consumption = state.consumed_quota(&config.role);
     let offers: Vec<Arc<Offer>> = state
         .offers
         .values()
@@ -290,16 +285,11 @@ fn rescind_above_limits(state: &mut State, config: &QuotaConfig, effects: &mut V
     for offer in offers {
         let promised = consumption.promised();
         let amounts = charged(&offer.resources);
-        if exceeded(&config.quota, &promised).any(|name| amounts.has(name)) {
-            rescind(state, offer.id, effects);
+        if exceeded_limits(&config.quota, &promised).any(|name| amounts.has(name)) {
+            rescind_offer(state, offer.id, effects);
             consumption.offered = consumption.offered.less(&amounts);
         }
     }
-}
-
-fn consumed_by(state: &State, role: &str) -> ConsumedQuota {
-    let mut all = state.consumed_quotas(&BTreeSet::from([role]));
-    all.remove(role).unwrap_or_default()
 }
 
 /// Rescinds offers of other roles, newest first, until enough is free for the unmet guarantees, or nothing more can be
@@ -312,7 +302,7 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
         return;
     }
     let guarantees: BTreeMap<String, Quantities> = state
-        .roles
+        .role_configs
         .values()
         .filter(|config| !config.quota.guarantees.is_empty())
         .map(|config| (config.role.clone(), config.quota.guarantees.clone()))
@@ -329,7 +319,7 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
     }
     let mut free = Quantities::new();
     for agent in state.agents.values().filter(|a| a.is_registered()) {
-        free.add_all(&charged(&agent.unpromised()));
+        free.add_all(&charged(&agent.unused_and_unoffered()));
     }
     let offers: Vec<Arc<Offer>> = state.offers.values().rev().cloned().collect();
     for offer in offers {
@@ -349,7 +339,7 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
             }
             *consumption = rest;
         }
-        rescind(state, offer.id, effects);
+        rescind_offer(state, offer.id, effects);
         free.add_all(&amounts);
     }
 }

@@ -11,11 +11,11 @@ use crate::state::State;
 /// The state does not compare them: that needs the membership, which it does not know.
 pub(crate) fn report(state: &mut State, command: &ReportStateHash) -> ApplyResult {
     let key = (command.index, command.schema, command.node);
-    state.hashes.entry(key).or_insert(command.digest);
-    if state.hashes.len() > bounds::STATE_HASHES_MAX
-        && let Some(oldest) = state.hashes.keys().next().copied()
+    state.state_hashes.entry(key).or_insert(command.digest);
+    if state.state_hashes.len() > bounds::STATE_HASHES_MAX
+        && let Some(oldest) = state.state_hashes.keys().next().copied()
     {
-        state.hashes.remove(&oldest);
+        state.state_hashes.remove(&oldest);
     }
     ApplyResult::done(Vec::new())
 }

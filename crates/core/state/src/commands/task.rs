@@ -24,7 +24,7 @@ pub(crate) fn kill(state: &mut State, command: &KillTask) -> ApplyResult {
         return ApplyResult::ok(Outcome::TaskUnknown, Vec::new());
     };
     let names_other_agent = command.agent.as_ref().is_some_and(|a| a != &task.agent);
-    // A kill with `signal_at` comes from `withdraw`, and has not been queued yet.
+    // A kill with `signal_at` comes from `mark_for_delayed_kill`, and has not been queued yet.
     let repeated = task
         .kill
         .as_ref()
@@ -37,7 +37,8 @@ pub(crate) fn kill(state: &mut State, command: &KillTask) -> ApplyResult {
         generation: task.generation,
         grace: command.grace,
     };
-    if !order_kill(state, &task, order, command.grace) {
+    let is_queued = queue_kill(state, &task, order, command.grace);
+    if !is_queued {
         return ApplyResult::done(Vec::new());
     }
     ApplyResult::done(vec![Effect::SyncAgent {
@@ -47,7 +48,7 @@ pub(crate) fn kill(state: &mut State, command: &KillTask) -> ApplyResult {
 
 /// Marks a task as being killed, and records in `signal_at` when its signal is due. No command is queued for its agent:
 /// a later `kill` does that.
-pub(crate) fn withdraw(state: &mut State, command: &Withdrawal) {
+pub(crate) fn mark_for_delayed_kill(state: &mut State, command: &Withdrawal) {
     let signal_at = state.now() + command.delay;
     if let Some(task) = state.task_mut(&command.task)
         && !task.is_terminal()
@@ -63,7 +64,7 @@ pub(crate) fn withdraw(state: &mut State, command: &Withdrawal) {
 
 /// Queues a kill of a task in its agent's command stream, if the agent exists. Pending kills per task are bounded; a
 /// further one replaces the last. Returns whether the kill was queued.
-pub(crate) fn order_kill(
+pub(crate) fn queue_kill(
     state: &mut State,
     task: &Task,
     order: AgentCommand,
@@ -79,11 +80,11 @@ pub(crate) fn order_kill(
         .map(|(seq, _)| *seq)
         .collect();
     let command_seq = match pending_kills.last() {
-        Some(last) if pending_kills.len() >= bounds::KILLS_WAITING_MAX => {
+        Some(last) if pending_kills.len() >= bounds::QUEUED_KILLS_PER_TASK_MAX => {
             agent.outbox.insert(*last, order);
             *last
         }
-        _ => agent.push(order),
+        _ => agent.queue_command(order),
     };
     if let Some(task) = state.task_mut(&task.key) {
         task.kill = Some(PendingKill {
@@ -130,7 +131,7 @@ pub(crate) fn acknowledge(state: &mut State, command: &AcknowledgeUpdate) -> App
     }
     match state.agent_mut(&task.agent) {
         Some(agent) => {
-            agent.push(AgentCommand::Acknowledge {
+            agent.queue_command(AgentCommand::Acknowledge {
                 task: command.task.clone(),
                 generation: task.generation,
                 uuid: command.uuid,

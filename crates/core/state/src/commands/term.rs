@@ -9,9 +9,11 @@ use crate::state::State;
 
 /// A leader begins its term. The first one gives the cluster its identity.
 pub(crate) fn begin(state: &mut State, command: &BeginTerm) -> ApplyResult {
-    match state.cluster {
-        Some(cluster) if cluster != command.cluster => return Refusal::WrongCluster.into(),
-        _ => {}
+    if state
+        .cluster
+        .is_some_and(|cluster| cluster != command.cluster)
+    {
+        return Refusal::WrongCluster.into();
     }
     if let Some(record) = &state.term
         && record.term > command.term

@@ -36,7 +36,7 @@ fn apply_parts(state: &mut State, command: &Transaction) -> Result<ApplyResult, 
         all.effects.extend(applied.effects);
     }
     for withdrawal in &command.withdrawals {
-        task::withdraw(state, withdrawal);
+        task::mark_for_delayed_kill(state, withdrawal);
     }
     for acknowledgement in &command.acknowledgements {
         let applied = task::acknowledge(state, acknowledgement);
@@ -68,7 +68,11 @@ fn accept_whole(state: &mut State, command: &AcceptOffers) -> Result<ApplyResult
     let applied = accept::accept(state, command);
     let outcome = applied.verdict.clone()?;
     let has_refused_launch = matches!(outcome, Outcome::Accepted { n_refused: 1.., .. });
-    let has_refusals = has_refused_launch || applied.operations.iter().any(|it| !it.finished);
+    let has_refusals = has_refused_launch
+        || applied
+            .operations
+            .iter()
+            .any(|operation| !operation.finished);
     if !has_refusals {
         return Ok(applied);
     }

@@ -2,119 +2,26 @@
 //!
 //! Commands are numbered, and stay in the outbox until the agent *confirms* that it has checkpointed them (written them
 //! to its disk). With `confirmed_seq` 4 and `command_seq` 6, the outbox holds commands 5 and 6.
-//!
-//! A *launch generation* is the number that tells launches with the same task id apart.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use regency_resources::Resources;
 use regency_types::{
-    AgentEpoch, AgentId, BootId, ClusterTime, DurationMs, FrameworkId, Generation, OfferId,
-    TaskKey, UpdateUuid, WallTime,
+    AgentEpoch, AgentId, BootId, ClusterTime, DurationMs, FrameworkId, OfferId, TaskKey, WallTime,
 };
 
+use super::agent_command::AgentCommand;
+use super::agent_spec::AgentSpec;
 use super::executor::{Executor, ExecutorKey};
-use super::maintenance::{InverseAnswer, MachineId};
-
-/// An agent's description of itself, as its registration carries it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AgentSpec {
-    /// The encoded `mesos.v1.AgentInfo` as the agent sent it (its id field is not read).
-    pub info: Bytes,
-    /// Name frameworks reach the agent's machine by.
-    pub hostname: String,
-    /// Advertised `ip:port` of the agent's HTTP listener.
-    pub address: String,
-    /// Everything the agent offers in total, before any operation.
-    pub total: Resources,
-    /// Version of the agent's program.
-    pub version: String,
-    /// The names of the features that tasks may require of it, in ascending order. Empty for an agent of the first
-    /// release, and below feature level 5. Its [faults](Self::faults) are among them.
-    pub abilities: Vec<String>,
-}
-
-/// Marks a fault among the abilities. Every release stores these words without reading unknown ones, so faults need no
-/// feature level (docs/adr/0064).
-const FAULT_PREFIX: &str = "fault:";
-/// Among the abilities while a `regency discovery` runs beside the agent.
-const DISCOVERY: &str = "discovery";
-/// Marks a stable port (one that forwards to the instances of an app) that this discovery cannot bind.
-const UNBOUND_PREFIX: &str = "discovery-unbound:";
-
-impl AgentSpec {
-    /// Returns the faults that keep the agent from running new tasks, such as `disk-full`.
-    pub fn faults(&self) -> impl Iterator<Item = &str> {
-        let words = self.abilities.iter();
-        words.filter_map(|word| word.strip_prefix(FAULT_PREFIX))
-    }
-
-    /// Replaces its faults.
-    pub fn set_faults(&mut self, faults: &[String]) {
-        self.abilities
-            .retain(|word| !word.starts_with(FAULT_PREFIX));
-        let words = faults.iter().map(|fault| format!("{FAULT_PREFIX}{fault}"));
-        self.abilities.extend(words);
-        self.abilities.sort();
-        self.abilities.dedup();
-    }
-
-    /// Whether a `regency discovery` runs beside the agent.
-    #[must_use]
-    pub fn has_discovery(&self) -> bool {
-        self.abilities.iter().any(|word| word == DISCOVERY)
-    }
-
-    /// The stable ports that its discovery cannot bind.
-    pub fn unbound_ports(&self) -> impl Iterator<Item = u16> {
-        let words = self.abilities.iter();
-        words.filter_map(|word| word.strip_prefix(UNBOUND_PREFIX)?.parse().ok())
-    }
-
-    /// Records a discovery with the ports that it cannot bind, or that there is none.
-    pub fn set_discovery(&mut self, unbound_ports: Option<&[u16]>) {
-        self.abilities
-            .retain(|word| word != DISCOVERY && !word.starts_with(UNBOUND_PREFIX));
-        if let Some(ports) = unbound_ports {
-            self.abilities.push(DISCOVERY.to_owned());
-            let words = ports.iter().map(|port| format!("{UNBOUND_PREFIX}{port}"));
-            self.abilities.extend(words);
-        }
-        self.abilities.sort();
-        self.abilities.dedup();
-    }
-
-    /// Its abilities without faults and unbound ports.
-    pub fn lasting_abilities(&self) -> impl Iterator<Item = &str> {
-        let words = self.abilities.iter().map(String::as_str);
-        words.filter(|word| !word.starts_with(FAULT_PREFIX) && !word.starts_with(UNBOUND_PREFIX))
-    }
-
-    /// The names under which its machine may be in a maintenance schedule, the closest one first.
-    #[must_use]
-    pub fn machines(&self) -> [MachineId; 3] {
-        let hostname = Some(self.hostname.to_lowercase());
-        let host = self.address.rsplit_once(':').map(|(host, _)| host);
-        let ip = host.map(|host| host.trim_matches(['[', ']']).to_owned());
-        [
-            MachineId {
-                hostname: hostname.clone(),
-                ip: ip.clone(),
-            },
-            MachineId { hostname, ip: None },
-            MachineId { hostname: None, ip },
-        ]
-    }
-}
+use super::maintenance::InverseAnswer;
 
 /// The registration state of an agent.
 ///
 /// Whether it is attached, that is, has an open stream, is known only to the leader and is not replicated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentPhase {
-    /// It registered and nothing else was decided.
+    /// The agent is a member of the cluster: neither unreachable nor down.
     Registered,
     /// It was silent for too long and its tasks were reported unreachable. It may come back.
     Unreachable {
@@ -156,125 +63,15 @@ pub struct Drain {
 /// The reason why an agent is emptied without kills: services move their instances away, and other tasks are awaited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Evacuation {
-    /// An operator drains it gently.
+    /// An operator wants the agent emptied without kills.
     Drain,
-    /// The same, and it is marked gone once it is empty.
+    /// As `Drain`, and the agent is marked gone once it is empty.
     Decommission,
-    /// Its group shrinks.
+    /// The agent's group is scaled in.
     ScaleIn,
     /// Its maintenance window is near. Unlike with the others it is not deactivated, because frameworks of Mesos expect
     /// its offers.
     Maintenance,
-}
-
-/// One instruction in an agent's command stream. Its number is the key it is stored under.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AgentCommand {
-    /// Start the task, once.
-    Launch {
-        /// The task.
-        task: TaskKey,
-        /// The launch generation of the task.
-        generation: Generation,
-    },
-    /// Start all of these tasks in the executor they name, together, once.
-    LaunchGroup {
-        /// The tasks, each with its launch generation.
-        tasks: Vec<(TaskKey, Generation)>,
-    },
-    /// Takes the place of a launch that was withdrawn before the agent confirmed it.
-    DropLaunch {
-        /// The task.
-        task: TaskKey,
-        /// The launch generation of the task.
-        generation: Generation,
-    },
-    /// Replaces the launch of a task group that was withdrawn before the agent confirmed it.
-    DropGroup {
-        /// The tasks, each with its launch generation.
-        tasks: Vec<(TaskKey, Generation)>,
-    },
-    /// Kill that launch of the task.
-    Kill {
-        /// The task.
-        task: TaskKey,
-        /// The launch generation of the task.
-        generation: Generation,
-        /// Grace between the polite and the final signal; absent: the task's own policy.
-        grace: Option<DurationMs>,
-    },
-    /// Kill that launch of the task because its agent is drained.
-    DrainTask {
-        /// The task.
-        task: TaskKey,
-        /// The launch generation of the task.
-        generation: Generation,
-        /// The longest grace between the polite and the final signal; absent: the task's own.
-        max_grace: Option<DurationMs>,
-        /// Whether the task's terminal state is reported as TASK_GONE_BY_OPERATOR.
-        gone: bool,
-    },
-    /// The framework acknowledged this update: send the next one.
-    Acknowledge {
-        /// The task.
-        task: TaskKey,
-        /// The launch generation of the task.
-        generation: Generation,
-        /// The acknowledged update.
-        uuid: UpdateUuid,
-    },
-    /// The framework is gone: kill all it runs there and forget its updates.
-    ShutdownFramework {
-        /// The framework.
-        framework: FrameworkId,
-    },
-    /// Delete the data of a destroyed persistent volume.
-    DestroyVolume {
-        /// Exactly one volume.
-        volume: Resources,
-    },
-    /// Start the executor, once. Immediately precedes the first launch of one of its tasks. If the instance is already
-    /// gone, there is nothing to start.
-    LaunchExecutor {
-        /// The executor.
-        executor: ExecutorKey,
-        /// The instance of the executor.
-        instance: Generation,
-    },
-    /// The framework wants the executor to end.
-    ShutdownExecutor {
-        /// The executor.
-        executor: ExecutorKey,
-        /// The instance of the executor.
-        instance: Generation,
-    },
-}
-
-impl AgentCommand {
-    /// The tasks that it starts, and which launch of each; none of any other command.
-    pub fn launches(&self) -> impl Iterator<Item = (&TaskKey, Generation)> {
-        let (one, group) = match self {
-            Self::Launch { task, generation } => (Some((task, *generation)), &[][..]),
-            Self::LaunchGroup { tasks } => (None, &tasks[..]),
-            _ => (None, &[][..]),
-        };
-        one.into_iter()
-            .chain(group.iter().map(|(task, generation)| (task, *generation)))
-    }
-
-    /// Returns the command that replaces this one when it is withdrawn; `None` if this one starts no task.
-    fn withdrawal(&self) -> Option<Self> {
-        match self {
-            Self::Launch { task, generation } => Some(Self::DropLaunch {
-                task: task.clone(),
-                generation: *generation,
-            }),
-            Self::LaunchGroup { tasks } => Some(Self::DropGroup {
-                tasks: tasks.clone(),
-            }),
-            _ => None,
-        }
-    }
 }
 
 /// A registered agent.
@@ -337,15 +134,14 @@ impl Agent {
     /// The progress of its drain or evacuation, for display.
     #[must_use]
     pub fn drain_progress(&self) -> Option<DrainProgress> {
-        let evacuated = if self.tasks.is_empty() {
-            DrainProgress::Drained
-        } else {
-            DrainProgress::Draining
-        };
-        self.drain
-            .as_ref()
-            .map(|it| it.progress)
-            .or(self.evacuation.map(|_| evacuated))
+        if let Some(drain) = &self.drain {
+            return Some(drain.progress);
+        }
+        match self.evacuation {
+            None => None,
+            Some(_) if self.tasks.is_empty() => Some(DrainProgress::Drained),
+            Some(_) => Some(DrainProgress::Draining),
+        }
     }
 
     /// An agent that has just registered.
@@ -408,11 +204,11 @@ impl Agent {
         if self.inventory_due {
             return Resources::default();
         }
-        self.unpromised()
+        self.unused_and_unoffered()
     }
 
     /// Returns the resources that are neither used nor offered.
-    pub(crate) fn unpromised(&self) -> Resources {
+    pub(crate) fn unused_and_unoffered(&self) -> Resources {
         self.total
             .without_used(&self.allocated)
             .and_then(|rest| rest.without_used(&self.offered))
@@ -420,14 +216,14 @@ impl Agent {
     }
 
     /// Appends a command and returns its number.
-    pub(crate) fn push(&mut self, command: AgentCommand) -> u64 {
+    pub(crate) fn queue_command(&mut self, command: AgentCommand) -> u64 {
         self.command_seq += 1;
         self.outbox.insert(self.command_seq, command);
         self.command_seq
     }
 
     /// Puts a withdrawal in the place of a launch that the agent has not confirmed.
-    pub(crate) fn withdraw(&mut self, seq: u64) {
+    pub(crate) fn withdraw_launch(&mut self, seq: u64) {
         if let Some(withdrawal) = self.outbox.get(&seq).and_then(AgentCommand::withdrawal) {
             self.outbox.insert(seq, withdrawal);
         }
@@ -435,7 +231,7 @@ impl Agent {
 
     /// Records that the agent has checkpointed all commands up to `seq`. A number that was never issued is clamped to
     /// the highest issued one.
-    pub(crate) fn confirm(&mut self, seq: u64) {
+    pub(crate) fn confirm_commands_up_to(&mut self, seq: u64) {
         let seq = seq.min(self.command_seq);
         if seq > self.confirmed_seq {
             self.confirmed_seq = seq;

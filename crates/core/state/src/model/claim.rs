@@ -11,15 +11,16 @@ use crate::state::role::charged;
 /// the role. Its framework and agents may have been removed since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// The run or app that it is for, in words for people. It is the key of the claim.
+    /// The display name of the waiting run or app, which is also the key of the claim.
     pub owner: String,
     /// The framework that the resources will be offered to.
     pub framework: FrameworkId,
     /// The role of those offers.
     pub role: String,
-    /// Whether all of it is free, or used by tasks that are being killed. Otherwise it waits for tasks to end.
+    /// Whether all claimed resources are free, or used by tasks that are being killed. Otherwise the claim waits for
+    /// tasks to end on their own.
     pub is_assured: bool,
-    /// It is removed at this time, unless it is renewed.
+    /// The claim is removed at this time, unless it is renewed.
     pub expires: ClusterTime,
     /// The resources on each agent.
     pub parts: BTreeMap<AgentId, ClaimPart>,
@@ -39,13 +40,13 @@ impl Claim {
     #[must_use]
     pub fn charged(&self) -> Quantities {
         let mut sum = Quantities::new();
-        self.parts
-            .values()
-            .for_each(|part| sum.add_all(&charged(&part.resources)));
+        for part in self.parts.values() {
+            sum.add_all(&charged(&part.resources));
+        }
         sum
     }
 
-    /// The offers that were made of it.
+    /// The last offer of each part that has been offered.
     pub fn offers(&self) -> impl Iterator<Item = OfferId> {
         self.parts.values().filter_map(|part| part.offer)
     }

@@ -2,6 +2,8 @@
 
 mod access;
 mod agent;
+mod agent_command;
+mod agent_spec;
 mod ancestor;
 mod claim;
 mod document;
@@ -18,7 +20,9 @@ mod task;
 mod term;
 
 pub use access::{AuditRecord, OwnedId};
-pub use agent::{Agent, AgentCommand, AgentPhase, AgentSpec, Drain, DrainProgress, Evacuation};
+pub use agent::{Agent, AgentPhase, Drain, DrainProgress, Evacuation};
+pub use agent_command::AgentCommand;
+pub use agent_spec::AgentSpec;
 pub use ancestor::{Ancestor, RestoreKind};
 pub use claim::{Claim, ClaimPart};
 pub use document::Document;

@@ -11,15 +11,15 @@ const DURATION_MAX: DurationMs = DurationMs::from_secs(365 * 24 * 3600);
 /// Priority, lending and price of a pool. A top-level role without a policy has the default one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PoolPolicy {
-    /// After guarantees, a higher one is served first, whatever the shares are.
+    /// Once guarantees are met, a pool with a higher priority is served first, regardless of fair shares.
     pub priority: u32,
     /// Whether preemptible jobs of other pools may use the part of its guarantee that it does not use.
     pub lend: bool,
-    /// It lends only after no external framework has wanted offers in it for this long.
+    /// The pool lends only after no external framework has wanted offers in it for this long.
     pub lend_after: DurationMs,
-    /// Its attempts are not preempted before they are this old.
+    /// A job attempt in this pool is not preempted before it has run this long.
     pub min_run_time: DurationMs,
-    /// Set if bids order its jobs.
+    /// Set if the pool's jobs are ordered by the prices that they bid.
     pub pricing: Option<Pricing>,
 }
 
@@ -28,7 +28,7 @@ pub struct PoolPolicy {
 pub struct Pricing {
     /// The lowest price.
     pub floor: Milli,
-    /// A higher bid counts as this one.
+    /// The highest price. A bid above the cap counts as the cap.
     pub cap: Milli,
     /// The cpus that one GiB of memory counts as.
     pub mem_rate: Milli,
@@ -99,12 +99,12 @@ impl Pricing {
                 )));
             }
         }
-        match self.floor <= self.cap {
-            true => Ok(()),
-            false => Err(InvalidRoleConfig(format!(
+        if self.floor > self.cap {
+            return Err(InvalidRoleConfig(format!(
                 "the price floor {} is above the price cap {}",
                 self.floor, self.cap
-            ))),
+            )));
         }
+        Ok(())
     }
 }

@@ -8,13 +8,14 @@ use regency_resources::role::{self, BYTES_MAX, DEFAULT, Error};
 use super::InvalidRoleConfig;
 
 /// The first level with the rule of Mesos.
-const LEVEL: u32 = 3;
+const FEATURE_LEVEL_MESOS_ROLE_NAMES: u32 = 3;
 
 /// Checks that a role of this name may have a quota or a weight at this feature level.
 pub(super) fn check(name: &str, level: u32) -> Result<(), InvalidRoleConfig> {
-    let checked = match level {
-        LEVEL.. => role::validate(name),
-        _ => validate_legacy(name),
+    let checked = if level >= FEATURE_LEVEL_MESOS_ROLE_NAMES {
+        role::validate(name)
+    } else {
+        validate_legacy(name)
     };
     checked.map_err(|error| InvalidRoleConfig(format!("'role' is invalid: {error}")))
 }
@@ -25,25 +26,25 @@ pub(crate) fn is_valid_at_any_level(name: &str) -> bool {
 }
 
 fn validate_legacy(name: &str) -> Result<(), Error> {
-    let whole = || name.to_owned();
-    let bad = |c: char| c.is_whitespace() || c.is_control() || c == '\\';
+    let full_name = || name.to_owned();
+    let is_forbidden = |c: char| c.is_whitespace() || c.is_control() || c == '\\';
     match name {
         DEFAULT => return Ok(()),
         "" => return Err(Error::Empty),
         _ if name.len() > BYTES_MAX => return Err(Error::TooLong(name.len())),
-        _ if name.starts_with('-') => return Err(Error::StartsWithDash(whole())),
-        _ if name.starts_with('/') => return Err(Error::StartsWithSlash(whole())),
+        _ if name.starts_with('-') => return Err(Error::StartsWithDash(full_name())),
+        _ if name.starts_with('/') => return Err(Error::StartsWithSlash(full_name())),
         _ => {}
     }
     for component in name.split('/') {
         match component {
-            _ if component.contains(bad) => {
+            _ if component.contains(is_forbidden) => {
                 return Err(Error::BadCharacter(component.to_owned()));
             }
-            "" => return Err(Error::EmptyComponent(whole())),
+            "" => return Err(Error::EmptyComponent(full_name())),
             "." | ".." | "*" => {
                 let component = component.to_owned();
-                let role = whole();
+                let role = full_name();
                 return Err(Error::ReservedComponent { role, component });
             }
             _ => {}
@@ -64,8 +65,16 @@ mod tests {
             ("a\\b", false, true),
             ("eng/-x", true, false),
         ] {
-            assert_eq!(check(name, LEVEL - 1).is_ok(), before, "{name}");
-            assert_eq!(check(name, LEVEL).is_ok(), since, "{name}");
+            assert_eq!(
+                check(name, FEATURE_LEVEL_MESOS_ROLE_NAMES - 1).is_ok(),
+                before,
+                "{name}"
+            );
+            assert_eq!(
+                check(name, FEATURE_LEVEL_MESOS_ROLE_NAMES).is_ok(),
+                since,
+                "{name}"
+            );
             assert_eq!(is_valid_at_any_level(name), before || since, "{name}");
         }
     }

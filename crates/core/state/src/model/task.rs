@@ -31,7 +31,7 @@ pub struct UnackedUpdate {
 pub struct PendingKill {
     /// The requested grace period.
     pub grace: Option<DurationMs>,
-    /// The command that carries it to the agent; 0 while the task is only withdrawn.
+    /// The sequence number of the kill command for the agent; 0 while the task is only withdrawn.
     pub command_seq: u64,
     /// While the task is only withdrawn, the time at which its agent is to be told to kill it.
     pub signal_at: Option<ClusterTime>,
@@ -91,6 +91,9 @@ pub struct Task {
 }
 
 impl Task {
+    /// The `launch_seq` of an adopted task, for which this cluster queued no launch. Commands are numbered from 1.
+    pub(crate) const LAUNCH_SEQ_ADOPTED: u64 = 0;
+
     /// Whether the task is in a terminal state.
     #[must_use]
     pub fn is_terminal(&self) -> bool {
@@ -100,17 +103,17 @@ impl Task {
     /// For a withdrawn task that has not ended, the time at which its agent is to be told to kill it.
     #[must_use]
     pub fn signal_at(&self) -> Option<ClusterTime> {
-        self.kill
-            .as_ref()?
-            .signal_at
-            .filter(|_| !self.is_terminal())
+        if self.is_terminal() {
+            return None;
+        }
+        self.kill.as_ref()?.signal_at
     }
 
     /// Whether the task was adopted. Its generation does not show that, because clusters that were restored from
     /// the same backup count from the same number.
     #[must_use]
     pub fn is_adopted(&self) -> bool {
-        self.launch_seq == 0
+        self.launch_seq == Self::LAUNCH_SEQ_ADOPTED
     }
 
     /// Whether it counts for its role's share and quota. One on an unreachable agent does not: a framework may

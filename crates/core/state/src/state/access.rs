@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
-use regency_resources::Resources;
 
-use crate::model::{AuditRecord, CompletedFramework, Executor, Framework, OwnedId, Task};
+use crate::model::{Agent, AuditRecord, CompletedFramework, Executor, Framework, OwnedId, Task};
 use crate::state::State;
 
 /// The filter that selects the records which [`State::filtered`] keeps. Each method returns whether its subject is
@@ -49,23 +48,23 @@ impl State {
     #[must_use]
     pub fn filtered(&self, visible: &impl Visibility) -> Self {
         let mut view = self.clone();
-        let frameworks = retained(&self.frameworks, |f| visible.framework(f));
-        view.tasks = retained(&self.tasks, |task| {
+        let frameworks = filter_values(&self.frameworks, |f| visible.framework(f));
+        view.tasks = filter_values(&self.tasks, |task| {
             frameworks
                 .get(&task.key.framework)
                 .is_some_and(|f| visible.task(f, task, self.executor_of(task)))
         });
-        view.offers = retained(&self.offers, |offer| {
+        view.offers = filter_values(&self.offers, |offer| {
             frameworks.contains_key(&offer.framework)
         });
-        view.inverse_offers = retained(&self.inverse_offers, |offer| {
+        view.inverse_offers = filter_values(&self.inverse_offers, |offer| {
             frameworks.contains_key(&offer.framework)
         });
-        view.operations = retained(&self.operations, |operation| {
+        view.operations = filter_values(&self.operations, |operation| {
             frameworks.contains_key(&operation.key.framework)
         });
-        view.claims = retained(&self.claims, |claim| visible.role(&claim.role));
-        view.roles = retained(&self.roles, |config| visible.role(&config.role));
+        view.claims = filter_values(&self.claims, |claim| visible.role(&claim.role));
+        view.role_configs = filter_values(&self.role_configs, |config| visible.role(&config.role));
         // Frameworks and agents list their tasks, so those lists are filtered too.
         let with_visible_tasks = |f: &Framework| {
             let mut copy = f.clone();
@@ -79,14 +78,15 @@ impl State {
             copy
         };
         let completed = self
-            .completed
+            .completed_frameworks
             .iter()
-            .filter(|ended| visible.framework(&ended.framework));
-        let completed = completed.map(|ended| CompletedFramework {
-            framework: with_visible_tasks(&ended.framework),
-            unregistered: ended.unregistered,
-        });
-        let completed = completed.map(Arc::new).collect();
+            .filter(|ended| visible.framework(&ended.framework))
+            .map(|ended| CompletedFramework {
+                framework: with_visible_tasks(&ended.framework),
+                unregistered: ended.unregistered,
+            })
+            .map(Arc::new)
+            .collect();
         let active = frameworks
             .values()
             .map(|framework| {
@@ -96,15 +96,8 @@ impl State {
                 )
             })
             .collect();
-        view.completed = completed;
+        view.completed_frameworks = completed;
         view.frameworks = active;
-        let of_visible_roles = |all: &Resources| {
-            all.filter(|one| {
-                one.key
-                    .reserved_role()
-                    .is_none_or(|role| visible.role(role))
-            })
-        };
         for (id, agent) in &self.agents {
             let mut agent = agent.as_ref().clone();
             agent.tasks = agent
@@ -113,34 +106,44 @@ impl State {
                 .filter(|key| view.tasks.contains_key(*key))
                 .cloned()
                 .collect();
-            agent.executors = retained(&agent.executors, |executor| {
+            agent.executors = filter_values(&agent.executors, |executor| {
                 frameworks
                     .get(&executor.key.framework)
                     .is_some_and(|f| visible.executor(f, executor))
             });
-            for resources in [
-                &mut agent.total,
-                &mut agent.spec.total,
-                &mut agent.checkpointed,
-                &mut agent.allocated,
-                &mut agent.offered,
-            ] {
-                *resources = of_visible_roles(resources);
-            }
+            hide_reservations(&mut agent, visible);
             view.agents.insert(id.clone(), Arc::new(agent));
         }
         view.indexes = super::indexes::Indexes::from_state(&view);
         if !visible.maintenance_schedule() {
-            view.windows = Vector::new();
+            view.maintenance_windows = Vector::new();
         }
         if !visible.maintenance_status() {
-            view.machines = OrdMap::new();
+            view.scheduled_machines = OrdMap::new();
         }
         view
     }
 }
 
-fn retained<K: Ord + Clone, V>(
+/// Removes the resources that are reserved for hidden roles from all of the agent's sums.
+fn hide_reservations(agent: &mut Agent, visible: &impl Visibility) {
+    for resources in [
+        &mut agent.total,
+        &mut agent.spec.total,
+        &mut agent.checkpointed,
+        &mut agent.allocated,
+        &mut agent.offered,
+    ] {
+        *resources = resources.filter(|entry| {
+            entry
+                .key
+                .reserved_role()
+                .is_none_or(|role| visible.role(role))
+        });
+    }
+}
+
+fn filter_values<K: Ord + Clone, V>(
     all: &OrdMap<K, Arc<V>>,
     keep: impl Fn(&V) -> bool,
 ) -> OrdMap<K, Arc<V>> {

@@ -19,7 +19,7 @@ impl State {
     /// The agent with this *epoch*, the identity of the directory in which an agent keeps its checkpoints.
     #[must_use]
     pub fn agent_of_epoch(&self, epoch: AgentEpoch) -> Option<&Arc<Agent>> {
-        self.agents.get(self.epochs.get(&epoch)?)
+        self.agents.get(self.agents_by_epoch.get(&epoch)?)
     }
 
     /// All agents, in the order of their ids.
@@ -56,18 +56,18 @@ impl State {
     /// Whether an operator marked this agent gone, as far as that is remembered.
     #[must_use]
     pub fn is_gone(&self, id: &AgentId) -> bool {
-        self.gone.contains_key(id)
+        self.gone_agents.contains_key(id)
     }
 
     /// Agents that were marked gone, and when; bounded.
     pub fn gone_agents(&self) -> impl DoubleEndedIterator<Item = (&AgentId, ClusterTime)> {
-        self.gone.iter().map(|(id, at)| (id, *at))
+        self.gone_agents.iter().map(|(id, at)| (id, *at))
     }
 
     /// Returns the number of retained gone agents.
     #[must_use]
     pub fn n_gone_agents(&self) -> usize {
-        self.gone.len()
+        self.gone_agents.len()
     }
 
     /// Gives access to an agent without updating the indexes. Use `update_agent` to change its address, total or
@@ -93,7 +93,7 @@ impl State {
     /// Puts an executor that is not there yet on an agent.
     pub(crate) fn insert_executor(&mut self, agent: &AgentId, executor: Executor) {
         if let Some(agent) = self.agents.get_mut(agent).map(Arc::make_mut) {
-            self.indexes.executor(Sign::Plus, agent, &executor);
+            self.indexes.count_executor(Sign::Plus, agent, &executor);
             agent.allocated += &executor.resources;
             let key = executor.key.clone();
             agent.executors.insert(key, Arc::new(executor));
@@ -108,25 +108,25 @@ impl State {
     ) -> Option<Arc<Executor>> {
         let agent = Arc::make_mut(self.agents.get_mut(agent)?);
         let executor = agent.executors.remove(key)?;
-        self.indexes.executor(Sign::Minus, agent, &executor);
+        self.indexes.count_executor(Sign::Minus, agent, &executor);
         Some(executor)
     }
 
     pub(crate) fn insert_agent(&mut self, agent: Agent) {
-        self.indexes.agent(Sign::Plus, &agent);
-        self.epochs.insert(agent.epoch, agent.id.clone());
+        self.indexes.count_agent(Sign::Plus, &agent);
+        self.agents_by_epoch.insert(agent.epoch, agent.id.clone());
         self.agents.insert(agent.id.clone(), Arc::new(agent));
     }
 
     pub(crate) fn remove_agent(&mut self, id: &AgentId) {
         if let Some(agent) = self.agents.remove(id) {
-            self.indexes.agent(Sign::Minus, &agent);
-            self.epochs.remove(&agent.epoch);
+            self.indexes.count_agent(Sign::Minus, &agent);
+            self.agents_by_epoch.remove(&agent.epoch);
         }
     }
 
     /// Subtracts the resources of an ended task or executor from those allocated on its agent.
-    pub(crate) fn free(&mut self, agent: &AgentId, resources: &Resources) {
+    pub(crate) fn free_allocated(&mut self, agent: &AgentId, resources: &Resources) {
         if let Some(agent) = self.agent_mut(agent) {
             agent.allocated = agent
                 .allocated
@@ -136,12 +136,12 @@ impl State {
     }
 
     /// Records that an agent is permanently gone. Beyond the bound, the oldest record is dropped.
-    pub(crate) fn note_gone(&mut self, id: AgentId) {
-        self.gone.insert(id, self.now);
-        if self.gone.len() > bounds::GONE_AGENTS_MAX {
-            let first = self.gone.iter().min_by_key(|(_, at)| **at);
+    pub(crate) fn record_gone_agent(&mut self, id: AgentId) {
+        self.gone_agents.insert(id, self.now);
+        if self.gone_agents.len() > bounds::GONE_AGENTS_MAX {
+            let first = self.gone_agents.iter().min_by_key(|(_, at)| **at);
             if let Some(first) = first.map(|(id, _)| id.clone()) {
-                self.gone.remove(&first);
+                self.gone_agents.remove(&first);
             }
         }
     }

@@ -28,15 +28,14 @@ impl State {
     pub fn completed_frameworks(
         &self,
     ) -> impl DoubleEndedIterator<Item = &Arc<CompletedFramework>> {
-        self.completed.iter()
+        self.completed_frameworks.iter()
     }
 
     /// Whether a REVIVE of this framework would change nothing, whichever roles it names.
     #[must_use]
     pub fn has_nothing_to_revive(&self, id: &FrameworkId) -> bool {
-        // A REVIVE also clears the framework's answers to inverse offers. Those exist only if `machines`, the machines
-        // scheduled for maintenance, is not empty.
-        self.machines.is_empty()
+        // A REVIVE also expires answers to inverse offers, which exist only while maintenance is scheduled.
+        self.scheduled_machines.is_empty()
             && self.frameworks.get(id).is_some_and(|framework| {
                 framework.confirmed
                     && framework.suppressed.is_empty()
@@ -47,28 +46,34 @@ impl State {
     /// Whether this cluster issued a framework id and its framework has been permanently removed.
     #[must_use]
     pub fn is_removed(&self, id: &FrameworkId) -> bool {
-        if self.frameworks.contains_key(id) || self.completed_unused(id).is_some() {
+        if self.frameworks.contains_key(id) || self.resumable_completed_framework(id).is_some() {
             return false;
         }
         self.was_framework_id_issued(id)
-            || self.completed.iter().any(|ended| &ended.framework.id == id)
+            || self
+                .completed_frameworks
+                .iter()
+                .any(|ended| &ended.framework.id == id)
     }
 
     /// Whether this cluster or one of its ancestors is known to have issued the id.
     fn was_framework_id_issued(&self, id: &FrameworkId) -> bool {
         let is_issued_here = self
-            .own_number(id)
+            .own_framework_number(id)
             .is_some_and(|n| n < self.counters.framework);
         let is_issuer = |ancestor: &Ancestor| {
-            number_of(ancestor.cluster, id).is_some_and(|n| n < ancestor.n_frameworks)
+            framework_number(ancestor.cluster, id).is_some_and(|n| n < ancestor.n_frameworks)
         };
         is_issued_here || self.ancestors.iter().any(is_issuer)
     }
 
-    /// The removed framework with this id, if it was never confirmed and ran no task. Such a one may subscribe
+    /// The removed framework with this id, if it was never confirmed and ran no task. Such a framework may subscribe
     /// again.
-    pub(crate) fn completed_unused(&self, id: &FrameworkId) -> Option<&Framework> {
-        let mut completed = self.completed.iter().map(|completed| &completed.framework);
+    pub(crate) fn resumable_completed_framework(&self, id: &FrameworkId) -> Option<&Framework> {
+        let mut completed = self
+            .completed_frameworks
+            .iter()
+            .map(|completed| &completed.framework);
         completed.find(|framework| {
             let unused = !framework.confirmed && framework.completed_tasks.is_empty();
             &framework.id == id && unused
@@ -76,8 +81,8 @@ impl State {
     }
 
     /// The number in a framework id of this cluster.
-    pub(crate) fn own_number(&self, id: &FrameworkId) -> Option<u64> {
-        number_of(self.cluster?, id)
+    pub(crate) fn own_framework_number(&self, id: &FrameworkId) -> Option<u64> {
+        framework_number(self.cluster?, id)
     }
 
     pub(crate) fn framework_mut(&mut self, id: &FrameworkId) -> Option<&mut Framework> {
@@ -94,7 +99,11 @@ impl State {
     }
 
     /// Retains a status that needs no acknowledgement, to resend it at the framework's next subscription.
-    pub(crate) fn retain_status(&mut self, framework: &FrameworkId, status: MasterStatus) {
+    pub(crate) fn keep_status_for_resending(
+        &mut self,
+        framework: &FrameworkId,
+        status: MasterStatus,
+    ) {
         let now = self.now;
         let Some(framework) = self.framework_mut(framework) else {
             return;
@@ -103,7 +112,7 @@ impl State {
     }
 
     /// Retains the refusal of an operation, to resend it at the framework's next subscription.
-    pub(crate) fn retain_refused_operation(
+    pub(crate) fn keep_refused_operation_for_resending(
         &mut self,
         framework: &FrameworkId,
         refused: RefusedOperation,
@@ -128,7 +137,7 @@ fn push_bounded<T: Clone>(retained: &mut Vector<(ClusterTime, T)>, now: ClusterT
 }
 
 /// The number in a framework id of that cluster.
-fn number_of(cluster: ClusterId, id: &FrameworkId) -> Option<u64> {
+fn framework_number(cluster: ClusterId, id: &FrameworkId) -> Option<u64> {
     let n = id
         .as_str()
         .strip_prefix(&cluster.to_string())?

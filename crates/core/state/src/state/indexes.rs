@@ -41,13 +41,13 @@ impl Indexes {
     pub(crate) fn from_state(state: &State) -> Self {
         let mut indexes = Self::default();
         for agent in state.agents() {
-            indexes.agent(Sign::Plus, agent);
+            indexes.count_agent(Sign::Plus, agent);
         }
         for task in state.tasks().filter(|task| task.is_charged()) {
-            indexes.task(Sign::Plus, task);
+            indexes.count_task(Sign::Plus, task);
         }
         for offer in state.offers() {
-            indexes.offer(Sign::Plus, offer);
+            indexes.count_offer(Sign::Plus, offer);
         }
         indexes
     }
@@ -78,23 +78,23 @@ impl Indexes {
     }
 
     /// A task begins or ceases to be [charged](Task::is_charged) to its role: neither ended nor unreachable.
-    pub(super) fn task(&mut self, sign: Sign, task: &Task) {
+    pub(super) fn count_task(&mut self, sign: Sign, task: &Task) {
         self.charge(sign, &task.role, &task.resources, |tally| {
             &mut tally.allocated
         });
     }
 
-    pub(super) fn offer(&mut self, sign: Sign, offer: &Offer) {
+    pub(super) fn count_offer(&mut self, sign: Sign, offer: &Offer) {
         self.charge(sign, &offer.role, &offer.resources, |tally| {
             &mut tally.offered
         });
     }
 
     /// Enters or removes an agent with its executors and reservations.
-    pub(super) fn agent(&mut self, sign: Sign, agent: &Agent) {
-        self.address(sign, agent);
+    pub(super) fn count_agent(&mut self, sign: Sign, agent: &Agent) {
+        self.count_address(sign, agent);
         for executor in agent.executors.values() {
-            self.executor(sign, agent, executor);
+            self.count_executor(sign, agent, executor);
         }
         // An agent that is unreachable or down counts for neither capacity nor quotas.
         if !agent.is_registered() {
@@ -116,12 +116,12 @@ impl Indexes {
             && before.total == after.total
             && before.executors.ptr_eq(&after.executors);
         if !is_same {
-            self.agent(Sign::Minus, before);
-            self.agent(Sign::Plus, after);
+            self.count_agent(Sign::Minus, before);
+            self.count_agent(Sign::Plus, after);
         }
     }
 
-    fn address(&mut self, sign: Sign, agent: &Agent) {
+    fn count_address(&mut self, sign: Sign, agent: &Agent) {
         let address = &agent.spec.address;
         let mut agents = self.addresses.remove(address).unwrap_or_default();
         match sign {
@@ -134,7 +134,7 @@ impl Indexes {
         }
     }
 
-    pub(super) fn executor(&mut self, sign: Sign, agent: &Agent, executor: &Executor) {
+    pub(super) fn count_executor(&mut self, sign: Sign, agent: &Agent, executor: &Executor) {
         let framework = &executor.key.framework;
         let mut agents = self.executor_agents.remove(framework).unwrap_or_default();
         let n_before = agents.remove(&agent.id).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Accessors of [`State`] for the maintenance schedule and the machines in it.
 
-use imbl::Vector;
+use imbl::{OrdMap, Vector};
 
 use crate::model::{AgentSpec, MachineId, MaintenanceWindow, ScheduledMachine, Unavailability};
 use crate::state::State;
@@ -8,12 +8,12 @@ use crate::state::State;
 impl State {
     /// The maintenance schedule.
     pub fn maintenance_windows(&self) -> impl DoubleEndedIterator<Item = &MaintenanceWindow> {
-        self.windows.iter()
+        self.maintenance_windows.iter()
     }
 
     /// All machines in the maintenance schedule.
     pub fn machines(&self) -> impl DoubleEndedIterator<Item = (&MachineId, &ScheduledMachine)> {
-        self.machines.iter()
+        self.scheduled_machines.iter()
     }
 
     /// The machine that an agent of this description is on, if it is in the maintenance schedule. If several
@@ -21,16 +21,16 @@ impl State {
     /// then by IP.
     #[must_use]
     pub fn machine_of(&self, spec: &AgentSpec) -> Option<(&MachineId, &ScheduledMachine)> {
-        if self.machines.is_empty() {
+        if self.scheduled_machines.is_empty() {
             return None;
         }
         let names = spec.machines();
-        let mut matching: Vec<_> = names
+        let matching: Vec<_> = names
             .iter()
-            .filter_map(|name| self.machines.get_key_value(name))
+            .filter_map(|name| self.scheduled_machines.get_key_value(name))
             .collect();
-        matching.sort_by_key(|(_, machine)| !machine.down);
-        matching.first().copied()
+        let down = matching.iter().find(|(_, machine)| machine.down);
+        down.or(matching.first()).copied()
     }
 
     /// Returns the scheduled unavailability, if any, of the machine of an agent with this description.
@@ -41,26 +41,21 @@ impl State {
     }
 
     /// Replaces the schedule. `is_down` says which of its machines are down.
-    pub(crate) fn set_windows(
+    pub(crate) fn set_maintenance_windows(
         &mut self,
         windows: Vector<MaintenanceWindow>,
         is_down: impl Fn(&MachineId) -> bool,
     ) {
-        self.machines = windows
-            .iter()
-            .flat_map(|window| {
-                let named = window.machines.iter();
-                named.map(|name| (name.clone(), window.unavailability))
-            })
-            .map(|(name, unavailability)| {
-                let down = is_down(&name);
+        self.scheduled_machines = OrdMap::new();
+        for window in &windows {
+            for name in &window.machines {
                 let machine = ScheduledMachine {
-                    unavailability,
-                    down,
+                    unavailability: window.unavailability,
+                    down: is_down(name),
                 };
-                (name, machine)
-            })
-            .collect();
-        self.windows = windows;
+                self.scheduled_machines.insert(name.clone(), machine);
+            }
+        }
+        self.maintenance_windows = windows;
     }
 }

@@ -24,18 +24,20 @@ impl State {
     /// Returns how an offer ended, if that is still retained.
     #[must_use]
     pub fn consumed(&self, id: OfferId) -> Option<&ConsumedOffer> {
-        self.consumed.get(&id)
+        self.consumed_offers.get(&id)
     }
 
     /// All consumed offers that are remembered, oldest first.
     pub fn consumed_offers(&self) -> impl DoubleEndedIterator<Item = (OfferId, &ConsumedOffer)> {
-        self.consumed.iter().map(|(id, consumed)| (*id, consumed))
+        self.consumed_offers
+            .iter()
+            .map(|(id, consumed)| (*id, consumed))
     }
 
     /// Returns the number of retained consumed offers.
     #[must_use]
     pub fn n_consumed(&self) -> usize {
-        self.consumed.len()
+        self.consumed_offers.len()
     }
 
     /// One outstanding inverse offer.
@@ -59,14 +61,14 @@ impl State {
             .framework_mut(&offer.framework)
             .expect("an offer is made to a known framework");
         framework.offers.insert(offer.id);
-        self.indexes.offer(Sign::Plus, &offer);
+        self.indexes.count_offer(Sign::Plus, &offer);
         self.offers.insert(offer.id, Arc::new(offer));
     }
 
     /// Ends an offer and remembers how.
     pub(crate) fn consume_offer(&mut self, id: OfferId, how: Consumption) -> Option<Arc<Offer>> {
         let offer = self.offers.remove(&id)?;
-        self.indexes.offer(Sign::Minus, &offer);
+        self.indexes.count_offer(Sign::Minus, &offer);
         let agent = self
             .agent_mut(&offer.agent)
             .expect("an outstanding offer has its agent");
@@ -79,7 +81,7 @@ impl State {
             .framework_mut(&offer.framework)
             .expect("an outstanding offer has its framework");
         framework.offers.remove(&id);
-        self.consumed.insert(
+        self.consumed_offers.insert(
             id,
             ConsumedOffer {
                 framework: offer.framework.clone(),
@@ -87,8 +89,8 @@ impl State {
             },
         );
         let n_max = bounds::consumed_offers_max(self.feature_level(), self.agents.len());
-        while self.consumed.len() > n_max {
-            self.consumed = self.consumed.without_min().1;
+        while self.consumed_offers.len() > n_max {
+            self.consumed_offers = self.consumed_offers.without_min().1;
         }
         Some(offer)
     }

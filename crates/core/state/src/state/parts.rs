@@ -105,15 +105,15 @@ impl State {
             wall: parts.wall,
             term: parts.term,
             counters: parts.counters,
-            completed: parts.completed.into_iter().map(Arc::new).collect(),
-            consumed: parts.consumed.into_iter().collect(),
-            roles: parts
+            completed_frameworks: parts.completed.into_iter().map(Arc::new).collect(),
+            consumed_offers: parts.consumed.into_iter().collect(),
+            role_configs: parts
                 .roles
                 .into_iter()
                 .map(|config| (config.role.clone(), Arc::new(config)))
                 .collect(),
-            gone: parts.gone.into_iter().collect(),
-            hashes: parts
+            gone_agents: parts.gone.into_iter().collect(),
+            state_hashes: parts
                 .hashes
                 .into_iter()
                 .map(|h| ((h.index, h.schema, h.node), h.digest))
@@ -191,8 +191,11 @@ impl State {
             state.insert_inverse_offer(offer);
         }
         let down: OrdSet<MachineId> = parts.down_machines.into_iter().collect();
-        state.set_windows(parts.windows.into(), |name| down.contains(name));
-        if let Some(name) = down.iter().find(|name| !state.machines.contains_key(*name)) {
+        state.set_maintenance_windows(parts.windows.into(), |name| down.contains(name));
+        if let Some(name) = down
+            .iter()
+            .find(|name| !state.scheduled_machines.contains_key(*name))
+        {
             return Err(PartsError::Dangling {
                 what: "the list of machines that are down".to_owned(),
                 missing: format!("machine {name}"),
@@ -243,7 +246,7 @@ impl State {
         framework.tasks.insert(task.key.task.clone());
         framework.n_unacked += u64::from(task.unacked.is_some());
         if task.is_charged() {
-            self.indexes.task(Sign::Plus, task);
+            self.indexes.count_task(Sign::Plus, task);
         }
         Ok(())
     }
@@ -264,7 +267,7 @@ impl State {
                 .map(|f| Framework::clone(f))
                 .collect(),
             completed: self
-                .completed
+                .completed_frameworks
                 .iter()
                 .map(|c| CompletedFramework::clone(c))
                 .collect(),
@@ -275,9 +278,9 @@ impl State {
                 .values()
                 .map(|o| InverseOffer::clone(o))
                 .collect(),
-            windows: self.windows.iter().cloned().collect(),
+            windows: self.maintenance_windows.iter().cloned().collect(),
             down_machines: self
-                .machines
+                .scheduled_machines
                 .iter()
                 .filter(|(_, machine)| machine.down)
                 .map(|(name, _)| name.clone())
@@ -287,7 +290,7 @@ impl State {
                 .map(|(id, at)| (id.clone(), at))
                 .collect(),
             consumed: self
-                .consumed
+                .consumed_offers
                 .iter()
                 .map(|(id, c)| (*id, c.clone()))
                 .collect(),
@@ -296,7 +299,11 @@ impl State {
                 .values()
                 .map(|o| FinishedOperation::clone(o))
                 .collect(),
-            roles: self.roles.values().map(|c| RoleConfig::clone(c)).collect(),
+            roles: self
+                .role_configs
+                .values()
+                .map(|c| RoleConfig::clone(c))
+                .collect(),
             hashes: self.state_hashes().collect(),
             feature_level: self.feature_level(),
             ancestors: self.ancestors.iter().cloned().collect(),

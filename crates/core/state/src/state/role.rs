@@ -57,19 +57,19 @@ pub fn charged(resources: &Resources) -> Quantities {
 impl State {
     /// Returns the configuration of each role that has a quota, a weight or a pool policy, in name order.
     pub fn role_configs(&self) -> impl DoubleEndedIterator<Item = &Arc<RoleConfig>> {
-        self.roles.values()
+        self.role_configs.values()
     }
 
     /// The configuration of one role.
     #[must_use]
     pub fn role_config(&self, role: &str) -> Option<&Arc<RoleConfig>> {
-        self.roles.get(role)
+        self.role_configs.get(role)
     }
 
     /// The policy of the pool that a role is, or belongs to.
     #[must_use]
     pub fn policy_of(&self, role: &str) -> PoolPolicy {
-        let config = self.roles.get(role::top(role));
+        let config = self.role_configs.get(role::top(role));
         config.and_then(|config| config.pool).unwrap_or_default()
     }
 
@@ -94,7 +94,7 @@ impl State {
     /// The quota of a role; empty when it has none.
     #[must_use]
     pub fn quota_of(&self, role: &str) -> Quota {
-        let config = self.roles.get(role);
+        let config = self.role_configs.get(role);
         config
             .map(|config| config.quota.clone())
             .unwrap_or_default()
@@ -103,7 +103,7 @@ impl State {
     /// The weight of a role among its siblings: 1 when it was given none.
     #[must_use]
     pub fn weight_of(&self, role: &str) -> Milli {
-        let weight = self.roles.get(role).and_then(|config| config.weight);
+        let weight = self.role_configs.get(role).and_then(|config| config.weight);
         weight.unwrap_or(Milli::from_units(1))
     }
 
@@ -133,13 +133,13 @@ impl RemainingLimits {
         let limited: BTreeSet<&str> = roles
             .map(role::top)
             .filter(|role| {
-                let config = state.roles.get(*role);
+                let config = state.role_configs.get(*role);
                 config.is_some_and(|config| !config.quota.limits.is_empty())
             })
             .collect();
         let left = limited.into_iter().map(|role| {
             let committed = state.committed_quota(role);
-            let limits = &state.roles[role].quota.limits;
+            let limits = &state.role_configs[role].quota.limits;
             let left = limits
                 .iter()
                 .map(|(name, limit)| (name.clone(), *limit - committed.get(name)))
@@ -150,7 +150,7 @@ impl RemainingLimits {
     }
 
     /// Deducts an offer from the remaining limits of its role. Returns `false` and deducts nothing if it exceeds them.
-    pub(crate) fn take(&mut self, role: &str, resources: &Resources) -> bool {
+    pub(crate) fn try_deduct(&mut self, role: &str, resources: &Resources) -> bool {
         let Some(left) = self.0.get_mut(role::top(role)) else {
             return true;
         };

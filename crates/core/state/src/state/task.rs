@@ -64,7 +64,7 @@ impl State {
             .expect("a task is launched by a known framework");
         framework.tasks.insert(task.key.task.clone());
         if task.is_charged() {
-            self.indexes.task(Sign::Plus, &task);
+            self.indexes.count_task(Sign::Plus, &task);
         }
         self.tasks.insert(task.key.clone(), Arc::new(task));
     }
@@ -82,8 +82,8 @@ impl State {
         let was_charged = task.is_charged();
         task.state = to;
         match (was_charged, task.is_charged()) {
-            (false, true) => self.indexes.task(Sign::Plus, task),
-            (true, false) => self.indexes.task(Sign::Minus, task),
+            (false, true) => self.indexes.count_task(Sign::Plus, task),
+            (true, false) => self.indexes.count_task(Sign::Minus, task),
             _ => {}
         }
         task.state_before_unreachable = None;
@@ -96,7 +96,7 @@ impl State {
             task.kill = None;
             let agent = task.agent.clone();
             let resources = task.resources.clone();
-            self.free(&agent, &resources);
+            self.free_allocated(&agent, &resources);
         }
         true
     }
@@ -114,15 +114,16 @@ impl State {
         if let Some(agent) = self.agent_mut(&task.agent) {
             agent.tasks.remove(key);
             // If the launch command is still queued for the agent, it must not start the task any more.
-            agent.withdraw(task.launch_seq);
+            agent.withdraw_launch(task.launch_seq);
         }
         // From this level on, completed tasks are kept without their payload, and are also bounded in bytes.
         let is_compacted = self.feature_level() >= crate::FEATURE_LEVEL_SHARED_STORE;
         if let Some(framework) = self.framework_mut(&key.framework) {
             framework.tasks.remove(&key.task);
-            match is_compacted {
-                true => crate::completed_task::push(&mut framework.completed_tasks, task),
-                false => framework.completed_tasks.push_back(task),
+            if is_compacted {
+                crate::completed_task::push_compacted(&mut framework.completed_tasks, task);
+            } else {
+                framework.completed_tasks.push_back(task);
             }
             while framework.completed_tasks.len() > bounds::COMPLETED_TASKS_PER_FRAMEWORK_MAX {
                 framework.completed_tasks.pop_front();

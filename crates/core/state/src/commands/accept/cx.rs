@@ -17,9 +17,9 @@ pub(crate) struct AcceptCx {
     /// The resources that operations produced.
     pub(crate) converted: Resources,
     /// Tasks launched.
-    pub(crate) launched: u64,
+    pub(crate) n_launched: u64,
     /// Tasks refused.
-    pub(crate) refused: u64,
+    pub(crate) n_refused: u64,
     /// The effects for the leader.
     pub(crate) effects: Vec<Effect>,
     /// The outcomes of operations.

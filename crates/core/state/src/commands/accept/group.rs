@@ -47,7 +47,7 @@ pub(crate) fn launch(
     }
     let specs = match validate_group(state, framework, cx, tasks) {
         Ok(specs) => specs,
-        Err(error) => return refuse(state, framework, cx, tasks, &error.to_string()),
+        Err(error) => return refuse_group(state, framework, cx, tasks, &error.to_string()),
     };
     let executor = executor::ensure_executor(state, framework, cx, specs[0]);
     let mut tasks: Vec<_> = specs
@@ -63,7 +63,7 @@ pub(crate) fn launch(
     let agent = state
         .agent_mut(&cx.agent)
         .expect("an offer that was usable has its agent");
-    let launch_seq = agent.push(command);
+    let launch_seq = agent.queue_command(command);
     for task in &mut tasks {
         task.launch_seq = launch_seq;
     }
@@ -102,9 +102,10 @@ fn validate_group<'a>(
     let mut ids = BTreeSet::new();
     for spec in &specs {
         let task = &spec.task;
+        let is_duplicate = !ids.insert(task);
         let reason = if spec.executor != first.executor {
             Some("it has another executor than its group".to_owned())
-        } else if !ids.insert(task) {
+        } else if is_duplicate {
             Some(format!("Task has duplicate ID: {task}"))
         } else {
             validation_error(state, framework, cx, spec)
@@ -130,7 +131,7 @@ fn validate_group<'a>(
     Ok(specs)
 }
 
-fn refuse(
+fn refuse_group(
     state: &mut State,
     framework: &FrameworkId,
     cx: &mut AcceptCx,
@@ -138,15 +139,10 @@ fn refuse(
     message: &str,
 ) {
     for task in tasks {
-        let (task_id, agent) = match task {
-            LaunchSpec::Valid(spec) => (spec.task.to_string(), Some(spec.agent.clone())),
-            LaunchSpec::Invalid { task_id, agent, .. }
-            | LaunchSpec::Unauthorized { task_id, agent, .. } => (task_id.clone(), agent.clone()),
-        };
-        cx.refused += 1;
+        cx.n_refused += 1;
         let status = MasterStatus {
-            task_id,
-            agent,
+            task_id: task.task_id().to_owned(),
+            agent: task.agent().cloned(),
             state: TaskState::Error,
             reason: if task.is_unauthorized() {
                 StatusReason::TaskGroupUnauthorized
@@ -156,7 +152,7 @@ fn refuse(
             message: message.to_owned(),
             unreachable: None,
         };
-        launch::refuse(state, framework, status, &mut cx.effects);
+        launch::report_refusal(state, framework, status, &mut cx.effects);
     }
 }
 

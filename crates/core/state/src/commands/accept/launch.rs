@@ -6,10 +6,10 @@ use regency_types::{FrameworkId, Generation, TaskId, TaskKey, TaskState};
 
 use crate::command::{LaunchSpec, TaskSpec};
 use crate::commands::accept::cx::AcceptCx;
-use crate::commands::agent::launch_command;
 use crate::commands::{executor, operation};
 use crate::effect::Effect;
-use crate::model::{MasterStatus, StatusReason, StatusRecord, Task, TaskExecutor};
+use crate::level::FEATURE_LEVEL_DUPLICATE_LAUNCH_REPLY;
+use crate::model::{AgentCommand, MasterStatus, StatusReason, StatusRecord, Task, TaskExecutor};
 use crate::state::State;
 
 /// Launches a task, or sends the reason for its refusal.
@@ -19,33 +19,22 @@ pub(crate) fn launch_or_refuse(
     cx: &mut AcceptCx,
     task: &LaunchSpec,
 ) {
-    let (task_id, agent, message) = match task {
-        LaunchSpec::Valid(spec) => match launch_error(state, framework, cx, spec) {
-            None => {
+    let message = match task {
+        LaunchSpec::Valid(spec) => {
+            let Some(message) = launch_error(state, framework, cx, spec) else {
                 launch(state, framework, cx, spec);
                 return;
-            }
-            Some(message) => (
-                spec.task.as_str().to_owned(),
-                Some(spec.agent.clone()),
-                message,
-            ),
-        },
-        LaunchSpec::Invalid {
-            task_id,
-            agent,
-            message,
+            };
+            message
         }
-        | LaunchSpec::Unauthorized {
-            task_id,
-            agent,
-            message,
-        } => (task_id.clone(), agent.clone(), message.clone()),
+        LaunchSpec::Invalid { message, .. } | LaunchSpec::Unauthorized { message, .. } => {
+            message.clone()
+        }
     };
-    cx.refused += 1;
+    cx.n_refused += 1;
     let status = MasterStatus {
-        task_id,
-        agent,
+        task_id: task.task_id().to_owned(),
+        agent: task.agent().cloned(),
         state: TaskState::Error,
         reason: if task.is_unauthorized() {
             StatusReason::TaskUnauthorized
@@ -55,7 +44,7 @@ pub(crate) fn launch_or_refuse(
         message,
         unreachable: None,
     };
-    refuse(state, framework, status, &mut cx.effects);
+    report_refusal(state, framework, status, &mut cx.effects);
 }
 
 /// Returns why a task cannot be launched with the remaining offered resources.
@@ -68,7 +57,7 @@ fn launch_error(
     if let Some(reason) = validation_error(state, framework, cx, spec) {
         return Some(reason);
     }
-    if !operation::conversion::are_unique(&spec.resources) {
+    if !operation::conversion::are_volume_ids_unique(&spec.resources) {
         return Some("Task uses duplicate persistence IDs".to_owned());
     }
     let left = match executor::resources_left_for_task(state, framework, cx, spec) {
@@ -104,19 +93,23 @@ pub(crate) fn validation_error(
             spec.agent, cx.agent
         ));
     }
-    spec.resources
-        .is_empty()
-        .then(|| "Task uses no resources".to_owned())
+    if spec.resources.is_empty() {
+        return Some("Task uses no resources".to_owned());
+    }
+    None
 }
 
 fn launch(state: &mut State, framework: &FrameworkId, cx: &mut AcceptCx, spec: &TaskSpec) {
     let executor = executor::ensure_executor(state, framework, cx, spec);
     let mut task = new_task(state, framework, cx, spec, executor);
-    let command = launch_command(&task);
+    let command = AgentCommand::Launch {
+        task: task.key.clone(),
+        generation: task.generation,
+    };
     let agent = state
         .agent_mut(&cx.agent)
         .expect("an offer that was usable has its agent");
-    task.launch_seq = agent.push(command);
+    task.launch_seq = agent.queue_command(command);
     add_launched_task(state, cx, task);
 }
 
@@ -167,7 +160,7 @@ pub(crate) fn new_task(
 pub(crate) fn add_launched_task(state: &mut State, cx: &mut AcceptCx, task: Task) {
     let key = task.key.clone();
     state.insert_task(task);
-    cx.launched += 1;
+    cx.n_launched += 1;
     forget_refusals(state, &key.framework, cx, &key.task);
 }
 
@@ -177,7 +170,6 @@ fn forget_refusals(state: &mut State, framework: &FrameworkId, cx: &mut AcceptCx
     cx.effects.retain(|effect| {
         !matches!(effect, Effect::SendStatus { status, .. } if status.task_id == task.as_str())
     });
-    // `retained` has the statuses that are resent at the framework's next subscription.
     if let Some(framework) = state.framework_mut(framework)
         && !framework.retained.is_empty()
     {
@@ -189,7 +181,7 @@ fn forget_refusals(state: &mut State, framework: &FrameworkId, cx: &mut AcceptCx
 
 /// Reports the refusal of a launch. If a task with that id is live, its state is sent instead: a terminal status would
 /// be mistaken for the end of that task.
-pub(crate) fn refuse(
+pub(crate) fn report_refusal(
     state: &mut State,
     framework: &FrameworkId,
     status: MasterStatus,
@@ -200,14 +192,13 @@ pub(crate) fn refuse(
         task,
     });
     if let Some(task) = key.filter(|key| state.tasks.contains_key(key)) {
-        // Below feature level 3 such a launch gets no response.
-        if state.feature_level() >= 3 {
+        if state.feature_level() >= FEATURE_LEVEL_DUPLICATE_LAUNCH_REPLY {
             let message = status.message;
             effects.push(Effect::SendTaskState { task, message });
         }
         return;
     }
-    state.retain_status(framework, status.clone());
+    state.keep_status_for_resending(framework, status.clone());
     effects.push(Effect::SendStatus {
         framework: framework.clone(),
         status,

@@ -3,6 +3,7 @@
 use super::*;
 use crate::command::{Command, DeclineOffers, RaiseFeatureLevel};
 use crate::commands::fixture::{TestCluster, statuses};
+use crate::model::AgentCommand;
 use regency_types::{AgentEpoch, BootId, ClusterTime};
 
 fn register(epoch: u128, address: &str) -> Command {

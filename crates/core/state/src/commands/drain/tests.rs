@@ -173,7 +173,7 @@ fn a_repeated_drain_changes_nothing_and_another_grace_is_sent() {
             grace: Some(DurationMs(grace)),
         }));
     }
-    assert!(given.outbox(&agent).len() <= crate::bounds::KILLS_WAITING_MAX);
+    assert!(given.outbox(&agent).len() <= crate::bounds::QUEUED_KILLS_PER_TASK_MAX);
 }
 
 #[test]
@@ -330,7 +330,7 @@ fn only_so_many_gone_agents_are_remembered() {
     for n in 0..crate::bounds::GONE_AGENTS_MAX as u64 {
         given.state.now = regency_types::ClusterTime(n + 1);
         let id = AgentId::new(format!("gone-{n}")).expect("a valid id");
-        given.state.note_gone(id);
+        given.state.record_gone_agent(id);
     }
     assert_eq!(
         given.state.gone_agents().count(),

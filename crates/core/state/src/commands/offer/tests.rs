@@ -145,7 +145,7 @@ fn consumed_offers_are_bounded_and_the_oldest_are_forgotten() {
     };
     // As after that many offers.
     let n = bounds::CONSUMED_OFFERS_MIN as u64;
-    given.state.consumed = (1..=n).map(|id| (OfferId(id), used.clone())).collect();
+    given.state.consumed_offers = (1..=n).map(|id| (OfferId(id), used.clone())).collect();
     given.state.counters.offer = n + 1;
     given.ok(TestCluster::decline(&framework, vec![offer], DurationMs(0)));
     let second = given.offer(&framework, &agent, "cpus:1");

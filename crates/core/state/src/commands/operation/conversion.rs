@@ -139,7 +139,7 @@ fn reserve(resources: &Resources, requester: &Requester<'_>) -> Result<Conversio
 }
 
 /// Returns the stack of reservations that all `resources` have, or an error if they are empty or their stacks differ.
-fn stack(resources: &Resources) -> Result<&[Reservation], OperationError> {
+fn common_reservation_stack(resources: &Resources) -> Result<&[Reservation], OperationError> {
     let entries = non_empty_entries(resources)?;
     let stack = entries[0].key.reservations.as_slice();
     if entries.iter().any(|e| e.key.reservations != stack) {
@@ -161,8 +161,8 @@ fn update_reservation(
             "'source' of a RESERVE operation is for operators only".to_owned(),
         ));
     }
-    let before = stack(source)?;
-    let after = stack(resources)?;
+    let before = common_reservation_stack(source)?;
+    let after = common_reservation_stack(resources)?;
     if after.is_empty() {
         return Err(OperationError(format!("{resources} are not reserved")));
     }
@@ -219,16 +219,24 @@ fn unreserve(resources: &Resources) -> Result<Conversion, OperationError> {
 
 /// The reserved role and the persistence id of a volume, which together are unique on an agent. `None` for a resource
 /// that is not a persistent volume.
-pub(crate) fn identity(entry: &Resource) -> Option<(Option<&str>, &str)> {
+pub(crate) fn volume_identity(entry: &Resource) -> Option<(Option<&str>, &str)> {
     let persistence = entry.key.disk.as_ref()?.persistence.as_ref()?;
     Some((entry.key.reserved_role(), &persistence.id))
 }
 
 /// Whether no two volumes have the same identity. Equal volumes are merged into one entry with several `copies`.
-pub(crate) fn are_unique(resources: &Resources) -> bool {
+pub(crate) fn are_volume_ids_unique(resources: &Resources) -> bool {
     let mut seen = BTreeSet::new();
-    let mut volumes = resources.entries().iter().filter(|e| identity(e).is_some());
-    volumes.all(|entry| entry.copies == 1 && identity(entry).is_some_and(|id| seen.insert(id)))
+    for entry in resources.entries() {
+        let Some(identity) = volume_identity(entry) else {
+            continue;
+        };
+        let is_new = seen.insert(identity);
+        if !is_new || entry.copies != 1 {
+            return false;
+        }
+    }
+    true
 }
 
 fn create(
@@ -237,10 +245,10 @@ fn create(
     total: &Resources,
 ) -> Result<Conversion, OperationError> {
     let mut identities: BTreeSet<(Option<&str>, &str)> =
-        total.entries().iter().filter_map(identity).collect();
+        total.entries().iter().filter_map(volume_identity).collect();
     for entry in non_empty_entries(volumes)? {
         check_new_volume(entry, requester)?;
-        let is_unique = identity(entry).is_some_and(|id| identities.insert(id));
+        let is_unique = volume_identity(entry).is_some_and(|id| identities.insert(id));
         if !is_unique || entry.copies > 1 {
             return Err(OperationError(format!(
                 "Persistence ID of volume {entry} is not unique"
@@ -353,7 +361,7 @@ fn without_volumes(volumes: &Resources) -> Resources {
 }
 
 /// A single volume that can change its size, and that size.
-fn resizable(volume: &Resources) -> Result<(&Resource, Milli), OperationError> {
+fn resizable_volume(volume: &Resources) -> Result<(&Resource, Milli), OperationError> {
     let entry = volume
         .single()
         .filter(|entry| entry.key.is_persistent_volume())
@@ -378,7 +386,7 @@ fn resizable(volume: &Resources) -> Result<(&Resource, Milli), OperationError> {
 }
 
 fn grow(volume: &Resources, addition: &Resources) -> Result<Conversion, OperationError> {
-    let (entry, size) = resizable(volume)?;
+    let (entry, size) = resizable_volume(volume)?;
     let added = addition
         .single()
         .filter(|added| added.key == entry.key.without_volume())
@@ -399,7 +407,7 @@ fn grow(volume: &Resources, addition: &Resources) -> Result<Conversion, Operatio
 }
 
 fn shrink(volume: &Resources, subtract: Milli) -> Result<Conversion, OperationError> {
-    let (entry, size) = resizable(volume)?;
+    let (entry, size) = resizable_volume(volume)?;
     if subtract.0 <= 0 || subtract.0 >= size.0 {
         return Err(OperationError(format!(
             "{subtract} cannot be taken from persistent volume {entry}: it is not between 0 and \

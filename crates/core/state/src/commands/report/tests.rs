@@ -350,7 +350,7 @@ fn an_agent_cannot_use_the_numbers_up() {
     let record = given.state.agent(&agent).expect("it is there");
     assert_eq!(
         record.command_seq,
-        bounds::COMMAND_SEQ_BELIEVED_MAX + 1,
+        bounds::REPORTED_COMMAND_SEQ_MAX + 1,
         "the kill that waits"
     );
 }

@@ -61,7 +61,7 @@ fn only_so_many_kills_of_a_task_wait_and_the_last_one_counts() {
     for grace in 0..100 {
         given.ok(kill_command(&key, None, Some(grace)));
     }
-    assert_eq!(n_kills(&given, &agent), bounds::KILLS_WAITING_MAX);
+    assert_eq!(n_kills(&given, &agent), bounds::QUEUED_KILLS_PER_TASK_MAX);
     let Some(AgentCommand::Kill { grace, .. }) = given.outbox(&agent).pop() else {
         panic!("{:?}", given.outbox(&agent))
     };
@@ -74,7 +74,7 @@ fn only_so_many_kills_of_a_task_wait_and_the_last_one_counts() {
 #[test]
 fn a_kill_never_takes_the_place_of_one_of_an_earlier_launch() {
     let (mut given, agent, framework, key) = TestCluster::with_task();
-    for grace in 0..bounds::KILLS_WAITING_MAX as u64 {
+    for grace in 0..bounds::QUEUED_KILLS_PER_TASK_MAX as u64 {
         given.ok(kill_command(&key, None, Some(grace)));
     }
     let earlier = given.state.task(&key).expect("it is there").generation;
@@ -103,7 +103,10 @@ fn a_kill_never_takes_the_place_of_one_of_an_earlier_launch() {
     };
     assert!(later > earlier);
     assert_eq!(generation, later);
-    assert_eq!(n_kills(&given, &agent), bounds::KILLS_WAITING_MAX + 1);
+    assert_eq!(
+        n_kills(&given, &agent),
+        bounds::QUEUED_KILLS_PER_TASK_MAX + 1
+    );
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::command::{ConversionSpec, InvalidOperation};
-use crate::model::OperationKind;
 
 fn invalid(kind: OperationKind) -> Operation {
     Operation::Convert(ConversionSpec {
