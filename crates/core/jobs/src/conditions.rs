@@ -38,7 +38,9 @@ fn ancestors<'a>(
 }
 
 fn is_clean_up(run: &Run) -> bool {
-    run.parents.iter().any(|it| it.condition == Condition::Done)
+    run.parents
+        .iter()
+        .any(|parent| parent.condition == Condition::Done)
 }
 
 /// An unfinished run that `run` must still wait for, although its parents have ended.
@@ -68,7 +70,8 @@ pub(crate) fn first_failed_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> O
 pub(crate) fn survives_stop(catalog: &Catalog, run: &Run) -> bool {
     let mut awaited = ancestors(catalog, run, |it| it.end.is_none());
     awaited.push(run);
-    awaited.iter().any(|it| it.end.is_none() && is_clean_up(it)) && !catalog.is_held(run)
+    awaited.iter().any(|it| it.end.is_none() && is_clean_up(it))
+        && !catalog.is_held_after_restore(run)
 }
 
 /// Whether a run continues when the policy REPLACE, or the stop of a backfill, ends its workflow. A
@@ -77,7 +80,7 @@ pub(crate) fn survives_replacement(catalog: &Catalog, run: &Run) -> bool {
     survives_stop(catalog, run)
         && catalog
             .workflow_runs(&run.key.id)
-            .any(|it| it.launches > 0 || it.placement().is_some())
+            .any(|step| step.launches > 0 || step.peer_placement().is_some())
 }
 
 /// A dependency that was left out of the workflow counts as succeeded, so a run that needs its failure is skipped.

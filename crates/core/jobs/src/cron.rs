@@ -249,15 +249,14 @@ impl Timetable {
     #[must_use]
     pub fn next(&self, after: WallTime) -> Option<WallTime> {
         let after = Timestamp::from_second(i64::try_from(after.0 / 1000).ok()?).ok()?;
-        let due = match self.is_fixed_time {
-            true => self.next_fixed(after)?,
-            false => {
-                let from = after.to_zoned_datetime(self.zone.clone());
-                self.cron
-                    .find_next_occurrence(&from, INCLUDES_START)
-                    .ok()?
-                    .timestamp()
-            }
+        let due = if self.is_fixed_time {
+            self.next_fixed(after)?
+        } else {
+            let from = after.to_zoned_datetime(self.zone.clone());
+            self.cron
+                .find_next_occurrence(&from, INCLUDES_START)
+                .ok()?
+                .timestamp()
         };
         Some(WallTime(u64::try_from(due.as_second()).ok()? * 1000))
     }
@@ -283,9 +282,10 @@ impl Timetable {
         let ambiguous = self.zone.to_ambiguous_timestamp(local);
         let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });
         let earlier = ambiguous.earlier().ok()?;
-        match is_skipped {
-            true => Some(self.zone.following(earlier).next()?.timestamp()),
-            false => Some(earlier),
+        if is_skipped {
+            Some(self.zone.following(earlier).next()?.timestamp())
+        } else {
+            Some(earlier)
         }
     }
 

@@ -17,15 +17,15 @@ use regency_workload::document::{DocumentKind, JOBS_PREFIX};
 use regency_workload::store::{Store, StoreSize};
 
 use crate::federation::record::{Inbox, Outbox};
-use crate::job::{JobRecord, Revision};
+use crate::job::{JobRecord, JobVersion};
 use crate::market::{BUDGET_BYTES_MAX, Budget, SALES_BYTES_MAX, Sale};
 use crate::run::{Run, Stderr};
 use crate::{JobId, RunKey};
 
-/// The kinds of documents of jobs.
+/// The kinds of documents of jobs, each with the feature level that introduced it.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
     DocumentKind::new::<u64>("jobs/head", Store::Jobs, 8),
-    DocumentKind::new::<Revision>("jobs/job/", Store::Jobs, 8),
+    DocumentKind::new::<JobVersion>("jobs/job/", Store::Jobs, 8),
     DocumentKind::new::<JobRecord>("jobs/record/", Store::Jobs, 8),
     DocumentKind::new::<Run>("jobs/run/", Store::Jobs, 8),
     DocumentKind::new::<Stderr>("jobs/stderr/", Store::Jobs, 8),
@@ -39,8 +39,8 @@ pub const DOCUMENT_KINDS: &[DocumentKind] = &[
 const RECORD_BYTES_MAX: usize = 6 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Key {
-    Head,
+pub(crate) enum DocumentKey {
+    WriteCounter,
     Job(JobId, u64),
     Record(JobId),
     Run(RunKey),
@@ -51,7 +51,7 @@ pub(crate) enum Key {
     Inbox(String),
 }
 
-impl Key {
+impl DocumentKey {
     /// `None` for documents of others.
     pub(crate) fn parse(key: &str) -> Option<Self> {
         let key = key.strip_prefix(JOBS_PREFIX)?;
@@ -63,7 +63,7 @@ impl Key {
             })
         };
         Some(match key.split_once('/').unwrap_or((key, "")) {
-            ("head", "") => Self::Head,
+            ("head", "") => Self::WriteCounter,
             ("job", rest) => {
                 let (id, version) = rest.split_once('@')?;
                 Self::Job(JobId::new(id).ok()?, version.parse().ok()?)
@@ -80,30 +80,30 @@ impl Key {
     }
 
     /// The store space that a document of this size is charged. A definition also reserves space
-    /// for its job's record, and an unfinished run `reserved` bytes. So even a full store can
+    /// for its job's record, and an unfinished run `reserved_bytes`. So even a full store can
     /// record a due time or the end of a run.
-    pub(crate) fn charge(&self, bytes: Option<usize>, reserved: usize) -> StoreSize {
-        match (self, bytes) {
-            (Self::Record(_), _) | (_, None) => StoreSize::default(),
-            (Self::Job(..), Some(bytes)) => StoreSize {
+    pub(crate) fn charged_size(&self, bytes: Option<usize>, reserved_bytes: usize) -> StoreSize {
+        let Some(bytes) = bytes else {
+            return StoreSize::default();
+        };
+        match self {
+            Self::Job(..) => StoreSize {
                 documents: 2,
                 bytes: bytes + RECORD_BYTES_MAX.min(2 * bytes),
             },
-            (Self::Budget(name), Some(_)) => {
-                StoreSize::from_document(Some(name.len() + BUDGET_BYTES_MAX))
-            }
-            (Self::Sales(name), Some(_)) => {
-                StoreSize::from_document(Some(name.len() + SALES_BYTES_MAX))
-            }
-            (_, Some(bytes)) => StoreSize::from_document(Some(bytes.max(reserved))),
+            // The job's definition has paid for the record.
+            Self::Record(_) => StoreSize::default(),
+            Self::Budget(name) => StoreSize::from_document(Some(name.len() + BUDGET_BYTES_MAX)),
+            Self::Sales(name) => StoreSize::from_document(Some(name.len() + SALES_BYTES_MAX)),
+            _ => StoreSize::from_document(Some(bytes.max(reserved_bytes))),
         }
     }
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for DocumentKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Head => write!(f, "{JOBS_PREFIX}head"),
+            Self::WriteCounter => write!(f, "{JOBS_PREFIX}head"),
             Self::Job(id, version) => write!(f, "{JOBS_PREFIX}job/{id}@{version}"),
             Self::Record(id) => write!(f, "{JOBS_PREFIX}record/{id}"),
             Self::Run(key) => write!(f, "{JOBS_PREFIX}run/{}/{}", key.job, key.id),

@@ -105,7 +105,7 @@ impl Definition {
 /// The content of the document of one version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Revision {
+pub(crate) enum JobVersion {
     Defined(Arc<Definition>),
     /// The marker of a removed job. All older versions and runs are stopped and removed.
     Removed {
@@ -116,7 +116,7 @@ pub(crate) enum Revision {
     Unreadable,
 }
 
-impl Revision {
+impl JobVersion {
     pub(crate) fn definition(&self) -> Option<&Arc<Definition>> {
         match self {
             Self::Defined(definition) => Some(definition),
@@ -133,16 +133,18 @@ pub(crate) struct JobRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) paused: Option<WallTime>,
     /// The totals of the runs that are no longer kept.
-    pub(crate) pruned: Totals,
+    #[serde(rename = "pruned")]
+    pub(crate) pruned_totals: Totals,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ScheduleRecord {
     /// All due times up to this one are handled. A request that creates, changes or resumes the
     /// schedule while the masters' clocks disagree leaves `None`, until they agree again.
-    pub(crate) handled: Option<WallTime>,
-    /// The [`Catalog::epoch`](crate::Catalog::epoch) in which `handled` was set. It changes at each restore from a
-    /// backup.
+    #[serde(rename = "handled")]
+    pub(crate) handled_until: Option<WallTime>,
+    /// The [`Catalog::epoch`](crate::Catalog::epoch) in which `handled_until` was set. It changes
+    /// at each restore from a backup.
     pub(crate) epoch: u64,
     pub(crate) missed: u64,
     pub(crate) last_missed: Option<MissedTime>,
@@ -209,7 +211,7 @@ pub(crate) type RunIndex = OrdSet<(u64, RunId)>;
 /// All that is stored of one job id.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Job {
-    pub(crate) versions: OrdMap<u64, Revision>,
+    pub(crate) versions: OrdMap<u64, JobVersion>,
     pub(crate) record: JobRecord,
     pub(crate) unfinished: RunIndex,
     pub(crate) finished: RunIndex,
@@ -225,19 +227,19 @@ impl Job {
 
     /// The write counter at its last removal, or 0. Runs that were created before belong to the
     /// removed job.
-    pub(crate) fn last_removal(&self) -> u64 {
+    pub(crate) fn last_removal_sequence(&self) -> u64 {
         let mut newest_first = self.versions.iter().rev();
         newest_first
-            .find(|(_, it)| matches!(it, Revision::Removed { .. }))
+            .find(|(_, it)| matches!(it, JobVersion::Removed { .. }))
             .map_or(0, |(version, _)| *version)
     }
 
     /// The runs of an index that were created since the last removal.
-    pub(crate) fn current<'a>(
+    pub(crate) fn since_last_removal<'a>(
         &self,
         index: &'a RunIndex,
     ) -> impl DoubleEndedIterator<Item = &'a (u64, RunId)> + use<'a> {
-        index.range((self.last_removal(), RunId::default())..)
+        index.range((self.last_removal_sequence(), RunId::default())..)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

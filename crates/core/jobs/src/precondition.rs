@@ -1,15 +1,13 @@
-//! The conditions that a run must meet before it launches a task, apart from resources. The engine acts on them and
-//! the status shows them, so the reported reason is the real one.
+//! The conditions that a run must meet before it launches a task, apart from resources. The engine
+//! acts on them and the status shows them, so the reported reason is the real one.
 //!
-//! A run waits for its *parents*, the runs that it depends on. An *exclusive* run also waits for
-//! all earlier runs of its workflow. Most other conditions follow a restore from a backup: runs
-//! that were unfinished in it are *held* until a user releases them, and live tasks that it does
-//! not know are *orphans*.
+//! A run's *parents* are the runs that it depends on. *Orphans* are live tasks that a restored
+//! backup does not know.
 
 use crate::conditions::unfinished_ancestor;
+use crate::overlap::{earlier_run, overlapping_orphan, rival_with_tasks};
 use crate::run::{Outcome, Run};
-use crate::spec::{ConcurrencyPolicy, Condition};
-use crate::workflow::Graph;
+use crate::spec::Condition;
 use crate::{Catalog, JobId, RunKey};
 
 /// The first condition that a run does not meet.
@@ -35,17 +33,41 @@ pub(crate) enum Blocker {
 
 /// The first condition that keeps a run from launching in this cluster, if any does.
 pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
-    blocker_in_any_cluster(catalog, run).or(run.is_for_peer().then_some(Blocker::Peer))
+    let blocker = blocker_in_any_cluster(catalog, run);
+    if blocker.is_none() && run.is_left_to_peers() {
+        return Some(Blocker::Peer);
+    }
+    blocker
 }
 
 fn blocker_in_any_cluster(catalog: &Catalog, run: &Run) -> Option<Blocker> {
     let restore_blocker = blocker_after_restore(catalog, run);
-    let overlap = || active_run(catalog, run).map(Blocker::ActiveRun);
     // A run that has started has met its dependencies. They are checked again only after a restore,
     // since the backup may lack the end of a parent.
     if run.started.is_some() && !catalog.is_restored() {
         return restore_blocker;
     }
+    let parent_blocker = blocker_among_parents(catalog, run);
+    // A run that can never start is skipped even while a restore blocks it.
+    if matches!(parent_blocker, Some(Blocker::Unsatisfiable(_))) {
+        return parent_blocker;
+    }
+    if let Some(blocker) = restore_blocker.or(parent_blocker) {
+        return Some(blocker);
+    }
+    if run.started.is_none() {
+        if let Some(ancestor) = unfinished_ancestor(catalog, run) {
+            return Some(Blocker::Dependency(ancestor.key.job.clone()));
+        }
+        if let Some(earlier) = earlier_run(catalog, run) {
+            return Some(Blocker::EarlierRun(earlier));
+        }
+    }
+    rival_with_tasks(catalog, run).map(Blocker::ActiveRun)
+}
+
+/// The first parent whose end rules the run out, or else the first parent that it waits for.
+fn blocker_among_parents(catalog: &Catalog, run: &Run) -> Option<Blocker> {
     let mut pending_dependency = None;
     for dependency in &run.parents {
         let id = &dependency.id;
@@ -66,16 +88,7 @@ fn blocker_in_any_cluster(catalog: &Catalog, run: &Run) -> Option<Blocker> {
             return Some(Blocker::Unsatisfiable(describe_unmet(id, end.outcome)));
         }
     }
-    if run.started.is_some() {
-        return restore_blocker.or(pending_dependency).or_else(overlap);
-    }
-    restore_blocker
-        .or(pending_dependency)
-        .or_else(|| {
-            unfinished_ancestor(catalog, run).map(|it| Blocker::Dependency(it.key.job.clone()))
-        })
-        .or_else(|| earlier_run(catalog, run).map(Blocker::EarlierRun))
-        .or_else(overlap)
+    pending_dependency
 }
 
 /// The reason why a run is skipped whose parent `id` has ended otherwise than required.
@@ -90,97 +103,11 @@ fn describe_unmet(id: &JobId, outcome: Outcome) -> String {
 }
 
 fn blocker_after_restore(catalog: &Catalog, run: &Run) -> Option<Blocker> {
-    if catalog.is_held(run) {
+    if catalog.is_held_after_restore(run) {
         Some(Blocker::Held)
-    } else if catalog.awaits_agents {
+    } else if catalog.awaits_agents_after_restore {
         Some(Blocker::AgentsAwaited)
     } else {
         overlapping_orphan(catalog, run).map(Blocker::Orphan)
     }
-}
-
-/// A run whose orphan tasks (launched after the restored backup) must not overlap with `run`. A
-/// run's own orphans always block it: they may work on its indexes, under its next task ids.
-pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey> {
-    if catalog.orphans.is_empty() {
-        return None;
-    }
-    if catalog.has_orphans(&run.key) {
-        return Some(run.key.clone());
-    }
-    let workflow = Graph::new(catalog, &[]).workflow_of_runs(&run.key.id);
-    let jobs = || workflow.iter().copied();
-    let has_forbid_policy = jobs()
-        .filter_map(|job| catalog.definition(job))
-        .flat_map(|it| &it.job.schedules)
-        .any(|it| it.concurrency_policy == ConcurrencyPolicy::Forbid);
-    let is_scheduled_or_retried = run.origin.due.is_some() || run.launches > 0;
-    let must_run_alone = run.origin.is_exclusive || (has_forbid_policy && is_scheduled_or_retried);
-    if !must_run_alone {
-        return None;
-    }
-    jobs().find_map(|job| catalog.orphan_run(job))
-}
-
-/// The earlier unfinished run that an exclusive run waits for. A run of a removed job with the same
-/// id counts too, while it is being stopped.
-pub(crate) fn earlier_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {
-    if !run.origin.is_exclusive {
-        return None;
-    }
-    catalog.workflow_runs(&run.key.id).find_map(|step| {
-        let job = &step.key.job;
-        let (sequence, id) = catalog.jobs.get(job)?.unfinished.get_min()?;
-        let is_earlier = (*sequence, id) < run.position();
-        is_earlier.then(|| RunKey {
-            id: id.clone(),
-            job: job.clone(),
-        })
-    })
-}
-
-/// Another run that must not overlap with `run` after a restore, and has or may have tasks.
-fn active_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {
-    // A task is charged unless it has ended or is unreachable.
-    let has_task = |key: &RunKey| {
-        catalog
-            .tasks
-            .get(key)
-            .is_some_and(|tasks| tasks.values().any(|it| it.is_charged()))
-    };
-    let other =
-        rivals_after_restore(catalog, run).find(|it| it.may_have_tasks() || has_task(&it.key))?;
-    Some(other.key.clone())
-}
-
-/// The unfinished runs of other due times that must not overlap with `run`. Empty in a cluster that
-/// was never restored, where the order of runs prevents overlaps.
-pub(crate) fn rivals_after_restore<'a>(
-    catalog: &'a Catalog,
-    run: &'a Run,
-) -> impl Iterator<Item = &'a Run> {
-    let forbids_overlap = |run: &Run| {
-        run.origin.is_exclusive
-            || (!run.origin.is_backfill && policy(catalog, run) == Some(ConcurrencyPolicy::Forbid))
-    };
-    let has_rivals = catalog.is_restored() && forbids_overlap(run);
-    let workflow = has_rivals.then(|| catalog.workflow_runs(&run.key.id));
-    let unfinished = workflow
-        .into_iter()
-        .flatten()
-        .flat_map(|it| catalog.unfinished_runs(&it.key.job));
-    unfinished
-        .map(|it| &**it)
-        .filter(move |it| it.key.id != run.key.id && forbids_overlap(it))
-}
-
-/// The concurrency policy of the schedule that started a run.
-fn policy(catalog: &Catalog, run: &Run) -> Option<ConcurrencyPolicy> {
-    let due = run.origin.due.as_ref()?;
-    let mut schedules = catalog.definition(&due.job)?.job.schedules.iter();
-    Some(
-        schedules
-            .find(|it| it.id == due.schedule)?
-            .concurrency_policy,
-    )
 }

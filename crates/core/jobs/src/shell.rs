@@ -29,16 +29,18 @@ pub(crate) fn shell_command(cmd: &str, is_in_docker: bool) -> String {
         .filter_map(|it| it.rsplit('/').next());
     let is_shell_script = programs.any(|program| SHELLS.contains(&program));
     let has_windows_line_ends = cmd.split('\n').next().is_some_and(|it| it.ends_with('\r'));
-    let cmd = &match has_windows_line_ends {
-        true => cmd.replace("\r\n", "\n"),
-        false => cmd.to_owned(),
+    let cmd = if has_windows_line_ends {
+        cmd.replace("\r\n", "\n")
+    } else {
+        cmd.to_owned()
     };
     // A script that does `exec … "$0"` hands its file to another interpreter, so it gets no trap.
     let is_read_twice = cmd.lines().any(executes_own_file);
     // The trap shares the second line, so errors have the author's line numbers.
-    let script = match is_shell_script && !is_read_twice {
-        true => quoted(&cmd.replacen('\n', &format!("\n{trap}"), 1)),
-        false => quoted(cmd),
+    let script = if is_shell_script && !is_read_twice {
+        quoted(&cmd.replacen('\n', &format!("\n{trap}"), 1))
+    } else {
+        quoted(&cmd)
     };
     // As in Linux, all after the program is one argument (execve(2), "Interpreter scripts"). The program is called by
     // name, since the sandbox may be on a file system that executes nothing.

@@ -52,7 +52,7 @@ pub(crate) struct Rendezvous<'a> {
 
 /// The placement of one attempt.
 #[derive(Debug)]
-pub(crate) struct Launch<'a> {
+pub(crate) struct TaskLaunch<'a> {
     pub(crate) job: &'a JobSpec,
     pub(crate) upstreams: &'a BoundUpstreams,
     pub(crate) run: &'a Run,
@@ -65,12 +65,12 @@ pub(crate) struct Launch<'a> {
     /// The first failure before it in its workflow.
     pub(crate) failed_run: Option<&'a Run>,
     /// The outputs of the runs before it.
-    pub(crate) inherited: &'a Labels,
+    pub(crate) inherited_outputs: &'a Labels,
 }
 
 /// A task of the job that is placed nowhere, to see what it needs of an agent.
 pub(crate) fn sample(job: &JobSpec) -> TaskInfo {
-    let launch = Launch {
+    let launch = TaskLaunch {
         job,
         upstreams: &BoundUpstreams::new(),
         run: &Run::default(),
@@ -81,7 +81,7 @@ pub(crate) fn sample(job: &JobSpec) -> TaskInfo {
         resources: &Resources::new(),
         gang: None,
         failed_run: None,
-        inherited: &Labels::new(),
+        inherited_outputs: &Labels::new(),
     };
     launch.task_info()
 }
@@ -144,17 +144,16 @@ pub(crate) fn variables_for_peer(catalog: &Catalog, job: &JobSpec, run: &Run) ->
     variables
 }
 
-impl Launch<'_> {
+impl TaskLaunch<'_> {
     pub(crate) fn task_info(&self) -> TaskInfo {
         let spec = &self.job.run;
         let has_grace =
             spec.task_kill_grace_period_seconds.is_some() || spec.timeout_seconds.is_some();
         let mut labels = self.job.labels.clone();
         labels.extend(template::upstream_label(self.upstreams));
-        labels.extend(
-            spec.preemptible
-                .then(|| (PREEMPTIBLE_LABEL.to_owned(), "true".to_owned())),
-        );
+        if spec.preemptible {
+            labels.insert(PREEMPTIBLE_LABEL.to_owned(), "true".to_owned());
+        }
         TaskInfo {
             name: self.job.id.to_string(),
             task_id: v1::TaskId {
@@ -205,9 +204,13 @@ impl Launch<'_> {
             volumes: spec
                 .volumes
                 .iter()
-                .filter_map(|it| match &it.secret {
-                    Some(key) => Some(spec.secrets.mount(key, &it.container_path)),
-                    None => Some(it.mode.mount(it.host_path.as_ref()?, &it.container_path)),
+                .filter_map(|volume| match &volume.secret {
+                    Some(key) => Some(spec.secrets.mount(key, &volume.container_path)),
+                    None => Some(
+                        volume
+                            .mode
+                            .mount(volume.host_path.as_ref()?, &volume.container_path),
+                    ),
                 })
                 .collect(),
             secrets: &spec.secrets,
@@ -244,7 +247,7 @@ impl Launch<'_> {
         set("MARATHON_APP_RESOURCE_GPUS", &job.run.gpus);
         let mut variables = Environment::from(variables);
         variables.0.extend(job.run.env.0.clone());
-        variables.set_all(without_secrets(job, self.inherited.clone()));
+        variables.set_all(without_secrets(job, self.inherited_outputs.clone()));
         variables.set_all(template::upstream_variables(self.upstreams));
         variables.set_all(run.origin.env.clone());
         if run.limits.output_bytes > 0 {

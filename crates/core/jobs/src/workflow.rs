@@ -1,32 +1,32 @@
-//! Workflows: the graph of dependencies between jobs, its validation, and the creation of its runs.
+//! Workflows: the graph of dependencies between jobs, and its validation.
 //!
 //! A job's *parents* are the jobs that it depends on, and its *children* depend on it. A *workflow*
-//! is all jobs that are joined in either direction. The runs that one submission or due time
-//! creates share one id.
+//! is all jobs that are joined in either direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_types::{ClusterTime, WallTime};
 use regency_workload::Error;
 
-use crate::draft::Draft;
-use crate::run::{IndexSet, Origin, Run};
 use crate::spec::JobSpec;
-use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
+use crate::{Catalog, JobId, RunId};
 
 /// Most jobs of one workflow, whose runs one log entry creates.
 const JOBS_MAX: usize = 90;
 
 /// The stored jobs (the catalog), with some definitions replaced or added.
-pub(crate) struct Graph<'a> {
+pub(crate) struct JobGraph<'a> {
     catalog: &'a Catalog,
     changed: BTreeMap<&'a JobId, &'a JobSpec>,
     /// The edges of `changed`, from parent to child.
     changed_children: BTreeMap<&'a JobId, Vec<&'a JobId>>,
 }
 
-impl<'a> Graph<'a> {
-    pub(crate) fn new(catalog: &'a Catalog, changed: &'a [JobSpec]) -> Self {
+impl<'a> JobGraph<'a> {
+    pub(crate) fn from_catalog(catalog: &'a Catalog) -> Self {
+        Self::with_changes(catalog, &[])
+    }
+
+    pub(crate) fn with_changes(catalog: &'a Catalog, changed: &'a [JobSpec]) -> Self {
         let mut changed_children: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for job in changed {
             for parent in &job.dependencies {
@@ -91,7 +91,7 @@ impl<'a> Graph<'a> {
 
     /// The whole workflow of the runs with this id, including the jobs that were not started with them.
     pub(crate) fn workflow_of_runs(&self, id: &'a RunId) -> BTreeSet<&'a JobId> {
-        let started = self.catalog.workflow_runs(id).map(|it| &it.key.job);
+        let started = self.catalog.workflow_runs(id).map(|step| &step.key.job);
         Self::reach(started, |id| [self.parents(id), self.children(id)].concat())
     }
 
@@ -105,7 +105,7 @@ impl<'a> Graph<'a> {
         Self::reach(downstream, |id| {
             self.parents(id)
                 .into_iter()
-                .filter(|it| !upstream.contains(it))
+                .filter(|parent| !upstream.contains(parent))
                 .collect()
         })
     }
@@ -184,61 +184,4 @@ pub(crate) fn in_dependency_order<T>(
         sorted.push(unsorted.remove(ready.unwrap_or(0)));
     }
     sorted
-}
-
-/// The creation of the runs of one submission or due time.
-pub(crate) struct Trigger<'a> {
-    pub(crate) jobs: Vec<&'a Definition>,
-    pub(crate) origin: Origin,
-    pub(crate) submitter: Option<&'a str>,
-    /// The seed of the suffix of the runs' id.
-    pub(crate) digest: u64,
-    pub(crate) limits: Limits,
-    pub(crate) now: ClusterTime,
-    pub(crate) wall: WallTime,
-}
-
-impl Trigger<'_> {
-    /// One run for each job, all with the same new id. `draft` is the log entry that is being prepared.
-    pub(crate) fn runs(&self, draft: &Draft<'_>) -> Vec<Run> {
-        let time = self.origin.due.as_ref().map_or(self.wall, |due| due.time);
-        let mut ids = (0..).map(|n| RunId::new(time, self.digest.wrapping_add(n)));
-        let id = ids
-            .find(|id| !draft.has_run_id(id))
-            .expect("the store holds fewer runs than there are ids");
-        let is_started = |job: &JobId| self.jobs.iter().any(|it| it.job.id == *job);
-        let dependencies = self.jobs.iter().flat_map(|it| &it.job.dependencies);
-        let parents: BTreeSet<_> = dependencies.map(|it| &it.id).collect();
-        let run = |definition: &&Definition| {
-            let job = &definition.job;
-            let mut run = Run {
-                key: RunKey {
-                    id: id.clone(),
-                    job: job.id.clone(),
-                },
-                submitter: self.submitter.map(str::to_owned),
-                // The head counts the writes of jobs; the epoch changes at each restore from a backup.
-                sequence: draft.head(),
-                epoch: draft.epoch(),
-                count: job.run.n_indexes(),
-                origin: self.origin.clone(),
-                parents: job
-                    .dependencies
-                    .iter()
-                    .filter(|it| is_started(&it.id))
-                    .cloned()
-                    .collect(),
-                has_children: parents.contains(&job.id),
-                // An exclusive backfill (runs for past due times) waits for the earlier runs of its workflow.
-                awaits_turn: self.origin.is_backfill && self.origin.is_exclusive,
-                created: self.wall,
-                submitted: self.now,
-                pending: IndexSet::below(job.run.n_indexes()),
-                ..Run::default()
-            };
-            run.use_definition(definition, draft.run_limits(self.limits));
-            run
-        };
-        self.jobs.iter().map(run).collect()
-    }
 }

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use regency_state::model::{Document, Task};
 use regency_state::{Difference, State};
 use regency_workload::document::{self, JOBS_PREFIX};
@@ -16,8 +17,8 @@ use regency_workload::store::{Owner, StoreSize};
 use serde::de::DeserializeOwned;
 
 use super::Catalog;
-use crate::document::Key;
-use crate::job::{Job, Revision};
+use crate::document::DocumentKey;
+use crate::job::{Job, JobVersion};
 use crate::run::Run;
 use crate::{Definition, JobId, RunKey};
 
@@ -27,27 +28,29 @@ impl Catalog {
         // After a restore there may be tasks without any document.
         let is_restored = state.ancestors().next().is_some();
         if is_restored || self.is_used() || state.documents(JOBS_PREFIX).next().is_some() {
-            self.follow(state);
+            self.advance_even_without_jobs(state);
         }
     }
 
     /// Like [`Self::advance`], but it also indexes the agents of a cluster without jobs.
-    pub(crate) fn follow(&mut self, state: &State) {
+    pub(crate) fn advance_even_without_jobs(&mut self, state: &State) {
         let is_restored = state.ancestors().next().is_some();
         let before = std::mem::replace(&mut self.state, state.clone());
-        self.awaits_agents = restore::awaits_agents(state);
+        self.awaits_agents_after_restore = restore::awaits_agents(state);
         let mut changed_runs = BTreeSet::new();
         for Difference { before, after } in state.documents_since(&before) {
             if let Some(document) = after.or(before)
-                && let Some(key) = Key::parse(&document.key)
+                && let Some(key) = DocumentKey::parse(&document.key)
             {
-                self.store_usage
-                    .subtract(Owner::from_document(before), self.charge(&key, before));
+                self.store_usage.subtract(
+                    Owner::from_document(before),
+                    self.charged_size(&key, before),
+                );
                 self.unreadable.remove(&document.key);
                 self.document_changed(key.clone(), after.map(|it| &**it));
                 self.store_usage
-                    .add(Owner::from_document(after), self.charge(&key, after));
-                if is_restored && let Key::Run(run) = key {
+                    .add(Owner::from_document(after), self.charged_size(&key, after));
+                if is_restored && let DocumentKey::Run(run) = key {
                     changed_runs.insert(run);
                 }
             }
@@ -72,25 +75,32 @@ impl Catalog {
     }
 
     /// The store space that a document is charged, including what an unfinished run has reserved.
-    pub(crate) fn charge(&self, key: &Key, document: Option<&Arc<Document>>) -> StoreSize {
+    pub(crate) fn charged_size(
+        &self,
+        key: &DocumentKey,
+        document: Option<&Arc<Document>>,
+    ) -> StoreSize {
         let run = match key {
-            Key::Run(key) => self.runs.get(key).filter(|run| run.end.is_none()),
+            DocumentKey::Run(key) => self.runs.get(key).filter(|run| run.end.is_none()),
             _ => None,
         };
-        key.charge(
+        key.charged_size(
             document.map(|it| it.bytes()),
-            run.map_or(0, |run| run.reserved),
+            run.map_or(0, |run| run.reserved_bytes),
         )
     }
 
     /// Decodes a document, and lists it as unreadable if that fails.
     fn read<T: DeserializeOwned>(&mut self, document: Option<&Document>) -> Option<T> {
         let document = document?;
-        let record_error = |error: document::DecodeError| {
-            self.unreadable
-                .insert(document.key.clone(), error.to_string())
-        };
-        document::decode(document).map_err(record_error).ok()
+        match document::decode(document) {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.unreadable
+                    .insert(document.key.clone(), error.to_string());
+                None
+            }
+        }
     }
 
     /// Changes a job, which exists as long as anything is stored of it.
@@ -103,54 +113,59 @@ impl Catalog {
     }
 
     /// Stores the new value of a document, which is `None` if it was removed.
-    fn document_changed(&mut self, key: Key, document: Option<&Document>) {
+    fn document_changed(&mut self, key: DocumentKey, document: Option<&Document>) {
         let principal = document.and_then(|it| it.principal.clone());
         match key {
-            // `head` is the write counter, whose values number versions and runs.
-            Key::Head => self.head = self.read(document).unwrap_or(self.head),
-            Key::Job(id, version) => {
+            DocumentKey::WriteCounter => {
+                self.write_counter = self.read(document).unwrap_or(self.write_counter)
+            }
+            DocumentKey::Job(id, version) => {
                 // This recovers the write counter if its own document is unreadable.
-                self.head = self.head.max(version);
+                self.write_counter = self.write_counter.max(version);
                 let revision = document.map(|_| match self.read(document) {
-                    Some(Revision::Defined(decoded)) => Revision::Defined(Arc::new(Definition {
-                        author: principal,
-                        version,
-                        ..Arc::unwrap_or_clone(decoded)
-                    })),
-                    other => other.unwrap_or(Revision::Unreadable),
+                    Some(JobVersion::Defined(decoded)) => {
+                        JobVersion::Defined(Arc::new(Definition {
+                            author: principal,
+                            version,
+                            ..Arc::unwrap_or_clone(decoded)
+                        }))
+                    }
+                    other => other.unwrap_or(JobVersion::Unreadable),
                 });
                 self.version_changed(&id, version, revision);
             }
-            Key::Record(id) => {
+            DocumentKey::Record(id) => {
                 let record = self.read(document).unwrap_or_default();
                 self.edit(&id, |job| job.record = record);
             }
-            Key::Run(key) => {
+            DocumentKey::Run(key) => {
                 let run = self.read(document).map(|decoded| Run {
                     key: key.clone(),
                     submitter: principal,
                     ..decoded
                 });
-                self.run_changed(key, run);
+                self.remove_run(&key);
+                if let Some(run) = run {
+                    self.insert_run(key, run);
+                }
             }
-            // `alter` stores the new value, or removes the entry if the value is `None`.
-            Key::Budget(principal) => {
+            DocumentKey::Budget(principal) => {
                 let budget = self.read(document);
-                self.budgets = self.budgets.alter(|_| budget, principal);
+                set_or_remove(&mut self.budgets, principal, budget);
             }
-            Key::Sales(pool) => {
+            DocumentKey::Sales(pool) => {
                 let sales = self.read(document);
-                self.sales = self.sales.alter(|_| sales, pool);
+                set_or_remove(&mut self.sales, pool, sales);
             }
-            Key::Outbox(peer) => {
+            DocumentKey::Outbox(peer) => {
                 let outbox = self.read(document);
-                self.outboxes = self.outboxes.alter(|_| outbox, peer);
+                set_or_remove(&mut self.outboxes, peer, outbox);
             }
-            Key::Inbox(home) => {
+            DocumentKey::Inbox(home) => {
                 let inboxes = self.read(document);
-                self.inboxes = self.inboxes.alter(|_| inboxes, home);
+                set_or_remove(&mut self.inboxes, home, inboxes);
             }
-            Key::Stderr(key) => match self.read(document) {
+            DocumentKey::Stderr(key) => match self.read(document) {
                 Some(stderr) => drop(self.stderr.insert(key, Arc::new(stderr))),
                 None => drop(self.stderr.remove(&key)),
             },
@@ -159,13 +174,13 @@ impl Catalog {
 
     /// Adds or removes a version of a job, and updates the indexes of dependencies, roles and
     /// pools.
-    fn version_changed(&mut self, id: &JobId, version: u64, revision: Option<Revision>) {
+    fn version_changed(&mut self, id: &JobId, version: u64, revision: Option<JobVersion>) {
         for edge in self.dependency_edges(id) {
             self.children.remove(&edge);
         }
         self.count_roles(id, |n| n - 1);
         self.edit(id, |job| {
-            job.versions = job.versions.alter(|_| revision, version)
+            set_or_remove(&mut job.versions, version, revision);
         });
         self.count_roles(id, |n| n + 1);
         if self.has_version_with_pools(id) {
@@ -192,7 +207,7 @@ impl Catalog {
         let Some(job) = self.jobs.get(id) else {
             return false;
         };
-        let mut definitions = job.versions.values().filter_map(Revision::definition);
+        let mut definitions = job.versions.values().filter_map(JobVersion::definition);
         definitions.any(|definition| definition.job.run.uses_pools())
     }
 
@@ -205,28 +220,32 @@ impl Catalog {
         }
     }
 
-    /// Removes the old record of a run from all indexes, and adds the new one.
-    fn run_changed(&mut self, key: RunKey, after: Option<Run>) {
-        if let Some(run) = self.runs.remove(&key) {
-            // `routed` has the unfinished runs that name a peer cluster, and `guests` those that peers placed here.
-            self.routed.remove(&key);
-            if let Some(id) = &run.guest_of {
-                self.guests.remove(id);
-            }
-            self.edit(&key.job, |job| {
-                let entry = (run.sequence, key.id.clone());
-                job.finished.remove(&entry);
-                if job.unfinished.remove(&entry).is_some() {
-                    let decrement = |n: Option<usize>| n.filter(|n| *n > 1).map(|n| n - 1);
-                    job.versions_in_use = job.versions_in_use.alter(decrement, run.version);
-                }
-            });
-            if let Some(request) = &run.origin.request {
-                self.submissions.remove(&(request.clone(), key.clone()));
-            }
+    /// Removes a run from all indexes.
+    fn remove_run(&mut self, key: &RunKey) {
+        let Some(run) = self.runs.remove(key) else {
+            return;
+        };
+        self.runs_naming_peers.remove(key);
+        if let Some(id) = &run.guest_placement {
+            self.guests.remove(id);
         }
-        let Some(run) = after else { return };
-        self.head = self.head.max(run.sequence);
+        self.edit(&key.job, |job| {
+            let entry = (run.sequence, key.id.clone());
+            job.finished.remove(&entry);
+            let was_unfinished = job.unfinished.remove(&entry).is_some();
+            if was_unfinished {
+                let decrement = |n: Option<usize>| n.filter(|n| *n > 1).map(|n| n - 1);
+                job.versions_in_use = job.versions_in_use.alter(decrement, run.version);
+            }
+        });
+        if let Some(request) = &run.origin.request {
+            self.submissions.remove(&(request.clone(), key.clone()));
+        }
+    }
+
+    /// Adds a run to all indexes.
+    fn insert_run(&mut self, key: RunKey, run: Run) {
+        self.write_counter = self.write_counter.max(run.sequence);
         self.edit(&key.job, |job| {
             let entry = (run.sequence, key.id.clone());
             if run.end.is_some() {
@@ -239,10 +258,10 @@ impl Catalog {
         if let Some(request) = &run.origin.request {
             self.submissions.insert((request.clone(), key.clone()));
         }
-        if run.route.is_some() && run.end.is_none() {
-            self.routed.insert(key.clone());
+        if run.peer_route.is_some() && run.end.is_none() {
+            self.runs_naming_peers.insert(key.clone());
         }
-        if let Some(placement_id) = &run.guest_of {
+        if let Some(placement_id) = &run.guest_placement {
             self.guests.insert(placement_id.clone(), key.clone());
         }
         self.runs.insert(key, Arc::new(run));
@@ -267,4 +286,8 @@ impl Catalog {
         }
         Some(key)
     }
+}
+
+fn set_or_remove<K: Ord + Clone, V: Clone>(map: &mut OrdMap<K, V>, key: K, value: Option<V>) {
+    *map = map.alter(|_| value, key);
 }

@@ -1,26 +1,24 @@
 //! The catalog: a parsed, indexed view of the jobs, runs and their tasks in one replicated state.
 //!
-//! Jobs that dependencies join are a *workflow*; their runs from one start share a run id. After a
-//! restore from a backup, the runs that were unfinished in it are *held* until a user releases
-//! them, and live tasks that it does not know are *orphans*. A *peer* is another cluster that runs
-//! can be sent to or come from.
+//! Jobs that dependencies join are a *workflow*; their runs from one start share a run id.
+//! *Orphans* are live tasks that a restored backup does not know. A *peer* is another cluster that
+//! runs can be sent to or come from.
 
 mod advance;
 mod orphans;
 mod upstreams;
+mod visibility;
 
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use regency_api::jobs::LATEST;
 use regency_state::State;
 use regency_state::model::Task;
 use regency_types::{TaskId, WallTime};
 use regency_workload::constraint::Hosts;
 use regency_workload::store::StoreUsage;
-use regency_workload::{Error, Rights};
 
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::federation::record::{Inbox, Outbox, PlacementId};
 use crate::job::Job;
 use crate::market::{Budget, Sale};
@@ -37,7 +35,7 @@ pub struct Catalog {
     pub(crate) state: State,
     /// The write counter. Each write of job documents raises it; its values number versions and
     /// runs.
-    pub(crate) head: u64,
+    pub(crate) write_counter: u64,
     pub(crate) jobs: OrdMap<JobId, Job>,
     /// Each parent with each job whose newest definition depends on it.
     pub(crate) children: OrdSet<(JobId, JobId)>,
@@ -54,14 +52,14 @@ pub struct Catalog {
     /// The runs that have orphan tasks. Empty in a cluster that was never restored.
     pub(crate) orphans: OrdSet<(JobId, RunId)>,
     /// Whether a restored cluster does not know yet what its agents run.
-    pub(crate) awaits_agents: bool,
+    pub(crate) awaits_agents_after_restore: bool,
     pub(crate) hosts: Hosts,
     /// The money that each principal has for pools with a price.
     pub(crate) budgets: OrdMap<String, Budget>,
     /// The recent sales (launches at a price) of each pool that has a price, the oldest first.
     pub(crate) sales: OrdMap<String, Vec<Sale>>,
     /// The unfinished runs that name a peer cluster.
-    pub(crate) routed: OrdSet<RunKey>,
+    pub(crate) runs_naming_peers: OrdSet<RunKey>,
     /// The runs that peers have placed here.
     pub(crate) guests: OrdMap<PlacementId, RunKey>,
     /// For each peer, the record of the runs sent to it.
@@ -100,14 +98,14 @@ impl Catalog {
         self.unreadable.iter()
     }
 
-    pub(crate) fn is_unreadable(&self, key: &Key) -> bool {
+    pub(crate) fn is_unreadable(&self, key: &DocumentKey) -> bool {
         self.unreadable.contains_key(&key.to_string())
     }
 
     pub(crate) fn has_unreadable_runs(&self) -> bool {
         self.unreadable
             .keys()
-            .any(|key| matches!(Key::parse(key), Some(Key::Run(_))))
+            .any(|key| matches!(DocumentKey::parse(key), Some(DocumentKey::Run(_))))
     }
 
     /// A number that changes with the id of the cluster, and so at each restore.
@@ -139,14 +137,14 @@ impl Catalog {
     }
 
     /// Whether the job of a run was removed since the run was created.
-    pub(crate) fn is_removed(&self, run: &Run) -> bool {
+    pub(crate) fn is_job_removed(&self, run: &Run) -> bool {
         self.jobs
             .get(&run.key.job)
-            .is_some_and(|job| run.sequence < job.last_removal())
+            .is_some_and(|job| run.sequence < job.last_removal_sequence())
     }
 
     /// Whether a run was unfinished in a backup, and was not released since the restore.
-    pub(crate) fn is_held(&self, run: &Run) -> bool {
+    pub(crate) fn is_held_after_restore(&self, run: &Run) -> bool {
         run.end.is_none() && run.epoch != self.epoch()
     }
 
@@ -184,7 +182,7 @@ impl Catalog {
             .jobs
             .get(id)
             .into_iter()
-            .flat_map(|job| job.current(&job.unfinished));
+            .flat_map(|job| job.since_last_removal(&job.unfinished));
         entries.filter_map(|(_, run)| self.run_of(id, run))
     }
 
@@ -197,7 +195,7 @@ impl Catalog {
             .jobs
             .get(id)
             .into_iter()
-            .flat_map(|job| job.current(&job.finished));
+            .flat_map(|job| job.since_last_removal(&job.finished));
         entries.filter_map(|(_, run)| self.run_of(id, run))
     }
 
@@ -209,58 +207,13 @@ impl Catalog {
         newest
             .into_iter()
             .flatten()
-            .max_by_key(|run| run.position())
+            .max_by_key(|run| run.creation_order())
     }
 
     pub(crate) fn task_of(&self, run: &Run, attempt: &ActiveAttempt) -> Option<&Arc<Task>> {
         self.tasks
             .get(&run.key)?
             .get(&TaskId::new(run.task_id(attempt)).ok()?)
-    }
-
-    /// The jobs that the caller may see, in the order of their ids.
-    pub fn visible_jobs<'a>(
-        &'a self,
-        rights: &'a dyn Rights,
-    ) -> impl Iterator<Item = &'a Arc<Definition>> {
-        let definitions = self.jobs.values().filter_map(Job::definition);
-        definitions.filter(|it| rights.may_view(Some(&it.run_as())))
-    }
-
-    /// One job, unless the caller may not see it.
-    pub(crate) fn visible_job(
-        &self,
-        id: &JobId,
-        rights: &dyn Rights,
-    ) -> Result<&Arc<Definition>, Error> {
-        let definition = self
-            .definition(id)
-            .filter(|it| rights.may_view(Some(&it.run_as())));
-        definition.ok_or_else(|| Error::unknown("Job", id))
-    }
-
-    /// One run by its id or [`LATEST`], unless the caller may not see it.
-    pub(crate) fn visible_run<'a>(
-        &'a self,
-        job: &'a JobId,
-        id: &RunId,
-        rights: &dyn Rights,
-    ) -> Result<&'a Arc<Run>, Error> {
-        self.visible_job(job, rights)?;
-        let (candidate, not_found_message) = match id.as_str() {
-            LATEST => (self.latest_run(job), format!("Job '{job}' has no run")),
-            _ => (
-                self.run_of(job, id),
-                format!("Job '{job}' has no run '{id}', or no longer keeps it"),
-            ),
-        };
-        candidate
-            .filter(|run| self.is_run_visible(run, rights))
-            .ok_or(Error::NotFound(not_found_message))
-    }
-
-    pub(crate) fn is_run_visible(&self, run: &Run, rights: &dyn Rights) -> bool {
-        !self.is_removed(run) && rights.may_view(Some(&run.run_as()))
     }
 }
 

@@ -9,7 +9,7 @@ use regency_types::TaskState;
 use regency_workload::Error;
 
 use super::Catalog;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::{JobId, RunId, RunKey};
 
 /// Most kills in one log entry.
@@ -21,7 +21,7 @@ impl Catalog {
         let Some(tasks) = self.tasks.get(key) else {
             return Vec::new();
         };
-        if self.is_unreadable(&Key::Run(key.clone())) {
+        if self.is_unreadable(&DocumentKey::Run(key.clone())) {
             return Vec::new();
         }
         let run = self.runs.get(key);
@@ -33,7 +33,7 @@ impl Catalog {
         // A job that retries lost attempts accepts that they may still be running.
         let accepts_overlap = self
             .definition(&key.job)
-            .is_some_and(|it| it.job.run.retry_lost_after_seconds.is_some());
+            .is_some_and(|definition| definition.job.run.retry_lost_after_seconds.is_some());
         let is_orphan = |task: &&Task| {
             let Some((_, index, launch)) = RunKey::from_task_id(task.key.task.as_str()) else {
                 return false;
@@ -68,7 +68,7 @@ impl Catalog {
     }
 
     /// The oldest run of a job that has orphans.
-    pub(crate) fn orphan_run(&self, job: &JobId) -> Option<RunKey> {
+    pub(crate) fn oldest_run_with_orphans(&self, job: &JobId) -> Option<RunKey> {
         let (first_job, id) = self
             .orphans
             .range((job.clone(), RunId::default())..)

@@ -7,7 +7,7 @@ use regency_workload::Rights;
 
 use super::Catalog;
 use crate::JobId;
-use crate::job::Revision;
+use crate::job::JobVersion;
 
 impl Catalog {
     /// The upstreams of the newest version of a job.
@@ -32,7 +32,7 @@ impl Catalog {
     pub fn upstreams_in_use(&self) -> impl Iterator<Item = BoundUpstream> {
         let versions = self.jobs.values().flat_map(|job| job.versions.values());
         let version_upstreams = versions
-            .filter_map(Revision::definition)
+            .filter_map(JobVersion::definition)
             .flat_map(|it| it.upstreams.values().cloned());
         let without_version = self.tasks.iter().filter(|(key, _)| {
             self.runs

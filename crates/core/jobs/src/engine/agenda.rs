@@ -38,8 +38,12 @@ impl<K: Ord + Clone, T: Ord + Copy> Agenda<K, T> {
         }
     }
 
+    pub(super) fn remove(&mut self, key: &K) {
+        self.postpone(key, None);
+    }
+
     /// Makes the keys due whose time has come.
-    pub(super) fn advance(&mut self, now: T) {
+    pub(super) fn fire_timers(&mut self, now: T) {
         while self.by_time.first().is_some_and(|(time, _)| *time <= now)
             && let Some((_, key)) = self.by_time.pop_first()
         {
@@ -59,5 +63,13 @@ impl<K: Ord + Clone, T: Ord + Copy> Agenda<K, T> {
 
     pub(super) fn is_empty(&self) -> bool {
         self.due.is_empty() && self.times.is_empty()
+    }
+}
+
+/// The earlier of two times, of which either may be absent.
+pub(super) fn earliest<T: Ord>(first: Option<T>, second: Option<T>) -> Option<T> {
+    match (first, second) {
+        (Some(first), Some(second)) => Some(first.min(second)),
+        (first, second) => first.or(second),
     }
 }

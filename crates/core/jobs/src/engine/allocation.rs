@@ -1,11 +1,10 @@
 //! The part of a round of the job engine that answers offers.
 //!
-//! The planner has made each offer for one run, either directly or through a claim that kept the
-//! room for it. The engine launches that run's tasks on it, and declines all other offers.
+//! The planner has made each offer for one run, its *owner*. The engine launches that run's tasks
+//! on the offer, and declines all other offers.
 //!
-//! A *claim* has one part on each of its agents, and is launched only when all parts are offered. The
-//! *owner* of a claim or an offer is the run that it is for, written as text. A round collects its
-//! writes in a *draft*, and commits them in one log entry with its `atomic_calls`.
+//! A *claim* keeps room for a run on several agents. It is launched only when all of that room is
+//! offered.
 
 use regency_state::ClaimChange;
 use regency_state::model::Framework;
@@ -23,12 +22,12 @@ const LAUNCHES_MAX: usize = 256;
 
 /// The size of the launches of a round so far.
 #[derive(Default)]
-struct Launches {
+struct LaunchTotals {
     n_tasks: usize,
     bytes: usize,
 }
 
-impl Launches {
+impl LaunchTotals {
     /// Whether the round's log entry takes no more launches. The size limit of one task also serves as
     /// the budget for all of them.
     fn is_full(&self, draft: &Draft<'_>) -> bool {
@@ -51,7 +50,7 @@ impl Launches {
 
 impl Engine {
     /// Revives the roles in which runs wait, and answers the offers.
-    pub(super) fn allocate(
+    pub(super) fn answer_offers(
         &mut self,
         inputs: Inputs<'_>,
         framework: &Framework,
@@ -69,7 +68,7 @@ impl Engine {
         if skips_launches || sets_roles || framework.offers.is_empty() {
             return;
         }
-        let mut launches = Launches::default();
+        let mut launches = LaunchTotals::default();
         self.launch_claims(inputs, draft, round, &mut launches);
         let offers = inputs
             .assignments
@@ -83,7 +82,8 @@ impl Engine {
                 unused.extend(ids);
                 continue;
             };
-            let declined = self.launch_assigned(inputs, key, &ids, draft, round, &mut launches);
+            let declined =
+                self.launch_on_assigned_offers(inputs, key, &ids, draft, round, &mut launches);
             unused.extend(declined);
         }
         if !unused.is_empty() {
@@ -97,7 +97,7 @@ impl Engine {
         inputs: Inputs<'_>,
         draft: &mut Draft<'_>,
         round: &mut Round,
-        launches: &mut Launches,
+        launches: &mut LaunchTotals,
     ) {
         let catalog = inputs.catalog;
         let claims = catalog.state.claims();
@@ -119,7 +119,9 @@ impl Engine {
                 claim.offers(),
                 inputs.is_attached,
             );
-            if self.launch(inputs, &key, OfferSource::Claim, &mut offered, draft) {
+            let has_launched =
+                self.try_launch(inputs, &key, OfferSource::Claim, &mut offered, draft);
+            if has_launched {
                 // The offers that were not used are declined by a later round.
                 let (accepts, _) = offers::answer(offered);
                 launches.add(&accepts);
@@ -133,14 +135,14 @@ impl Engine {
 
     /// Launches a run on as many of its offers as fit into the round. Returns the offers to
     /// decline.
-    fn launch_assigned(
+    fn launch_on_assigned_offers(
         &mut self,
         inputs: Inputs<'_>,
         key: RunKey,
         ids: &[OfferId],
         draft: &mut Draft<'_>,
         round: &mut Round,
-        launches: &mut Launches,
+        launches: &mut LaunchTotals,
     ) -> Vec<OfferId> {
         let catalog = inputs.catalog;
         let n_launches_left = LAUNCHES_MAX - launches.n_tasks;
@@ -152,7 +154,8 @@ impl Engine {
             ids.iter().copied(),
             inputs.is_attached,
         );
-        if !self.launch(inputs, &key, OfferSource::Offers, &mut offered, draft) {
+        let has_launched = self.try_launch(inputs, &key, OfferSource::Offers, &mut offered, draft);
+        if !has_launched {
             return ids.to_vec();
         }
         // The offers that are left over stay open. The next round uses or declines them.
@@ -163,7 +166,7 @@ impl Engine {
     }
 
     /// Adds the tasks of one run to `offered`. Returns whether it launched any.
-    fn launch(
+    fn try_launch(
         &mut self,
         inputs: Inputs<'_>,
         key: &RunKey,
@@ -171,11 +174,10 @@ impl Engine {
         offered: &mut [offers::MergedOffer<'_>],
         draft: &mut Draft<'_>,
     ) -> bool {
-        // A job that has caused a panic is skipped. `current_job` names the culprit if this launch
-        // panics.
         if self.skipped_jobs.contains_key(&key.job) {
             return false;
         }
+        // `current_job` names the culprit if this launch panics.
         self.current_job = Some(key.job.clone());
         let has_launched = launch(inputs, key, source, offered, draft).is_some();
         self.current_job = None;

@@ -1,161 +1,147 @@
-//! The attempts of a gang, whose members start together or not at all.
+//! The attempts of a *gang*: a run whose tasks, its *members*, start together or not at all.
 //!
-//! A member that fails, is lost or does not start in time *aborts* the gang: the others are killed,
-//! and the next attempt begins when all have ended. An abort is *free* if it uses none of the job's
-//! retries, as after a preemption.
-//!
-//! Each member has one *index* of the run. `run.abort` is the abort in progress; it normally keeps its
-//! first cause. `keep_attempt` adds an ended attempt to the run's short history.
+//! A member that fails, is lost or does not start in time *aborts* the gang: the other members are
+//! killed, and the next attempt begins when all have ended. An abort normally keeps its first
+//! cause.
 
 use regency_types::{ClusterTime, TaskState};
 
-use super::attempt::{Observation, Verdict};
-use super::progress::RELAUNCH_DELAY;
+use super::attempt::{AttemptJudge, Verdict};
+use super::attempt_ends::RELAUNCH_DELAY;
 use crate::run::{
-    ActiveAttempt, DRAINED, EndedAttempt, GangAbort, IndexSet, Outcome, PendingRetry, Run,
+    ActiveAttempt, DRAINED_MESSAGE, EndedAttempt, GangAbort, IndexSet, Outcome, PendingRetry, Run,
 };
 
-/// Records the end of one member. One that did not succeed aborts the gang, and its index stays in
+/// Records the end of one member. A member that did not succeed aborts the gang, and its index stays in
 /// `run.pending` until all members have ended.
-pub(super) fn record_end(
-    observation: &Observation<'_>,
+pub(super) fn record_member_end(
+    judge: &AttemptJudge<'_>,
     run: &mut Run,
     attempt: &ActiveAttempt,
     verdict: Verdict,
 ) {
     let abort = match verdict {
-        Verdict::Active(_) => return,
+        Verdict::Active { .. } => return,
         Verdict::Ended(ended) if ended.outcome == Outcome::Succeeded => {
-            if run.abort.is_none() {
-                run.keep_attempt(ended);
+            if run.gang_abort.is_none() {
+                run.add_to_history(ended);
             }
             return;
         }
         Verdict::NeverRan => GangAbort {
-            cause: observation.ended(attempt, None, Outcome::Lost, "never started"),
-            is_free: true,
+            cause: judge.ended_attempt(attempt, None, Outcome::Lost, "never started"),
+            uses_no_retry: true,
         },
         Verdict::Abandoned(ended) => {
-            // The member's agent was unreachable for too long, and giving up on it uses no retry.
-            // `advance` has begun an abort that is not free when it became unreachable, so any abort
-            // for a lost member is replaced.
-            run.abort.take_if(|it| it.cause.outcome == Outcome::Lost);
+            // When the member's agent became unreachable, an abort began that would use a retry.
+            // Giving up on the member uses none, so that abort is replaced.
+            if let Some(abort) = &run.gang_abort
+                && abort.cause.outcome == Outcome::Lost
+            {
+                run.gang_abort = None;
+            }
             GangAbort {
                 cause: ended,
-                is_free: true,
+                uses_no_retry: true,
             }
         }
         Verdict::Ended(ended) => {
             // A drain of the member's agent replaces any earlier cause: other members may have failed
             // first, because they lost their connections to this one.
-            if ended.message == DRAINED {
-                run.abort = None;
+            if ended.message == DRAINED_MESSAGE {
+                run.gang_abort = None;
             }
-            // A run that was unfinished in a restored backup is *held* until a user releases it. A member
-            // that seems lost may have ended in any way since the backup.
+            // After a restore, a member that seems lost may have ended in any way since the backup.
             let is_outcome_unknown = ended.outcome == Outcome::Lost
-                && observation.inputs.catalog.is_held(observation.run);
-            let is_free = is_outcome_unknown || ended.outcome == Outcome::Preempted;
+                && judge.inputs.catalog.is_held_after_restore(judge.run);
+            let uses_no_retry = is_outcome_unknown || ended.outcome == Outcome::Preempted;
             GangAbort {
                 cause: ended,
-                is_free,
+                uses_no_retry,
             }
         }
     };
     run.pending.insert(attempt.index);
-    run.abort.get_or_insert(abort);
+    run.gang_abort.get_or_insert(abort);
 }
 
-/// Begins an abort for a member that is late or unreachable, and concludes one when all members have ended. Returns
-/// the time at which a starting member will be late. Does nothing if the run is not a gang.
-pub(super) fn advance(observation: &Observation<'_>, run: &mut Run) -> Option<ClusterTime> {
-    let start_timeout = observation.spec.gang_start()?;
-    let now = observation.inputs.now;
-    let mut wake = None;
+/// Begins an abort for a member that is late or unreachable, and concludes the abort when all
+/// members have ended. Returns the time at which a starting member will be late. Does nothing if
+/// the run is not a gang.
+pub(super) fn advance(judge: &AttemptJudge<'_>, run: &mut Run) -> Option<ClusterTime> {
+    let start_timeout = judge.spec.gang_start_timeout()?;
+    let now = judge.inputs.now;
+    let mut next_check = None;
     for attempt in &run.active {
-        let Some(task) = observation.inputs.catalog.task_of(observation.run, attempt) else {
+        let Some(task) = judge.task_of(attempt) else {
             continue;
         };
         let (outcome, message) = match task.state {
             TaskState::Unreachable => (Outcome::Lost, "its agent became unreachable".to_owned()),
-            TaskState::Staging | TaskState::Starting
-                if now.since(task.launched) >= start_timeout =>
-            {
-                (
-                    Outcome::Failed,
-                    format!(
-                        "did not start within gangStartSeconds, {} s",
-                        start_timeout.0 / 1000
-                    ),
-                )
-            }
             TaskState::Staging | TaskState::Starting => {
-                wake = Some(task.launched + start_timeout);
-                continue;
+                if now.since(task.launched) < start_timeout {
+                    next_check = Some(task.launched + start_timeout);
+                    continue;
+                }
+                let seconds = start_timeout.0 / 1000;
+                let message = format!("did not start within gangStartSeconds, {seconds} s");
+                (Outcome::Failed, message)
             }
             _ => continue,
         };
-        let cause = observation.ended(attempt, Some(task), outcome, &message);
-        run.abort.get_or_insert(GangAbort {
+        let cause = judge.ended_attempt(attempt, Some(task), outcome, &message);
+        run.gang_abort.get_or_insert(GangAbort {
             cause,
-            is_free: false,
+            uses_no_retry: false,
         });
     }
-    if run.active.is_empty()
-        && let Some(abort) = run.abort.take()
-    {
-        conclude(observation, run, abort);
+    if run.active.is_empty() {
+        conclude_abort(judge, run);
     }
-    wake
+    next_check
 }
 
-/// Ends an abort: schedules the next attempt of all members, or fails the run.
-fn conclude(observation: &Observation<'_>, run: &mut Run, GangAbort { cause, is_free }: GangAbort) {
-    let now = observation.inputs.now;
-    // Attempts are numbered from 1, so `cause.attempt` is the number of failures with this one.
-    let failures = if is_free {
-        cause.attempt - 1
-    } else {
-        cause.attempt
+/// Ends the abort, if one is in progress: schedules the next attempt of all members, or fails them.
+fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
+    let Some(abort) = run.gang_abort.take() else {
+        return;
     };
-    let retry_delay = if is_free {
-        Some(RELAUNCH_DELAY)
-    } else {
+    let cause = abort.cause;
+    let now = judge.inputs.now;
+    let mut failures = cause.n_earlier_failures();
+    let mut retry_delay = Some(RELAUNCH_DELAY);
+    if !abort.uses_no_retry {
+        failures += 1;
         let run_age = now.since(run.submitted);
-        observation
-            .spec
-            .retry_delay(cause.attempt, cause.status, run_age)
-    };
+        retry_delay = judge.spec.retry_delay(failures, cause.status, run_age);
+    }
     run.pending = IndexSet::default();
-    match retry_delay {
-        Some(delay) if run.stop.is_none() => {
-            let at = now + delay;
-            // A preempted run may not preempt others. Using a retry lifts that ban.
-            if !is_free {
-                run.is_preempted = false;
-            }
-            run.retrying = (0..run.count)
-                .map(|index| PendingRetry {
-                    index,
-                    failures,
-                    at,
-                })
-                .collect();
-            run.keep_attempt(cause);
+    if let Some(delay) = retry_delay
+        && run.stop_request.is_none()
+    {
+        // A preempted run may not preempt others. Using a retry lifts that ban.
+        if !abort.uses_no_retry {
+            run.is_preempted = false;
         }
-        _ => {
-            // No retry applies, or the run is being stopped: all indexes fail.
-            run.failed = IndexSet::below(run.count);
-            fail(run, cause);
-        }
+        let at = now + delay;
+        run.retrying = (0..run.count)
+            .map(|index| PendingRetry {
+                index,
+                failures,
+                at,
+            })
+            .collect();
+        run.add_to_history(cause);
+    } else {
+        fail_all_members(run, cause);
     }
 }
 
-/// Records the cause of the last abort. A stop or a preemption is not reported as the run's
-/// failure.
-fn fail(run: &mut Run, cause: EndedAttempt) {
+/// Fails the gang for good. A stop or a preemption is not reported as the run's failure.
+fn fail_all_members(run: &mut Run, cause: EndedAttempt) {
+    run.failed = IndexSet::below(run.count);
     match cause.outcome {
-        Outcome::Stopped | Outcome::Preempted => run.keep_attempt(cause),
+        Outcome::Stopped | Outcome::Preempted => run.add_to_history(cause),
         _ => run.first_failure = Some(cause),
     }
 }

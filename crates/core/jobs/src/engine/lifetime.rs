@@ -7,8 +7,8 @@ use regency_types::{ClusterTime, DurationMs};
 use super::Inputs;
 use super::agenda::Agenda;
 use crate::draft::Draft;
-use crate::job::Revision;
-use crate::workflow::Graph;
+use crate::job::JobVersion;
+use crate::workflow::JobGraph;
 use crate::{Catalog, JobId};
 
 /// How often an expired job is checked while its workflow needs it.
@@ -22,24 +22,27 @@ pub(super) fn remove_expired(
     draft: &mut Draft<'_>,
 ) {
     let catalog = inputs.catalog;
-    agenda.advance(inputs.now);
+    agenda.fire_timers(inputs.now);
     let mut last_checked = None;
     while !draft.is_full()
         && let Some(id) = agenda.next_due(last_checked.as_ref())
     {
-        let expiry = expiry(catalog, &id);
-        if expiry.is_none_or(|time| time > inputs.now) {
-            // Without an expiry, this takes the job off the agenda.
-            agenda.postpone(&id, expiry);
-        } else if is_needed(catalog, &id) {
-            agenda.postpone(&id, Some(inputs.now + RECHECK_INTERVAL));
-        } else {
-            let removal = Revision::Removed {
-                at: inputs.now,
-                request: None,
-            };
-            let author = catalog.definition(&id).and_then(|it| it.author.as_deref());
-            draft.remove_job(&id, &removal, author);
+        match expiry(catalog, &id) {
+            None => agenda.remove(&id),
+            Some(time) if time > inputs.now => agenda.postpone(&id, Some(time)),
+            Some(_) if is_needed(catalog, &id) => {
+                agenda.postpone(&id, Some(inputs.now + RECHECK_INTERVAL));
+            }
+            Some(_) => {
+                let removal = JobVersion::Removed {
+                    at: inputs.now,
+                    request: None,
+                };
+                let author = catalog
+                    .definition(&id)
+                    .and_then(|definition| definition.author.as_deref());
+                draft.remove_job(&id, &removal, author);
+            }
         }
         last_checked = Some(id);
     }
@@ -67,12 +70,11 @@ fn is_needed(catalog: &Catalog, id: &JobId) -> bool {
         catalog.unfinished_runs(member).next().is_some()
             || catalog
                 .definition(member)
-                .is_some_and(|it| !it.job.schedules.is_empty())
+                .is_some_and(|definition| !definition.job.schedules.is_empty())
     };
     if catalog.children_of(id).next().is_some() {
         return true;
     }
-    let no_changed_jobs = &[];
-    let workflow = Graph::new(catalog, no_changed_jobs).workflow(id);
+    let workflow = JobGraph::from_catalog(catalog).workflow(id);
     workflow.into_iter().any(is_active)
 }

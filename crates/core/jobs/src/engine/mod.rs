@@ -7,53 +7,53 @@
 //! writes in a *draft* of one log entry. It looks only at the runs and jobs that are *due*: those
 //! that a change or a timer affects. They stay due until a round finds nothing to do for them, so
 //! the work of a lost round is repeated.
-//!
-//! A *run* is one execution of a job, and an *attempt* is one task of a run. A *workflow* is the runs
-//! of dependent jobs that were started together; they share one `RunId`. The *planner* finds resources
-//! for waiting runs and has them offered; it may first keep them for a run with a *claim*.
 
+mod adoption;
 mod agenda;
 mod allocation;
 mod attempt;
+mod attempt_ends;
+mod changes;
 mod cleanup;
+mod eligibility;
 mod gang;
 mod launch;
 mod lifetime;
+mod payment;
 mod progress;
+mod protected_runs;
 mod queue;
+mod run_retention;
+mod runs;
 mod schedule;
+mod scheduled_runs;
 mod stderr;
+mod task_resources;
+mod timeout;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use imbl::ordmap::DiffItem;
 use regency_planner::Assignments;
-use regency_state::{ClaimChange, DocumentWrite, differences};
+use regency_state::{ClaimChange, DocumentWrite};
 use regency_types::{AgentId, ClusterTime, DurationMs, WallTime};
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
 use regency_workload::{Call, Denial};
 
 use self::agenda::Agenda;
-pub(crate) use self::attempt::started;
+pub(crate) use self::attempt::command_start_time;
 use self::cleanup::Cleanup;
-pub(crate) use self::launch::is_preceded_in_round;
-pub(crate) use self::progress::next_attempt;
+pub(crate) use self::eligibility::launchable_attempt;
+pub(crate) use self::launch::would_overlap_after_restore;
 use self::queue::Queue;
 pub use self::queue::WaitingRuns;
 pub(crate) use self::queue::{Lane, LaneKey, shape};
 use self::stderr::StderrCollector;
 pub use self::stderr::{STDERR_BYTES, StderrRequest};
-use crate::document::Key;
 use crate::draft::Draft;
 use crate::job::Job;
-use crate::market::Settlement;
-use crate::run::Outcome;
-use crate::workflow::Graph;
-use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
+use crate::{Catalog, Definition, JobId, Limits, RunKey};
 
-/// Kills and acknowledgements of one round, beyond which no further run is looked at.
-const CALLS_MAX: usize = 1_000;
 /// The time between two cleanups.
 const CLEANUP_INTERVAL: DurationMs = DurationMs::from_secs(1);
 
@@ -123,7 +123,7 @@ pub struct Engine {
     cleanup: Cleanup,
     next_cleanup: ClusterTime,
     /// Runs with a task that the master found invalid, and why.
-    rejected: BTreeMap<RunKey, String>,
+    invalid_task_reasons: BTreeMap<RunKey, String>,
     /// Set after a refused transaction: the next round launches nothing.
     skips_launches: bool,
     /// The job that is being decided on, to know the culprit after a panic.
@@ -142,14 +142,14 @@ impl Engine {
         let Some(framework) = JOBS.current(&catalog.state).filter(|it| it.is_subscribed()) else {
             return round;
         };
-        if catalog.awaits_agents {
+        if catalog.awaits_agents_after_restore {
             let offers: Vec<_> = framework.offers.iter().copied().collect();
             if !offers.is_empty() {
                 round.calls.push(Call::Decline(offers));
             }
             return round;
         }
-        self.follow(catalog);
+        self.mark_changes(catalog);
         let mut draft = Draft::new(catalog, &catalog.state);
         self.advance_runs(inputs, &mut draft, &mut round);
         self.advance_schedules(inputs, &mut draft);
@@ -162,197 +162,9 @@ impl Engine {
                 self.next_cleanup = inputs.now + CLEANUP_INTERVAL;
             }
         }
-        self.allocate(inputs, framework, &mut draft, &mut round);
+        self.answer_offers(inputs, framework, &mut draft, &mut round);
         round.writes = draft.into_writes();
         round
-    }
-
-    /// Marks as due all runs and jobs that the changes since the last round affect.
-    fn follow(&mut self, catalog: &Catalog) {
-        let before = std::mem::replace(&mut self.last_catalog, catalog.clone());
-        self.mark_changed_runs(&before, catalog);
-        self.mark_changed_jobs(&before, catalog);
-    }
-
-    fn mark_changed_runs(&mut self, before: &Catalog, catalog: &Catalog) {
-        for change in differences(&before.runs, &catalog.runs) {
-            let old = change.before.map(|it| &**it);
-            let new = change.after.map(|it| &**it);
-            let Some(run) = new.or(old) else { continue };
-            self.runs.due.insert(run.key.clone());
-            let new_end = new.and_then(|new| new.end);
-            if old.is_some_and(|old| old.end != new_end) {
-                self.mark_unblocked_runs(catalog, &run.key);
-            }
-        }
-        for change in before.tasks.diff(&catalog.tasks) {
-            self.runs.due.insert(changed_key(&change).clone());
-        }
-        // Orphans, the tasks that a restored backup does not know, can block other runs too.
-        if !before.orphans.ptr_eq(&catalog.orphans) && before.orphans != catalog.orphans {
-            let unfinished = catalog.runs.values().filter(|run| run.end.is_none());
-            self.runs.due.extend(unfinished.map(|run| run.key.clone()));
-        }
-    }
-
-    /// Marks the runs that the end of a run may unblock: those of its own workflow, and of the
-    /// workflow that waits behind it. The latter need not include the job of `ended`, so the oldest
-    /// unfinished run of every job is taken: of the jobs that ran together, and of those linked now.
-    fn mark_unblocked_runs(&mut self, catalog: &Catalog, ended: &RunKey) {
-        let jobs = catalog.workflow_runs(&ended.id).map(|run| &run.key.job);
-        let next_in_line = jobs
-            .chain(Graph::new(catalog, &[]).workflow(&ended.job))
-            .filter_map(|job| catalog.unfinished_runs(job).next());
-        let mut ids: BTreeSet<_> = next_in_line.map(|run| &run.key.id).collect();
-        ids.insert(&ended.id);
-        for id in ids {
-            self.mark_workflow(catalog, id);
-        }
-    }
-
-    fn mark_changed_jobs(&mut self, before: &Catalog, catalog: &Catalog) {
-        for change in before.jobs.diff(&catalog.jobs) {
-            let id = changed_key(&change);
-            self.schedules.due.insert(id.clone());
-            self.cleanup.candidates.insert(id.clone());
-            self.lifetimes.due.insert(id.clone());
-            let old = before.jobs.get(id);
-            let new = catalog.jobs.get(id);
-            let skipped_version = self.skipped_jobs.get(id);
-            let is_no_longer_skipped =
-                skipped_version.is_some_and(|skipped| *skipped != newest_version(new));
-            if is_no_longer_skipped {
-                self.skipped_jobs.remove(id);
-            }
-            let Some(job) = new else { continue };
-            // The removal of a job stops its runs. `last_removal` numbers that removal, and is 0 without one.
-            let has_removal_changed = || job.last_removal() != old.map_or(0, Job::last_removal);
-            if is_no_longer_skipped || has_removal_changed() {
-                let runs = job.unfinished.iter().map(|(_, run)| RunKey {
-                    id: run.clone(),
-                    job: id.clone(),
-                });
-                self.runs.due.extend(runs);
-            }
-        }
-    }
-
-    fn mark_workflow(&mut self, catalog: &Catalog, id: &RunId) {
-        let unfinished = catalog.workflow_runs(id).filter(|it| it.end.is_none());
-        self.runs.due.extend(unfinished.map(|it| it.key.clone()));
-    }
-
-    fn advance_runs(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>, round: &mut Round) {
-        self.runs.advance(inputs.now);
-        let mut cursor = None;
-        while !draft.is_full()
-            && round.atomic_calls.len() < CALLS_MAX
-            && let Some(key) = self.runs.next_due(cursor.as_ref())
-        {
-            self.current_job = Some(key.job.clone());
-            let n_calls = round.atomic_calls.len();
-            let wake = self.advance_run(inputs, &key, draft, round);
-            let has_new_calls = round.atomic_calls.len() != n_calls;
-            // With nothing to do, the run is no longer due, until its timer or the next change.
-            if !has_new_calls && !draft.is_changed(&Key::Run(key.clone())) {
-                self.runs.postpone(&key, wake);
-            }
-            cursor = Some(key);
-        }
-        // If the loop stopped early, the planner must know that the queue may lack runs.
-        self.queue.waiting.is_complete = self.runs.next_due(cursor.as_ref()).is_none();
-        self.current_job = None;
-    }
-
-    /// Adds the next state of a run, and its calls, to the round. Returns the time of its next
-    /// timer.
-    fn advance_run(
-        &mut self,
-        inputs: Inputs<'_>,
-        key: &RunKey,
-        draft: &mut Draft<'_>,
-        round: &mut Round,
-    ) -> Option<ClusterTime> {
-        let catalog = inputs.catalog;
-        let stored = catalog.runs.get(key);
-        match stored {
-            Some(run) => round.stderr.extend(self.stderr.request(inputs, run)),
-            None => self.stderr.forget(key),
-        }
-        let unfinished = stored.filter(|run| run.end.is_none());
-        let run_and_definition =
-            unfinished.and_then(|run| Some((run, catalog.definition_of(run)?)));
-        let Some((run, definition)) =
-            run_and_definition.filter(|_| !self.skipped_jobs.contains_key(&key.job))
-        else {
-            // The run has ended, is gone or unreadable, lacks its definition, or its job is skipped.
-            self.queue.remove(key);
-            self.rejected.remove(key);
-            let has_ended_or_is_gone = match stored {
-                Some(run) => run.end.is_some(),
-                None => !has_run_document(catalog, key),
-            };
-            // Such a run records no further updates, so they are only acknowledged.
-            if has_ended_or_is_gone && let Some(tasks) = catalog.tasks.get(key) {
-                for task in tasks.values() {
-                    round.atomic_calls.extend(progress::acknowledgement(task));
-                }
-            }
-            return None;
-        };
-        let mut next = progress::advance(inputs, &definition.job, run);
-        if let Some(reason) = self.rejected.get(key) {
-            next.run.request_stop(Outcome::Failed, reason);
-        }
-        match progress::next_attempt(catalog, inputs.now, &definition.job.run, &next.run) {
-            Some(_) => self.queue.insert(&next.run, definition),
-            None => self.queue.remove(key),
-        }
-        round.atomic_calls.extend(next.calls);
-        // In a pool with a price, ended attempts pay their cost and get the rest of their deposit back.
-        if next.settlement != Settlement::default()
-            && let Some(budget) = draft.budget(run.payer())
-        {
-            draft.put_budget(run.payer(), budget.at(inputs.now).settle(next.settlement));
-        }
-        if next.run != **run {
-            draft.put_run(next.run);
-        }
-        next.wake
-    }
-
-    fn advance_schedules(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>) {
-        self.schedules.advance(inputs.wall);
-        let mut cursor = None;
-        while !draft.is_full()
-            && let Some(id) = self.schedules.next_due(cursor.as_ref())
-        {
-            match self.scheduled_definition(inputs.catalog, &id) {
-                None => self.schedules.postpone(&id, None),
-                Some(definition) if inputs.is_wall_agreed => {
-                    self.current_job = Some(id.clone());
-                    let next = schedule::advance(inputs, definition, inputs.wall, draft);
-                    // The job's record holds the state of its schedules. If it is unchanged, nothing fired.
-                    if !draft.is_changed(&Key::Record(id.clone())) {
-                        self.schedules.postpone(&id, next);
-                    }
-                }
-                // The job stays due until the masters' clocks agree.
-                Some(_) => {}
-            }
-            cursor = Some(id);
-        }
-        self.current_job = None;
-    }
-
-    /// The definition of a job that has an enabled schedule, and is neither skipped nor paused.
-    fn scheduled_definition<'a>(&self, catalog: &'a Catalog, id: &JobId) -> Option<&'a Definition> {
-        let definition: &Definition = catalog.definition(id)?.as_ref();
-        if self.skipped_jobs.contains_key(id) || catalog.paused_since(id).is_some() {
-            return None;
-        }
-        let has_enabled_schedule = definition.job.schedules.iter().any(|it| it.enabled);
-        has_enabled_schedule.then_some(definition)
     }
 
     /// Receives the tail of stderr that a [`StderrRequest`] asked for.
@@ -368,7 +180,7 @@ impl Engine {
         if let Some((task, reason)) = invalid_task
             && let Some((key, ..)) = RunKey::from_task_id(task)
         {
-            self.rejected
+            self.invalid_task_reasons
                 .insert(key, format!("its task is invalid: {reason}"));
         }
     }
@@ -416,18 +228,4 @@ impl Engine {
 fn newest_version(job: Option<&Job>) -> Option<u64> {
     let (version, _) = job?.versions.get_max()?;
     Some(*version)
-}
-
-/// Whether the state has a document for a run, readable or not.
-fn has_run_document(catalog: &Catalog, run: &RunKey) -> bool {
-    let key = Key::Run(run.clone()).to_string();
-    catalog.state.document(&key).is_some()
-}
-
-fn changed_key<'a, K, V>(change: &DiffItem<'a, 'a, K, V>) -> &'a K {
-    match change {
-        DiffItem::Add(key, _)
-        | DiffItem::Remove(key, _)
-        | DiffItem::Update { new: (key, _), .. } => key,
-    }
 }

@@ -1,44 +1,77 @@
 //! The firing of schedules.
 //!
-//! Each schedule has a stored cursor: the last due time that was handled. One log entry both moves
-//! the cursor and creates the runs, so a due time starts at most once, even across a failover.
+//! Each schedule has a stored *cursor*: the last due time that was handled. One log entry both
+//! moves the cursor and creates the runs, so a due time starts at most once, even across a
+//! failover.
 //!
-//! A due time starts a *workflow*: one run of the job and of each job that dependencies join with
-//! it. A *backfill* is a request to run past due times. The *epoch* changes when the cluster is
-//! restored from a backup; due times that a cursor of an older epoch has not handled may have run
-//! already, and are skipped.
-//!
-//! A *round* is one pass of the job engine, and the `Draft` collects its writes for that log entry.
-
-use std::collections::BTreeSet;
+//! The *epoch* changes when the cluster is restored from a backup. Due times that a cursor of an
+//! older epoch has not handled may have run already, and are skipped.
 
 use regency_types::WallTime;
-use regency_workload::store::StoreSize;
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::Inputs;
-use crate::conditions::survives_replacement;
-use crate::cron::{Dialect, Timetable};
-use crate::draft::{Admission, Draft, reserved_size};
+use super::scheduled_runs::{StartResult, start_workflow};
+use super::{Engine, Inputs};
+use crate::cron::Timetable;
+use crate::document::DocumentKey;
+use crate::draft::Draft;
 use crate::job::{MissCause, MissedTime, ScheduleRecord};
-use crate::run::{Due, Origin, REPLACED};
-use crate::spec::{ConcurrencyPolicy, MissedPolicy, Schedule};
-use crate::workflow::{Graph, Trigger};
+use crate::spec::{MissedPolicy, Schedule};
 use crate::{Catalog, Definition, JobId};
 
 /// Most due times of one schedule that a round records as missed.
 const MISSED_PER_ROUND_MAX: usize = 1_000;
 
+impl Engine {
+    /// Fires the schedules of the jobs that have changed or whose timer has expired.
+    pub(super) fn advance_schedules(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>) {
+        self.schedules.fire_timers(inputs.wall);
+        let mut last_job = None;
+        while !draft.is_full()
+            && let Some(id) = self.schedules.next_due(last_job.as_ref())
+        {
+            match self.scheduled_definition(inputs.catalog, &id) {
+                None => self.schedules.remove(&id),
+                Some(definition) if inputs.is_wall_agreed => {
+                    self.current_job = Some(id.clone());
+                    let next = handle_due_times(inputs, definition, inputs.wall, draft);
+                    // The job's record holds the state of its schedules. If it is unchanged, nothing fired.
+                    if !draft.is_changed(&DocumentKey::Record(id.clone())) {
+                        self.schedules.postpone(&id, next);
+                    }
+                }
+                // The job stays due until the masters' clocks agree.
+                Some(_) => {}
+            }
+            last_job = Some(id);
+        }
+        self.current_job = None;
+    }
+
+    /// The definition of a job that has an enabled schedule, and is neither skipped nor paused.
+    fn scheduled_definition<'a>(&self, catalog: &'a Catalog, id: &JobId) -> Option<&'a Definition> {
+        let definition: &Definition = catalog.definition(id)?.as_ref();
+        if self.skipped_jobs.contains_key(id) || catalog.paused_since(id).is_some() {
+            return None;
+        }
+        let has_enabled_schedule = definition
+            .job
+            .schedules
+            .iter()
+            .any(|schedule| schedule.enabled);
+        has_enabled_schedule.then_some(definition)
+    }
+}
+
 /// Handles the due times of a job's schedules up to `now`, of which at most one starts runs. Returns the first due time
 /// that is not handled.
-pub(super) fn advance(
+fn handle_due_times(
     inputs: Inputs<'_>,
     definition: &Definition,
     now: WallTime,
     draft: &mut Draft<'_>,
 ) -> Option<WallTime> {
     let id = &definition.job.id;
-    let before = draft.record(id);
+    let before = draft.job_record(id);
     let mut record = before.clone();
     let mut next_due_times = Vec::new();
     let mut has_fired = false;
@@ -48,12 +81,12 @@ pub(super) fn advance(
             continue;
         };
         let cursor = record.schedules.entry(schedule.id.clone()).or_default();
-        if cursor.handled.is_none() {
+        if cursor.handled_until.is_none() {
             // The schedule was created, changed or resumed while the masters' clocks disagreed. It begins
             // now, unless a leader whose clock was ahead has handled a later due time already.
             let last_started = last_started_time(inputs.catalog, id, schedule);
             let last_missed = cursor.last_missed.map(|missed| missed.due);
-            cursor.handled = Some(now).max(last_started).max(last_missed);
+            cursor.handled_until = Some(now).max(last_started).max(last_missed);
             cursor.epoch = draft.epoch();
         }
         let due = skip_missed_times(schedule, &timetable, cursor, draft.epoch(), now);
@@ -62,15 +95,15 @@ pub(super) fn advance(
         {
             has_fired = true;
             match start_workflow(inputs, definition, schedule, time, draft) {
-                Start::Started => cursor.handled = Some(time),
-                Start::Missed(cause) => record_miss(cursor, time, cause, now),
-                Start::NextRound => {}
+                StartResult::Started => cursor.handled_until = Some(time),
+                StartResult::Missed(cause) => record_miss(cursor, time, cause, now),
+                StartResult::NextRound => {}
             }
         }
-        next_due_times.extend(cursor.handled.and_then(|it| timetable.next(it)));
+        next_due_times.extend(cursor.handled_until.and_then(|it| timetable.next(it)));
     }
     if record != before {
-        draft.put_record(id, record);
+        draft.put_job_record(id, record);
     }
     next_due_times.into_iter().min()
 }
@@ -97,7 +130,7 @@ fn skip_missed_times(
     now: WallTime,
 ) -> Option<WallTime> {
     let mut passed = timetable
-        .due_times(cursor.handled?)
+        .due_times(cursor.handled_until?)
         .take_while(|due| *due <= now)
         .peekable();
     for _ in 0..MISSED_PER_ROUND_MAX {
@@ -121,124 +154,11 @@ fn skip_missed_times(
 }
 
 fn record_miss(cursor: &mut ScheduleRecord, due: WallTime, cause: MissCause, noticed: WallTime) {
-    cursor.handled = Some(due);
+    cursor.handled_until = Some(due);
     cursor.missed += 1;
     cursor.last_missed = Some(MissedTime {
         due,
         noticed,
         cause,
     });
-}
-
-/// The result of trying to start the runs of a due time.
-enum Start {
-    Started,
-    Missed(MissCause),
-    /// The stops of the runs to replace did not all fit into this log entry. The cursor stays, so the next round tries
-    /// again.
-    NextRound,
-}
-
-/// Creates the runs of one due time, as far as the concurrency policy and the store allow.
-fn start_workflow(
-    inputs: Inputs<'_>,
-    definition: &Definition,
-    schedule: &Schedule,
-    time: WallTime,
-    draft: &mut Draft<'_>,
-) -> Start {
-    let catalog = inputs.catalog;
-    let job = &definition.job.id;
-    let policy = schedule.concurrency_policy;
-    let no_changed_jobs = &[];
-    let workflow = Graph::new(catalog, no_changed_jobs).workflow(job);
-    let all_unfinished = || workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
-    // Runs of a backfill are neither replaced nor counted as an overlap. Unless the policy is `Allow`, new
-    // runs wait for them.
-    let unfinished = all_unfinished().filter(|it| !it.origin.is_backfill);
-    if policy == ConcurrencyPolicy::Forbid && would_overlap(catalog, &workflow, draft) {
-        return Start::Missed(MissCause::Overlap);
-    }
-    let follows_backfill =
-        policy != ConcurrencyPolicy::Allow && all_unfinished().any(|it| it.origin.is_backfill);
-    // An exclusive run waits for the end of all earlier runs of its workflow.
-    let is_exclusive = match policy {
-        ConcurrencyPolicy::Allow => false,
-        ConcurrencyPolicy::Forbid => follows_backfill,
-        ConcurrencyPolicy::Replace | ConcurrencyPolicy::Queue => true,
-    };
-    let trigger = Trigger {
-        jobs: workflow
-            .iter()
-            .filter_map(|id| Some(&**catalog.definition(id)?))
-            .collect(),
-        origin: Origin {
-            due: Some(Due {
-                job: job.clone(),
-                schedule: schedule.id.clone(),
-                time,
-            }),
-            is_exclusive,
-            ..Origin::default()
-        },
-        submitter: definition.author.as_deref(),
-        digest: xxh3_64(format!("{job}/{}", schedule.id).as_bytes()),
-        limits: inputs.limits,
-        now: inputs.now,
-        wall: inputs.wall,
-    };
-    let runs = trigger.runs(draft);
-    let size = reserved_size(&runs);
-    // Each `Admission` may fill the document store to its own level. A workflow whose unfinished runs pile up is
-    // refused at the lower level, `Backlog`, before other jobs lose their history.
-    let is_crowding = policy != ConcurrencyPolicy::Replace
-        && !draft.has_room(inputs.limits, Admission::Backlog, trigger.submitter, size)
-        && draft.has_large_backlog(inputs.limits, &workflow, StoreSize::default());
-    if is_crowding || !draft.has_room(inputs.limits, Admission::Schedule, trigger.submitter, size) {
-        return Start::Missed(MissCause::StoreFull);
-    }
-    if policy == ConcurrencyPolicy::Replace {
-        let replaced = unfinished.filter(|it| !survives_replacement(catalog, it));
-        let stopped = draft.stop_runs(replaced, REPLACED);
-        if stopped.remaining > 0 {
-            return Start::NextRound;
-        }
-    }
-    for mut run in runs {
-        // The deadlines of a run behind a backfill count only from its turn.
-        run.awaits_turn = follows_backfill;
-        let waits_for_no_run = run.parents.is_empty() && !is_exclusive;
-        // In Metronome's dialect, the deadline also ends a run that was created in time but has launched nothing.
-        if schedule.dialect == Dialect::Metronome && waits_for_no_run {
-            run.starting_deadline_seconds = Some(schedule.starting_deadline_seconds);
-        }
-        draft.put_run(run);
-    }
-    Start::Started
-}
-
-/// Whether a workflow still has work: a run outside a backfill that this round has not ended, tasks
-/// that a restored backup does not know, or a run of a removed job.
-fn would_overlap(catalog: &Catalog, workflow: &BTreeSet<&JobId>, draft: &Draft<'_>) -> bool {
-    let has_unfinished_run = workflow
-        .iter()
-        .flat_map(|id| catalog.unfinished_runs(id))
-        .filter(|run| !run.origin.is_backfill)
-        .filter_map(|run| draft.run(&run.key))
-        .any(|run| run.end.is_none());
-    has_unfinished_run
-        || workflow
-            .iter()
-            .any(|id| catalog.orphan_run(id).is_some() || has_removed_run(catalog, id))
-}
-
-/// Whether a run of a removed job with this id is still being stopped.
-fn has_removed_run(catalog: &Catalog, id: &JobId) -> bool {
-    // Runs and removals are numbered by one counter, so this asks whether the oldest unfinished run precedes the
-    // removal.
-    catalog.jobs.get(id).is_some_and(|job| {
-        job.unfinished
-            .get_min()
-            .is_some_and(|(sequence, _)| *sequence < job.last_removal())
-    })
 }

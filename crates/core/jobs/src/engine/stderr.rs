@@ -15,7 +15,7 @@ use regency_workload::store::StoreSize;
 
 use super::Inputs;
 use crate::RunKey;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::draft::{Admission, Draft};
 use crate::run::{Run, Stderr};
 
@@ -52,7 +52,7 @@ impl StderrCollector {
     /// agent.
     pub(super) fn request(&mut self, inputs: Inputs<'_>, run: &Run) -> Option<StderrRequest> {
         let failure = run.reported_failure()?;
-        let is_in_peer_cluster = run.placement().is_some();
+        let is_in_peer_cluster = run.peer_placement().is_some();
         if is_in_peer_cluster {
             return None;
         }
@@ -103,11 +103,11 @@ impl StderrCollector {
             let run = inputs.catalog.runs.get(key);
             let submitter = run.and_then(|run| run.submitter.as_deref());
             let size = StoreSize::from_document(Some(stderr.text.len()));
-            let needs_write =
-                !is_stored && draft.has_room(inputs.limits, Admission::Stderr, submitter, size);
+            let needs_write = !is_stored
+                && draft.has_room(inputs.limits, Admission::Dispensable, submitter, size);
             // If this round's log entry is full, the text waits for the next round.
             if needs_write && !draft.is_full() {
-                draft.put(Key::Stderr(key.clone()), stderr, submitter);
+                draft.put(DocumentKey::Stderr(key.clone()), stderr, submitter);
             }
             // Even a text that was just put is retained, until a later round finds it stored.
             needs_write

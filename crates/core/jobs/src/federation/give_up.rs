@@ -26,7 +26,7 @@ impl RequestPlanner<'_> {
             }
             self.runnable_run(job, &run.key.id)?;
             let mut run = taken_back(run, catalog.epoch());
-            run.restart_as(self.cx.rights.principal());
+            run.resubmit_to_peers_as(self.cx.rights.principal());
             self.draft.put_run(run);
             result.stopped += 1;
         }
@@ -44,7 +44,7 @@ impl RequestPlanner<'_> {
 pub(super) fn abandon_runs_of_removed_jobs(draft: &mut Draft<'_>, peer: &str) {
     let catalog = draft.catalog;
     for (run, _) in catalog.placed_runs(peer) {
-        if catalog.is_removed(run)
+        if catalog.is_job_removed(run)
             && catalog.unknown_state_reason(run).is_some()
             && !draft.is_full()
         {
@@ -61,8 +61,10 @@ fn taken_back(stored: &Run, epoch: u64) -> Run {
         started: None,
         ..stored.clone()
     };
-    let placement = run.route.get_or_insert_default().placement.take();
-    if let Some((stop, placement)) = run.stop.as_mut().zip(placement) {
+    let placement = run.peer_route.get_or_insert_default().placement.take();
+    if let Some(stop) = &mut run.stop_request
+        && let Some(placement) = placement
+    {
         stop.reason = format!(
             "it was given up, and may still be running in {}",
             placement.cluster

@@ -2,15 +2,10 @@
 //!
 //! The home sends the job's definition as a *template*. Each distinct template is stored here as a
 //! job of its own, `peer.HOME.JOB.DIGEST`, which never changes and is removed when it is unused.
-//!
-//! The *author* wrote the job, and the *submitter* started the run. A run has one task for each of its *indexes*. A
-//! planner's *draft* collects the writes of one request.
 
 use std::sync::Arc;
 
 use regency_api::jobs::Submission;
-use regency_types::DurationMs;
-use regency_workload::framework::JOBS;
 use regency_workload::pattern::PatternBudget;
 use regency_workload::store::StoreSize;
 use regency_workload::template::Environment;
@@ -18,24 +13,19 @@ use regency_workload::{Denial, Error, Rights, RunAs, Violations};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::message::{BYTES_MAX, GuestEnd, GuestProgress, Start, Template, json_bytes};
-use super::record::{ATTEMPTS_MAX, GuestAttempt, GuestId, PlacementId};
+use super::message::{BYTES_MAX, JobTemplate, StartOrder, json_bytes};
+use super::record::PlacementId;
 use crate::draft::Admission;
-use crate::engine::started;
 use crate::request::{Context, RequestPlanner};
-use crate::run::{IndexSet, Run};
+use crate::run::Run;
 use crate::view::View;
-use crate::workflow::Graph;
+use crate::workflow::JobGraph;
 use crate::{Definition, JobId, spec};
 
 const JOB_PREFIX: &str = "peer.";
 const DIGEST_DIGITS: usize = 16;
 /// For how long the job of a guest stays after its last run.
 const JOB_LIFETIME_SECONDS: u32 = 3600;
-/// A guest's lack of room is reported only after this time. Most have launched by then.
-const LAUNCH_TIME: DurationMs = DurationMs::from_secs(5);
-/// For how long the report of a failure waits for its stderr.
-const STDERR_WAIT: DurationMs = DurationMs::from_secs(2);
 
 /// Whether an id has the form `peer.HOME.JOB.DIGEST`, which clients cannot define or start.
 #[must_use]
@@ -78,9 +68,10 @@ impl Rights for GuestJob {
 }
 
 impl GuestJob {
-    /// Checks a template as if its author and its submitter had each sent it here. Their principals are those of this cluster.
+    /// Checks a template as if its author and its submitter had each sent it here. Their principals
+    /// are those of this cluster.
     pub(super) fn read(
-        template: Template,
+        template: JobTemplate,
         home: &str,
         view: &View<'_>,
         cx: Context<'_>,
@@ -97,17 +88,11 @@ impl GuestJob {
             ));
         }
         patterns.charge(&job.run.placement.rules(), "/run/placement/constraints")?;
-        let digest = xxh3_64(json!([job, template.author]).to_string().as_bytes());
-        let stem = format!("{:.100}", job.id.as_str());
-        let id = format!(
-            "{JOB_PREFIX}{home}.{}.{digest:0DIGEST_DIGITS$x}",
-            stem.trim_end_matches(['.', '-'])
-        );
-        job.id = JobId::new(&id).map_err(|error| Error::invalid("/id", error))?;
+        job.id = guest_job_id(&job, home, template.author.as_deref())?;
         job.run.remove_after_seconds = Some(JOB_LIFETIME_SECONDS);
 
-        // The submitter's rights are checked first, with it in the author's place. The author's are
-        // checked at the end, by `launch_obstacle`.
+        // `authorize` checks the author of a definition, so the submitter of the run is put in that
+        // place first. `launch_obstacle` checks the real author at the end.
         let mut definition = Definition {
             job,
             author: template.submitter.clone(),
@@ -128,7 +113,7 @@ impl GuestJob {
             },
             None,
         );
-        dry_run.check_job(&Graph::new(view.catalog, &[]), &guest.definition.job)?;
+        dry_run.check_job(&JobGraph::from_catalog(view.catalog), &guest.definition.job)?;
         // The upstreams, the ports of apps that the job connects to, are resolved now, since only agents that forward
         // those ports can run the job.
         let upstreams = dry_run.bind_upstreams(&guest.definition.job)?;
@@ -149,7 +134,7 @@ impl GuestJob {
         &'a self,
         planner: &mut RequestPlanner<'a>,
         id: PlacementId,
-        start: &Start,
+        start: &StartOrder,
     ) -> Result<(), Error> {
         let job = &self.definition.job;
         self.check(start)?;
@@ -158,19 +143,20 @@ impl GuestJob {
             priority: Some(start.priority),
             ..Submission::default()
         };
-        let mut trigger = planner.trigger(vec![&self.definition], &submission, id.number)?;
-        trigger.submitter = self.submitter.as_deref();
-        trigger.origin.env.clone_from(&start.env);
-        let mut run = trigger.runs(&planner.draft).remove(0);
+        let mut run_factory =
+            planner.run_factory(vec![&self.definition], &submission, id.number)?;
+        run_factory.submitter = self.submitter.as_deref();
+        run_factory.origin.env.clone_from(&start.env);
+        let mut run = run_factory.create_runs(&planner.draft).remove(0);
         let omits_indexes = start.indexes != run.pending;
         run.selection = omits_indexes.then(|| start.indexes.clone());
         run.pending = start.indexes.clone();
         run.has_children = start.has_children;
-        run.guest_of = Some(id);
-        run.use_definition(&self.definition, run.limits);
+        run.guest_placement = Some(id);
+        run.set_definition_and_reserve(&self.definition, run.limits);
 
         // An estimate for three documents: the run, its job and the job's record.
-        let size = StoreSize::new(3, run.reserved + 3 * json_bytes(job));
+        let size = StoreSize::new(3, run.reserved_bytes + 3 * json_bytes(job));
         if !planner.draft.has_room(
             planner.cx.limits,
             Admission::Request,
@@ -185,7 +171,7 @@ impl GuestJob {
     }
 
     /// Checks the variables and indexes that the home has sent for one run.
-    fn check(&self, start: &Start) -> Result<(), Error> {
+    fn check(&self, start: &StartOrder) -> Result<(), Error> {
         let job = &self.definition.job;
         let mut violations = Violations::default();
         Environment::from(start.env.clone()).validate(&mut violations);
@@ -210,90 +196,29 @@ impl GuestJob {
         let job = &self.definition.job;
         if let Some(stored) = planner.definitions.iter().find(|it| it.job.id == job.id) {
             // The digest in the id is not cryptographic, so equal ids need not mean equal jobs.
-            return match stored.job == *job && stored.author == self.definition.author {
-                true => Ok(Arc::clone(stored)),
-                false => Err(Error::Conflict(
+            return if stored.job == *job && stored.author == self.definition.author {
+                Ok(Arc::clone(stored))
+            } else {
+                Err(Error::Conflict(
                     "another definition has the same digest".to_owned(),
-                )),
+                ))
             };
         }
         let upstreams = planner.bind_upstreams(job)?;
-        planner.write(job, upstreams, self.principal());
+        planner.write_version(job, upstreams, self.principal());
         Ok(Arc::clone(
             planner.definitions.last().expect("it was just written"),
         ))
     }
 }
 
-/// The report on a guest; `None` while its end waits for its stderr.
-pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
-    let catalog = view.catalog;
-    let failure = run.reported_failure();
-    let stderr = catalog
-        .stderr
-        .get(&run.key)
-        .filter(|it| failure.is_some_and(|attempt| attempt.launch == it.launch));
-    let has_just_ended = run
-        .end
-        .is_some_and(|end| view.reader.now.since(end.at) < STDERR_WAIT);
-    if has_just_ended && failure.is_some() && stderr.is_none() {
-        return None;
-    }
-    let running = run.active.iter().take(ATTEMPTS_MAX).map(|attempt| {
-        let task = catalog.task_of(run, attempt);
-        GuestAttempt {
-            index: attempt.index,
-            launch: attempt.launch,
-            attempt: attempt.failures + 1,
-            agent: task.map(|it| it.agent.to_string()),
-            started: task.and_then(|it| started(it)),
-        }
-    });
-    let now = view.reader.now;
-    // No task of it is active (hence the 1 slot), although one may start and has had the time to.
-    let lacks_room = run.end.is_none()
-        && run.next_attempt(1, now).is_some()
-        && now.since(run.submitted) >= LAUNCH_TIME;
-    let mut progress = GuestProgress {
-        revision: 0,
-        guest: GuestId {
-            key: run.key.clone(),
-            framework: JOBS.id(&catalog.state).to_string(),
-        },
-        obstacle: match run.end {
-            None => view.blocked_reason(run),
-            Some(_) => None,
-        },
-        outputs: run.outputs.clone(),
-        shortage: lacks_room.then(|| view.waiting_reason(run)).flatten(),
-        started: run.started,
-        launches: run.launches,
-        unfinished: unfinished_indexes(run),
-        failed: run.failed.clone(),
-        n_running: run.active.len() as u32,
-        running: running.collect(),
-        first_failure: run.first_failure.clone(),
-        recent: run.recent.clone(),
-        end: run.end.map(|end| GuestEnd {
-            outcome: end.outcome,
-            wall: end.wall,
-            stop_reason: run.stop.as_ref().map(|it| it.reason.clone()),
-            stderr: stderr.map(|it| (**it).clone()),
-        }),
-    };
-    // The revision is a digest of the report, so that one which the home has is not sent again.
-    progress.revision = xxh3_64(&serde_json::to_vec(&progress).expect("a report is JSON"));
-    Some(progress)
-}
-
-/// The indexes of a run that wait or are running.
-fn unfinished_indexes(run: &Run) -> IndexSet {
-    let mut unfinished = run.pending.clone();
-    for retry in &run.retrying {
-        unfinished.insert(retry.index);
-    }
-    for attempt in &run.active {
-        unfinished.insert(attempt.index);
-    }
-    unfinished
+/// The id `peer.HOME.JOB.DIGEST` under which a job of `home` is stored here.
+fn guest_job_id(job: &spec::JobSpec, home: &str, author: Option<&str>) -> Result<JobId, Error> {
+    let digest = xxh3_64(json!([job, author]).to_string().as_bytes());
+    let stem = format!("{:.100}", job.id.as_str());
+    let id = format!(
+        "{JOB_PREFIX}{home}.{}.{digest:0DIGEST_DIGITS$x}",
+        stem.trim_end_matches(['.', '-'])
+    );
+    JobId::new(&id).map_err(|error| Error::invalid("/id", error))
 }

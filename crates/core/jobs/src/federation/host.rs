@@ -1,12 +1,8 @@
-//! The receiving side of federation: a cluster's response to a request of a *home* cluster.
+//! The receiving side of federation: a cluster's response to a request of a *home* cluster, which
+//! places runs here as *guests*.
 //!
-//! A request has a numbered *order* for each run that the home has placed here (a *guest*), and
-//! *probes* for room. The *inbox* stores the highest number seen and the numbers that are open. Any
-//! other number up to the highest is refused, so a late or repeated request starts nothing twice.
-//!
-//! Job definitions arrive as *templates*, which orders and probes name by position. Numbers are
-//! valid for one *pair* of the two clusters' *epochs*; a restore from a backup changes a cluster's
-//! epoch.
+//! An *inbox* records which placements of that home have arrived. It is valid for one pair of the
+//! two clusters' epochs, and a restore from a backup changes a cluster's epoch.
 
 use std::collections::BTreeMap;
 
@@ -14,17 +10,13 @@ use regency_state::{DocumentWrite, FEATURE_LEVEL_CLUSTERS};
 use regency_workload::Error;
 use regency_workload::pattern::PatternBudget;
 
-use super::guest::{self, GuestJob};
-use super::message::{
-    Action, BYTES_MAX, Order, PROBED_RUNS_MAX, PROBES_MAX, PeerRequest, PeerResponse, ProbeAnswer,
-    Report, Start, Template, json_bytes,
-};
+use super::guest::GuestJob;
+use super::message::{JobTemplate, PROBES_MAX, PeerRequest, PeerResponse};
 use super::record::{ClusterPair, Inbox, PlacementId};
-use super::trial::RoomTrial;
+use super::session::RequestSession;
 use crate::Catalog;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::request::{Context, RequestPlanner};
-use crate::run::{Outcome, Run, short_message};
 use crate::view::{Reader, View};
 
 /// The inboxes that are kept of one home. Each restore of either cluster adds one.
@@ -47,33 +39,6 @@ pub struct Host<'a> {
     pub reader: Reader<'a>,
 }
 
-/// The reason why a run is not accepted. The home stores and displays its text.
-#[derive(Debug, thiserror::Error)]
-enum GuestRefusal {
-    #[error("it was restored, and waits for its agents")]
-    AgentsAwaited,
-    #[error("it takes {0} runs of this cluster at a time (--peer-runs-max)")]
-    TooManyGuests(usize),
-    #[error("the request lacks its definition")]
-    TemplateMissing,
-    #[error("{}", describe(.0))]
-    Rejected(Error),
-}
-
-/// One request while it is answered.
-struct Session<'a> {
-    view: View<'a>,
-    /// The checked job for each template of the request.
-    jobs: &'a [Result<GuestJob, Error>],
-    planner: RequestPlanner<'a>,
-    inbox: Inbox,
-    guests_max: usize,
-    /// The unfinished guests that this home has placed before a restore.
-    n_abandoned: usize,
-    /// The job of each run that it has accepted.
-    accepted: Vec<&'a GuestJob>,
-}
-
 impl Host<'_> {
     /// The response to a request, which may be sent only once the writes are committed.
     ///
@@ -86,7 +51,7 @@ impl Host<'_> {
     ) -> Result<(PeerResponse, Vec<DocumentWrite>), Error> {
         let mut catalog = catalog.clone();
         // Probes need the agents indexed, even in a cluster without jobs.
-        catalog.follow(self.cx.state);
+        catalog.advance_even_without_jobs(self.cx.state);
         self.check(&catalog, request)?;
         let view = View::new(&catalog, self.reader);
         let mut patterns = PatternBudget::default();
@@ -114,7 +79,7 @@ impl Host<'_> {
             pair,
             ..Inbox::default()
         });
-        let mut session = Session {
+        let mut session = RequestSession {
             view: View::new(&catalog, self.reader),
             jobs: &jobs,
             planner: RequestPlanner::new(&catalog, self.cx, None),
@@ -134,9 +99,9 @@ impl Host<'_> {
         };
         let response = PeerResponse {
             epoch: catalog.epoch(),
-            highest: session.inbox.highest,
+            highest_seen_number: session.inbox.highest_seen_number,
             reports,
-            room: session.answer_probes(request),
+            probe_answers: session.answer_probes(request),
         };
         if session.inbox != stored || is_successor {
             inboxes.push(session.inbox);
@@ -144,7 +109,7 @@ impl Host<'_> {
             session
                 .planner
                 .draft
-                .put(Key::Inbox(self.home.to_owned()), &inboxes, None);
+                .put(DocumentKey::Inbox(self.home.to_owned()), &inboxes, None);
         }
         Ok((response, session.planner.into_writes()))
     }
@@ -168,204 +133,23 @@ impl Host<'_> {
                 format!("has more than {PROBES_MAX} probes or {TEMPLATES_MAX} templates"),
             ));
         }
-        let key = Key::Inbox(self.home.to_owned());
-        match catalog.is_unreadable(&key) {
-            true => Err(Error::Conflict(format!(
+        let key = DocumentKey::Inbox(self.home.to_owned());
+        if catalog.is_unreadable(&key) {
+            Err(Error::Conflict(format!(
                 "its document {key} cannot be read"
-            ))),
-            false => Ok(()),
-        }
-    }
-
-    fn with_local_principals(&self, template: &Template) -> Template {
-        Template {
-            job: template.job.clone(),
-            author: (self.principal_of)(template.author.as_deref()),
-            submitter: (self.principal_of)(template.submitter.as_deref()),
-        }
-    }
-}
-
-impl<'a> Session<'a> {
-    /// Executes the orders in ascending number until the log entry is full. The home repeats the
-    /// rest.
-    fn execute_orders(&mut self, request: &PeerRequest) -> BTreeMap<u64, Report> {
-        // A number that the home has issued and no longer sends an order for has ended there.
-        let ended = self
-            .inbox
-            .open
-            .range(..=request.issued)
-            .filter(|it| !request.orders.contains_key(it));
-        for number in ended.copied().collect::<Vec<_>>() {
-            if !self.planner.draft.is_full() {
-                self.close(number, Outcome::Stopped, "its home has given it up");
-            }
-        }
-        let mut reports = BTreeMap::new();
-        let mut bytes = 0;
-        for (number, order) in &request.orders {
-            if self.planner.draft.is_full() {
-                break;
-            }
-            // The order is executed even if the response has no room for its report.
-            if let Some(report) = self.execute_order(*number, order)
-                && bytes < BYTES_MAX
-            {
-                bytes += json_bytes(&report);
-                reports.insert(*number, report);
-            }
-        }
-        reports
-    }
-
-    /// Executes one order, and returns the report on it if the home needs one.
-    fn execute_order(&mut self, number: u64, order: &Order) -> Option<Report> {
-        let guest = self.guest(number);
-        // An existing guest is followed even if an operator has removed the inbox. Only one that
-        // its home has recalled, which is marked as skipped, does not count.
-        if let Some(run) = guest
-            && !is_recalled(run)
-        {
-            return self.update_guest(number, order, run);
-        }
-        // There is no guest, so it is lost if either side knows that there was one: the inbox has the number open, or
-        // the home has the `revision` of a report on a number that the inbox has never seen.
-        let was_reported_before = number > self.inbox.highest && order.revision.is_some();
-        if self.inbox.open.contains(&number) || was_reported_before {
-            return Some(Report::Lost);
-        }
-        // The texts are displayed at the home, so "there" is this cluster.
-        let refusal = match &order.action {
-            _ if number <= self.inbox.highest => Some("it did not start there".to_owned()),
-            Action::Report => return None,
-            Action::Recall | Action::Stop => Some("it did not arrive there".to_owned()),
-            Action::Start(start) => self
-                .accept(number, start)
-                .err()
-                .map(|refusal| refusal.to_string()),
-        };
-        self.inbox.highest = self.inbox.highest.max(number);
-        refusal.map(Report::Refused)
-    }
-
-    fn accept(&mut self, number: u64, start: &Start) -> Result<(), GuestRefusal> {
-        let job = self.job(start.template)?;
-        let n_promised = 0;
-        self.check_count(n_promised)?;
-        let id = self.id(number);
-        job.start(&mut self.planner, id, start)
-            .map_err(GuestRefusal::Rejected)?;
-        self.inbox.open.insert(number);
-        self.accepted.push(job);
-        Ok(())
-    }
-
-    /// Applies an order to an existing guest. Its progress is reported only if the home lacks it.
-    fn update_guest(&mut self, number: u64, order: &Order, run: &Run) -> Option<Report> {
-        self.inbox.highest = self.inbox.highest.max(number);
-        match order.action {
-            Action::Recall if run.launches == 0 && run.stop.is_none() && run.end.is_none() => {
-                self.close(number, Outcome::Skipped, "its home has taken it back");
-                return Some(Report::Refused(
-                    "it did not start there within a minute".to_owned(),
-                ));
-            }
-            Action::Stop => self.stop(run, Outcome::Stopped, "its home requested it"),
-            _ => {}
-        }
-        self.inbox.open.insert(number);
-        guest::progress(&self.view, run)
-            .filter(|it| Some(it.revision) != order.revision)
-            .map(Report::Progress)
-    }
-
-    /// Closes a placement and stops its guest. From this entry on, the number launches nothing.
-    fn close(&mut self, number: u64, outcome: Outcome, reason: &str) {
-        self.inbox.open.remove(&number);
-        if let Some(run) = self.guest(number) {
-            self.stop(run, outcome, reason);
-        }
-    }
-
-    fn stop(&mut self, stored: &Run, outcome: Outcome, reason: &str) {
-        if stored.end.is_none() && stored.stop.is_none() {
-            let mut run = stored.clone();
-            run.request_stop(outcome, reason);
-            self.planner.draft.put_run(run);
-        }
-    }
-
-    /// Counts for each probe the runs that would fit, after all runs that wait here or were just
-    /// accepted.
-    fn answer_probes(&self, request: &PeerRequest) -> Vec<ProbeAnswer> {
-        if request.probes.is_empty() {
-            return Vec::new();
-        }
-        let mut trial = RoomTrial::new(&self.view, &|_| true);
-        for job in &self.accepted {
-            trial.take(&job.definition);
-        }
-        let mut n_promised = 0;
-        let answers = request.probes.iter().map(|probe| {
-            let mut answer = ProbeAnswer::default();
-            while answer.obstacle.is_none()
-                && answer.count < probe.count
-                && n_promised < PROBED_RUNS_MAX
-            {
-                match self.check_count(n_promised).and(self.job(probe.template)) {
-                    Ok(job) if trial.take(&job.definition) => {
-                        answer.count += 1;
-                        n_promised += 1;
-                    }
-                    Ok(job) => answer.obstacle = Some(trial.obstacle(&job.definition)),
-                    Err(refusal) => {
-                        answer.obstacle = Some(refusal.to_string());
-                        answer.is_refusal = self.job(probe.template).is_err();
-                    }
-                }
-            }
-            answer
-        });
-        answers.collect()
-    }
-
-    /// Checks that one more guest is allowed, beside the `n_promised` that this response has found
-    /// room for.
-    fn check_count(&self, n_promised: usize) -> Result<(), GuestRefusal> {
-        if self.view.catalog.awaits_agents {
-            Err(GuestRefusal::AgentsAwaited)
-        } else if self.inbox.open.len() + self.n_abandoned + n_promised >= self.guests_max {
-            Err(GuestRefusal::TooManyGuests(self.guests_max))
+            )))
         } else {
             Ok(())
         }
     }
 
-    fn job(&self, template: usize) -> Result<&'a GuestJob, GuestRefusal> {
-        let job = self
-            .jobs
-            .get(template)
-            .ok_or(GuestRefusal::TemplateMissing)?;
-        job.as_ref()
-            .map_err(|error| GuestRefusal::Rejected(error.clone()))
-    }
-
-    fn id(&self, number: u64) -> PlacementId {
-        PlacementId {
-            pair: self.inbox.pair.clone(),
-            number,
+    fn with_local_principals(&self, template: &JobTemplate) -> JobTemplate {
+        JobTemplate {
+            job: template.job.clone(),
+            author: (self.principal_of)(template.author.as_deref()),
+            submitter: (self.principal_of)(template.submitter.as_deref()),
         }
     }
-
-    fn guest(&self, number: u64) -> Option<&'a Run> {
-        let catalog = self.view.catalog;
-        Some(catalog.runs.get(catalog.guests.get(&self.id(number))?)?)
-    }
-}
-
-fn is_recalled(guest: &Run) -> bool {
-    let stop = guest.stop.as_ref();
-    stop.is_some_and(|stop| stop.outcome == Outcome::Skipped)
 }
 
 fn n_unfinished(catalog: &Catalog, inbox: &Inbox) -> usize {
@@ -376,20 +160,4 @@ fn n_unfinished(catalog: &Catalog, inbox: &Inbox) -> usize {
     ids.filter_map(|id| catalog.runs.get(catalog.guests.get(&id)?))
         .filter(|run| run.end.is_none())
         .count()
-}
-
-fn describe(error: &Error) -> String {
-    match error {
-        Error::Invalid(fields) => {
-            let messages: Vec<_> = fields
-                .iter()
-                .map(|it| format!("{} {}", it.path, it.message))
-                .collect();
-            short_message(&format!(
-                "it refuses the definition: {}",
-                messages.join("; ")
-            ))
-        }
-        other => short_message(&other.to_string()),
-    }
 }

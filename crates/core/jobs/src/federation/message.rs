@@ -34,26 +34,27 @@ pub struct PeerRequest {
     /// epoch.
     pub(super) pair: ClusterPair,
     /// The highest placement number issued. A number up to it without an order has ended at home.
-    pub(super) issued: u64,
+    #[serde(rename = "issued")]
+    pub(super) last_issued_number: u64,
     /// All open placements, by number.
-    pub(super) orders: BTreeMap<u64, Order>,
+    pub(super) orders: BTreeMap<u64, PlacementOrder>,
     pub(super) probes: Vec<Probe>,
-    pub(super) templates: Vec<Template>,
+    pub(super) templates: Vec<JobTemplate>,
 }
 
 /// What the home wants done with one placed run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Order {
-    pub(super) action: Action,
+pub(super) struct PlacementOrder {
+    pub(super) action: OrderAction,
     /// The revision of the last report that the home has committed.
     pub(super) revision: Option<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Action {
-    Start(Start),
+pub(super) enum OrderAction {
+    Start(StartOrder),
     Report,
     /// Give the run back, unless an attempt has started.
     Recall,
@@ -63,7 +64,7 @@ pub(super) enum Action {
 /// What distinguishes a run from the others of its template.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Start {
+pub(super) struct StartOrder {
     pub(super) template: usize,
     pub(super) priority: u8,
     pub(super) env: Labels,
@@ -75,7 +76,7 @@ pub(super) struct Start {
 /// A job without its schedules and dependencies, with the principals that it has at home.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Template {
+pub(super) struct JobTemplate {
     pub(super) job: Value,
     pub(super) author: Option<String>,
     pub(super) submitter: Option<String>,
@@ -96,16 +97,18 @@ pub struct PeerResponse {
     /// ignored.
     pub(super) epoch: u64,
     /// The highest number that it has seen of this home.
-    pub(super) highest: u64,
+    #[serde(rename = "highest")]
+    pub(super) highest_seen_number: u64,
     /// The reports that the home does not have yet, by placement number.
-    pub(super) reports: BTreeMap<u64, Report>,
+    pub(super) reports: BTreeMap<u64, PlacementReport>,
     /// One for each probe.
-    pub(super) room: Vec<ProbeAnswer>,
+    #[serde(rename = "room")]
+    pub(super) probe_answers: Vec<ProbeAnswer>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Report {
+pub(super) enum PlacementReport {
     /// No attempt has started, and none will, for this reason.
     Refused(String),
     /// It was accepted, but its record is gone.
@@ -131,7 +134,8 @@ pub(super) struct GuestProgress {
     /// The first few of the `n_running` attempts.
     pub(super) running: Vec<GuestAttempt>,
     pub(super) first_failure: Option<EndedAttempt>,
-    pub(super) recent: Vec<EndedAttempt>,
+    #[serde(rename = "recent")]
+    pub(super) recent_attempts: Vec<EndedAttempt>,
     /// The outputs of the indexes that have succeeded so far.
     pub(super) outputs: Labels,
     pub(super) end: Option<GuestEnd>,

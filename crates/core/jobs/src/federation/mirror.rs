@@ -1,27 +1,20 @@
-//! The mirroring of a peer cluster's reports into the runs that were placed there. Reports come
-//! from outside this cluster, so they are checked before they are stored.
+//! The mirroring of a peer cluster's reports into the runs that were placed there.
 //!
-//! A *placement* is the numbered record that this cluster, the run's *home*, has handed it to the
-//! peer, where it is a *guest*. The placement keeps the *revision*, a digest, of the last report. A
-//! report that cannot be true marks it as *lost*.
-//!
-//! A run's tasks are numbered by *indexes*. The *draft* collects the writes of one log entry.
+//! A *placement* is the numbered record that this cluster has handed a run to the peer. It keeps
+//! the *revision*, a digest, of the last report. A report that cannot be true marks the placement
+//! as lost.
 
-use regency_types::{ClusterTime, WallTime};
+use regency_types::ClusterTime;
 use regency_workload::store::StoreSize;
 
-use super::message::{GuestEnd, GuestProgress, PeerRequest, PeerResponse, Report};
-use super::record::{ATTEMPTS_MAX, Placement};
-use crate::document::Key;
+use super::message::{GuestEnd, GuestProgress, PeerRequest, PeerResponse, PlacementReport};
+use super::plausibility::is_plausible;
+use super::record::Placement;
+use crate::document::DocumentKey;
 use crate::draft::{Admission, Draft};
 use crate::engine::STDERR_BYTES;
-use crate::run::{EndedAttempt, IndexSet, Outcome, Run, RunEnd, Stop, short_message};
+use crate::run::{EndedAttempt, Outcome, Run, RunEnd, StopRequest, short_message};
 use crate::{Limits, outputs};
-
-/// The maximum length of a reported id of a run, an agent or a framework.
-const ID_BYTES_MAX: usize = 80;
-/// The latest accepted time, in the year 2286. Much later times cannot be printed as dates.
-const WALL_TIME_MAX: WallTime = WallTime(10_000_000_000_000);
 
 /// Applies the reports of a response. The peer repeats those that do not fit into the draft.
 pub(super) fn apply_reports(
@@ -47,84 +40,27 @@ pub(super) fn apply_reports(
         let mut run = stored.clone();
         let next_placement = match report {
             // The peer has not taken the run, so the placement is removed.
-            Report::Refused(reason) if run.started.is_none() => {
-                let route = run.route.get_or_insert_default();
-                route.refusals.insert(request.peer.clone(), now);
-                route.last_refusal = Some(short_message(reason));
+            PlacementReport::Refused(reason) if run.started.is_none() => {
+                let peer_route = run.peer_route.get_or_insert_default();
+                peer_route.refusals.insert(request.peer.clone(), now);
+                peer_route.last_refusal = Some(short_message(reason));
                 None
             }
-            Report::Progress(progress) if is_plausible(&run, progress) => {
+            PlacementReport::Progress(progress) if is_plausible(&run, progress) => {
                 keep_stderr(draft, &run, progress, limits);
                 Some(copy_progress(&mut run, placement, progress.clone(), now))
             }
-            Report::Refused(_) | Report::Progress(_) | Report::Lost => Some(Placement {
-                is_lost: true,
-                ..placement.clone()
-            }),
+            PlacementReport::Refused(_) | PlacementReport::Progress(_) | PlacementReport::Lost => {
+                Some(Placement {
+                    is_lost: true,
+                    ..placement.clone()
+                })
+            }
         };
-        run.route.get_or_insert_default().placement = next_placement;
+        run.peer_route.get_or_insert_default().placement = next_placement;
         if run != *stored {
             draft.put_run(run);
         }
-    }
-}
-
-/// Whether a report is consistent with its run, and its ids and times are within bounds.
-fn is_plausible(run: &Run, progress: &GuestProgress) -> bool {
-    has_consistent_counts(run, progress)
-        && has_valid_times(progress)
-        && has_valid_ids(progress)
-        && has_possible_end(progress)
-}
-
-fn has_consistent_counts(run: &Run, progress: &GuestProgress) -> bool {
-    let is_in_array = |indexes: &IndexSet| indexes.last().is_none_or(|last| last < run.count);
-    if !is_in_array(&progress.unfinished) || !is_in_array(&progress.failed) {
-        return false;
-    }
-    let n_unfinished = progress.unfinished.len();
-    let n_listed_max = ATTEMPTS_MAX.min(progress.n_running as usize);
-    n_unfinished + progress.failed.len() <= run.n_selected()
-        && progress.n_running <= n_unfinished
-        && progress.running.len() <= n_listed_max
-        && u32::try_from(progress.launches).is_ok()
-}
-
-fn has_valid_times(progress: &GuestProgress) -> bool {
-    let ended = progress.first_failure.iter().chain(&progress.recent);
-    let times = ended
-        .flat_map(|it| [it.started, Some(it.finished)])
-        .chain(progress.running.iter().map(|it| it.started))
-        .chain([progress.started, progress.end.as_ref().map(|it| it.wall)]);
-    times.flatten().all(|time| time <= WALL_TIME_MAX)
-}
-
-fn has_valid_ids(progress: &GuestProgress) -> bool {
-    let ended = progress.first_failure.iter().chain(&progress.recent);
-    let agents = ended
-        .map(|it| &it.agent)
-        .chain(progress.running.iter().map(|it| &it.agent));
-    let mut ids = agents
-        .flatten()
-        .map(String::as_str)
-        .chain([progress.guest.key.id.as_str(), &progress.guest.framework]);
-    let is_id = |text: &str| {
-        text.len() <= ID_BYTES_MAX
-            && text
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
-    };
-    ids.all(is_id)
-}
-
-fn has_possible_end(progress: &GuestProgress) -> bool {
-    let Some(end) = &progress.end else {
-        return true;
-    };
-    match end.outcome {
-        Outcome::Succeeded => progress.unfinished.is_empty() && progress.failed.is_empty(),
-        Outcome::Failed | Outcome::TimedOut | Outcome::Stopped => true,
-        Outcome::Skipped | Outcome::Lost | Outcome::Preempted => false,
     }
 }
 
@@ -142,9 +78,9 @@ fn copy_progress(
     run.started = run.started.or(progress.started);
     run.launches = run.launches.max(progress.launches);
     run.first_failure = progress.first_failure.map(shortened);
-    run.recent.clear();
-    for attempt in progress.recent {
-        run.keep_attempt(shortened(attempt));
+    run.recent_attempts.clear();
+    for attempt in progress.recent_attempts {
+        run.add_to_history(shortened(attempt));
     }
     // The outputs are turned back into the lines of a task's file, to pass the same checks.
     let lines: String = progress
@@ -183,15 +119,19 @@ fn copy_progress(
 }
 
 fn finish(run: &mut Run, peer: &str, end: GuestEnd, now: ClusterTime) {
-    let stop = |outcome, reason: String| Stop {
-        outcome,
-        reason: short_message(&format!("in {peer}: {reason}")),
-    };
-    // The home's reason counts only if its stop is what ended the run.
-    let own_stop = run.stop.take().filter(|_| end.outcome == Outcome::Stopped);
-    run.stop = own_stop.or_else(|| Some(stop(end.outcome, end.stop_reason?)));
+    // This cluster's reason counts only if its request to stop is what ended the run.
+    let is_stopped_from_here = run.stop_request.is_some() && end.outcome == Outcome::Stopped;
+    if !is_stopped_from_here {
+        run.stop_request = end.stop_reason.map(|reason| StopRequest {
+            outcome: end.outcome,
+            reason: short_message(&format!("in {peer}: {reason}")),
+        });
+    }
     run.end = Some(RunEnd {
-        outcome: run.stop.as_ref().map_or(end.outcome, |it| it.outcome),
+        outcome: run
+            .stop_request
+            .as_ref()
+            .map_or(end.outcome, |it| it.outcome),
         at: now,
         wall: end.wall,
     });
@@ -204,11 +144,11 @@ fn keep_stderr(draft: &mut Draft<'_>, run: &Run, progress: &GuestProgress, limit
         && stderr.text.len() <= STDERR_BYTES
         && draft.has_room(
             limits,
-            Admission::Stderr,
+            Admission::Dispensable,
             submitter,
             StoreSize::from_document(Some(stderr.text.len())),
         )
     {
-        draft.put(Key::Stderr(run.key.clone()), stderr, submitter);
+        draft.put(DocumentKey::Stderr(run.key.clone()), stderr, submitter);
     }
 }

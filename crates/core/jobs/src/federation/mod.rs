@@ -7,25 +7,37 @@
 //! |---|---|---|
 //! | `message` | both | the one request and its response |
 //! | `record` | both | what is stored |
+//! | `queries` | both | the lookup of placed runs and of guests |
 //! | `trial` | both | the trial of whether runs fit now |
 //! | `names` | home | the check of a job's `clusters` |
+//! | `candidates` | home | the runs that could move to a peer |
 //! | `orders` | home | the request for a peer |
-//! | `dispatch` | home | the choice of a cluster, and the writes that follow a response |
+//! | `dispatch` | home | the choice of a cluster |
+//! | `placement` | home | the writes that follow a response |
+//! | `plausibility` | home | the checks of a report |
 //! | `mirror` | home | the copy of a guest's progress |
 //! | `status` | home | the state and the reasons that users see |
 //! | `give_up` | home | the operator's way out of an unknown placement |
 //! | `host` | peer | the response to a request |
 //! | `guest` | peer | the jobs and runs of guests |
+//! | `session` | peer | the execution of orders and probes |
+//! | `guest_report` | peer | the report on a guest's progress |
 
+mod candidates;
 mod dispatch;
 mod give_up;
 mod guest;
+mod guest_report;
 mod host;
 mod message;
 mod mirror;
 mod names;
 mod orders;
+mod placement;
+mod plausibility;
+mod queries;
 pub(crate) mod record;
+mod session;
 mod status;
 mod trial;
 

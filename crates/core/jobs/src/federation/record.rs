@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_types::{ClusterTime, DurationMs, WallTime};
+use regency_types::{ClusterTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::run::Run;
 use crate::spec::is_default;
-use crate::{Catalog, Definition, RunKey};
+use crate::{Definition, RunKey};
 
 /// The running attempts that a placement lists.
 pub(super) const ATTEMPTS_MAX: usize = 10;
@@ -18,8 +18,6 @@ pub(super) const ATTEMPTS_MAX: usize = 10;
 const ROUTE_BYTES: usize = 1_800;
 const REFUSAL_BYTES: usize = 64;
 const ATTEMPT_BYTES: usize = 200;
-/// For how long the end of a guest is kept after its home or this cluster was restored.
-const ABANDONED_RETENTION: DurationMs = DurationMs::from_secs(7 * 24 * 3600);
 
 /// The scope in which placement numbers are unique. A restore of either cluster changes its epoch,
 /// and so begins a new scope.
@@ -100,18 +98,21 @@ pub(crate) struct Outbox {
     /// The scope of placement numbers, as of the peer's last response.
     pub(crate) pair: ClusterPair,
     /// The highest number that a placement has got.
-    pub(crate) issued: u64,
+    #[serde(rename = "issued")]
+    pub(crate) last_issued_number: u64,
     /// The error of the requests to the peer, once they have failed for some time.
-    pub(crate) silence: Option<String>,
+    #[serde(rename = "silence")]
+    pub(crate) request_error: Option<String>,
     /// The reasons why waiting runs do not fit there, by their *class*: a digest that is equal for
     /// runs with equal requirements.
     pub(crate) obstacles: BTreeMap<u64, String>,
     /// The classes in `obstacles` that the peer refuses even if it has room.
     #[serde(default)]
     pub(crate) refused: BTreeSet<u64>,
-    /// The last change of `silence`, `obstacles` or `refused`. It limits the rate of their writes,
+    /// The last change of `request_error`, `obstacles` or `refused`. It limits the rate of their writes,
     /// since their texts may differ in each response.
-    pub(crate) reasons_at: ClusterTime,
+    #[serde(rename = "reasons_at")]
+    pub(crate) reasons_changed_at: ClusterTime,
 }
 
 /// What a peer keeps of one `ClusterPair`. It stores a list of inboxes for each home, the newest last.
@@ -119,7 +120,8 @@ pub(crate) struct Outbox {
 pub(crate) struct Inbox {
     pub(crate) pair: ClusterPair,
     /// A placement number up to this one is refused for ever, unless it is in `open`.
-    pub(crate) highest: u64,
+    #[serde(rename = "highest")]
+    pub(crate) highest_seen_number: u64,
     /// The numbers that were accepted, and whose end the home has not committed.
     pub(crate) open: BTreeSet<u64>,
 }
@@ -165,102 +167,37 @@ impl Definition {
 }
 
 impl Run {
-    pub(crate) fn placement(&self) -> Option<&Placement> {
-        self.route.as_ref()?.placement.as_ref()
+    pub(crate) fn peer_placement(&self) -> Option<&Placement> {
+        self.peer_route.as_ref()?.placement.as_ref()
     }
 
     /// Whether it has attempts here, or may have some in a peer.
     pub(crate) fn may_have_tasks(&self) -> bool {
-        !self.active.is_empty() || self.placement().is_some()
+        !self.active.is_empty() || self.peer_placement().is_some()
     }
 
     /// Whether it launches nothing here, because a peer has it or comes first.
-    pub(crate) fn is_for_peer(&self) -> bool {
-        let Some(route) = &self.route else {
+    pub(crate) fn is_left_to_peers(&self) -> bool {
+        let Some(peer_route) = &self.peer_route else {
             return false;
         };
-        let peer_comes_first = !route.may_start_at_home && self.started.is_none();
-        route.placement.is_some() || peer_comes_first
+        let peer_comes_first = !peer_route.may_start_at_home && self.started.is_none();
+        peer_route.placement.is_some() || peer_comes_first
     }
 
     /// Makes `principal` the submitter of a run that may start again in a peer, so that the peer
     /// checks the rights of that principal and not those of the first submitter.
-    pub(crate) fn restart_as(&mut self, principal: Option<&str>) {
-        if self.route.is_some() && self.placement().is_none() && self.started.is_none() {
-            // The store keeps `reserved` bytes for this run, which must cover the new name too.
-            self.reserved += principal.map_or(0, str::len);
+    pub(crate) fn resubmit_to_peers_as(&mut self, principal: Option<&str>) {
+        if self.peer_route.is_some() && self.peer_placement().is_none() && self.started.is_none() {
+            // The store keeps `reserved_bytes` for this run, which must cover the new name too.
+            self.reserved_bytes += principal.map_or(0, str::len);
             self.submitter = principal.map(str::to_owned);
         }
     }
 
     /// Drops the history of attempts when the run changes clusters: the ids of their tasks are those of one cluster.
     pub(crate) fn forget_attempts(&mut self) {
-        self.recent.clear();
+        self.recent_attempts.clear();
         self.first_failure = None;
-    }
-}
-
-impl Catalog {
-    /// Whether an ended guest is kept for its home.
-    pub(crate) fn is_awaited_by_home(&self, run: &Run, now: ClusterTime) -> bool {
-        let Some(id) = &run.guest_of else {
-            return false;
-        };
-        let Some(inboxes) = self.inboxes.get(&id.pair.home) else {
-            return false;
-        };
-        let is_open = |inbox: &Inbox| inbox.pair == id.pair && inbox.open.contains(&id.number);
-        let is_recent = run
-            .end
-            .is_none_or(|end| now.since(end.at) < ABANDONED_RETENTION);
-        // The last inbox is the current one. Those from before a restore keep a guest only for a
-        // limited time.
-        inboxes.last().is_some_and(is_open) || (is_recent && inboxes.iter().any(is_open))
-    }
-
-    /// The home of a guest that no longer follows it, because one of the two clusters was restored.
-    pub(crate) fn former_home<'a>(&self, run: &'a Run) -> Option<&'a str> {
-        let pair = &run.guest_of.as_ref()?.pair;
-        let newest = self.inboxes.get(&pair.home)?.last()?;
-        (pair.peer_epoch != self.epoch() || newest.pair != *pair).then_some(&pair.home)
-    }
-
-    /// The unfinished runs that may go to a peer, or have.
-    pub(super) fn routed_runs(&self) -> impl Iterator<Item = &Run> {
-        self.routed
-            .iter()
-            .filter_map(|key| Some(&**self.runs.get(key)?))
-    }
-
-    /// The unfinished runs that are placed in one peer.
-    pub(super) fn placed_runs<'a>(
-        &'a self,
-        peer: &'a str,
-    ) -> impl Iterator<Item = (&'a Run, &'a Placement)> {
-        self.routed_runs()
-            .filter_map(move |run| Some((run, run.placement().filter(|it| it.cluster == peer)?)))
-    }
-
-    /// The peers that unfinished runs name.
-    #[must_use]
-    pub fn wanted_peers(&self) -> BTreeSet<&str> {
-        let definitions = self.routed_runs().filter_map(|run| self.definition_of(run));
-        definitions
-            .flat_map(|it| it.job.run.clusters.iter().filter(|name| !it.is_home(name)))
-            .map(String::as_str)
-            .collect()
-    }
-
-    /// The number of unfinished runs that are placed in a peer.
-    #[must_use]
-    pub fn n_placed(&self, peer: &str) -> usize {
-        self.placed_runs(peer).count()
-    }
-
-    /// Each home with the number of its guests whose end it has not committed.
-    pub fn guest_counts(&self) -> impl Iterator<Item = (&str, usize)> {
-        self.inboxes
-            .iter()
-            .filter_map(|(home, inboxes)| Some((home.as_str(), inboxes.last()?.open.len())))
     }
 }

@@ -1,13 +1,11 @@
 //! The status of a run that is placed in a peer cluster or waits for one, as its home reports it.
 //!
-//! The *home* is the cluster that a run was submitted to, and a *placement* records that it was
-//! handed to a peer. The home's *outbox* for that peer has the last reasons why runs do not fit
-//! there, by *class* of equal runs, and its *silence*: the error while it does not answer. A
-//! cluster's *epoch* changes when it is restored from a backup.
+//! The *home* is the cluster that a run was submitted to, and its *outbox* for a peer has the last
+//! news of that peer. A cluster's *epoch* changes when it is restored from a backup.
 
 use regency_api::jobs as api;
 
-use super::orders::{class, was_just_refused};
+use super::candidates::{class_of, was_just_refused};
 use super::record::Placement;
 use crate::run::Run;
 use crate::view::View;
@@ -16,30 +14,33 @@ use crate::{Catalog, Definition, RunKey};
 impl Catalog {
     /// The reason why the state of an unfinished placement is unknown, if it is.
     pub(crate) fn unknown_state_reason(&self, run: &Run) -> Option<String> {
-        let placement = run.placement().filter(|_| run.end.is_none())?;
-        // The identities of home and peer at the time of the placement. The outbox has the current ones.
-        let pair = &placement.id.pair;
-        let cause = match self.outboxes.get(&placement.cluster) {
-            _ if pair.home_epoch != self.epoch() => "this cluster was restored since",
-            None => "the record of that peer cannot be read",
-            Some(outbox) if outbox.pair.peer_epoch != pair.peer_epoch => {
-                "that cluster was restored or replaced since"
-            }
-            Some(outbox) if outbox.pair != *pair => "this cluster was renamed since",
-            Some(_) if placement.is_lost => {
-                "that cluster has lost its record, or reports what cannot be true"
-            }
-            // If the peer answers, the state is known.
-            Some(outbox) => outbox.silence.as_ref()?,
+        if run.end.is_some() {
+            return None;
+        }
+        let placement = run.peer_placement()?;
+        let pair_at_placement = &placement.id.pair;
+        if pair_at_placement.home_epoch != self.epoch() {
+            return Some("this cluster was restored since".to_owned());
+        }
+        let Some(outbox) = self.outboxes.get(&placement.cluster) else {
+            return Some("the record of that peer cannot be read".to_owned());
         };
-        Some(cause.to_owned())
+        if outbox.pair.peer_epoch != pair_at_placement.peer_epoch {
+            Some("that cluster was restored or replaced since".to_owned())
+        } else if outbox.pair != *pair_at_placement {
+            Some("this cluster was renamed since".to_owned())
+        } else if placement.is_lost {
+            Some("that cluster has lost its record, or reports what cannot be true".to_owned())
+        } else {
+            outbox.request_error.clone()
+        }
     }
 }
 
 impl View<'_> {
     /// Whether a job's runs may go to a peer: its author must still have the rights at home that storing the job
     /// needed.
-    pub(crate) fn may_leave(&self, definition: &Definition) -> bool {
+    pub(crate) fn may_send_to_peer(&self, definition: &Definition) -> bool {
         self.reader
             .rights
             .is_allowed_to(definition.author.as_deref(), &definition.run_as())
@@ -70,11 +71,14 @@ impl View<'_> {
         run: &Run,
         definition: &Definition,
     ) -> Option<String> {
-        let is_refused_by = |name: &String| match definition.is_home(name) {
-            true => self.launch_obstacle(run, definition).is_some(),
-            false => self.catalog.outboxes.get(name).is_some_and(|it| {
-                it.silence.is_some() || it.refused.contains(&class(definition, run))
-            }),
+        let is_refused_by = |name: &String| {
+            if definition.is_home(name) {
+                self.launch_obstacle(run, definition).is_some()
+            } else {
+                self.catalog.outboxes.get(name).is_some_and(|it| {
+                    it.request_error.is_some() || it.refused.contains(&class_of(definition, run))
+                })
+            }
         };
         let at_home = || self.launch_obstacle(run, definition).unwrap_or_default();
         let is_refused_by_all = definition.job.run.clusters.iter().all(is_refused_by);
@@ -92,7 +96,7 @@ impl View<'_> {
             if !definition.is_home(name) {
                 let reason = self.reason_of_peer(run, definition, name);
                 format!("{name}: {}", reason.as_deref().unwrap_or("no answer yet"))
-            } else if run.is_for_peer() {
+            } else if run.is_left_to_peers() {
                 format!("{name}: waits for the answers of the clusters before it")
             } else {
                 format!("{name}: {}", at_home())
@@ -104,15 +108,15 @@ impl View<'_> {
     /// The reason why a run has not started in a peer; `None` if the peer has given none yet.
     fn reason_of_peer(&self, run: &Run, definition: &Definition, peer: &str) -> Option<String> {
         let outbox = self.catalog.outboxes.get(peer)?;
-        let route = run.route.as_ref()?;
-        if let Some(error) = &outbox.silence {
+        let peer_route = run.peer_route.as_ref()?;
+        if let Some(error) = &outbox.request_error {
             return Some(error.clone());
         }
         let is_refused = was_just_refused(run, peer, self.reader.now);
-        if is_refused && let Some(reason) = route.refusal_reason(peer) {
+        if is_refused && let Some(reason) = peer_route.refusal_reason(peer) {
             return Some(reason.to_owned());
         }
-        match outbox.obstacles.get(&class(definition, run)) {
+        match outbox.obstacles.get(&class_of(definition, run)) {
             Some(obstacle) => Some(obstacle.clone()),
             None if is_refused => Some("it has just refused this run".to_owned()),
             None => None,
@@ -122,7 +126,7 @@ impl View<'_> {
 
 impl Placement {
     /// Adds the attempts and task ids that a run has in the peer to its API response.
-    pub(crate) fn amend(&self, run: &mut api::Run) {
+    pub(crate) fn add_peer_attempts_to(&self, run: &mut api::Run) {
         run.cluster = Some(self.cluster.clone());
         // The guest is the run as the peer has it, under other ids.
         let Some(guest) = &self.guest else {

@@ -20,7 +20,7 @@ impl<'v, 'a> RoomTrial<'v, 'a> {
     pub(super) fn new(view: &'v View<'a>, comes_first: &dyn Fn(&Run) -> bool) -> Self {
         let mut room_trial = Self {
             view,
-            trial: Trial::new(view.survey()),
+            trial: Trial::new(view.cluster_model()),
         };
         for tasks in view.pending_tasks_of(comes_first) {
             room_trial.place(&tasks);
@@ -29,7 +29,7 @@ impl<'v, 'a> RoomTrial<'v, 'a> {
     }
 
     /// Takes the room of one run, if at least its first task or its gang fits.
-    pub(super) fn take(&mut self, definition: &'a Definition) -> bool {
+    pub(super) fn try_take_room(&mut self, definition: &'a Definition) -> bool {
         let mut tasks = self.first_tasks(definition);
         let fits = self.place(&tasks);
         // The other tasks that the run may have at a time take room too, but need not fit.
@@ -42,7 +42,8 @@ impl<'v, 'a> RoomTrial<'v, 'a> {
 
     /// The reason why a run does not fit. It names no other work.
     pub(super) fn obstacle(&mut self, definition: &'a Definition) -> String {
-        let cause = self.trial.probe(&self.first_tasks(definition), &|_| false);
+        let tasks = self.first_tasks(definition);
+        let cause = self.trial.probe(&tasks, &|_rival| false);
         cause.unwrap_or_else(|| "the agents with room are not attached".to_owned())
     }
 

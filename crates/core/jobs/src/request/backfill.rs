@@ -14,7 +14,7 @@ use super::{RequestPlanner, Subject};
 use crate::JobId;
 use crate::cron::{RangeEnd, Timetable};
 use crate::draft::reserved_size;
-use crate::run::{Due, short_message};
+use crate::run::{ScheduledTime, short_message};
 use crate::spec::{ConcurrencyPolicy, JobSpec, Schedule};
 
 /// Most runs of one backfill; each takes one write.
@@ -30,11 +30,9 @@ impl RequestPlanner<'_> {
             env: request.env.clone(),
             ..Submission::default()
         };
-        // The trigger creates the runs of the workflow, which is the only one of this request.
         let workflow_number = 0;
-        let mut trigger = self.trigger(jobs, &submission, workflow_number)?;
-        // Backfills need the feature level of pipelines.
-        self.require_pipelines("a backfill")?;
+        let mut run_factory = self.run_factory(jobs, &submission, workflow_number)?;
+        self.require_pipelines_level("a backfill")?;
         let schedule = named_schedule(job, request.schedule.as_deref())?;
         let timetable = schedule
             .timetable()
@@ -45,7 +43,7 @@ impl RequestPlanner<'_> {
             .iter()
             .filter(|it| !busy_times.contains(it) && !self.is_imminent(id, schedule, **it))
             .collect();
-        let Some((first, last)) = times.first().zip(times.last()) else {
+        let (Some(first), Some(last)) = (times.first(), times.last()) else {
             return Err(Error::Conflict(format!(
                 "All {} due time(s) have an unfinished run, or are about to start; 'regency job history {id}' lists them",
                 in_range.len()
@@ -53,20 +51,19 @@ impl RequestPlanner<'_> {
         };
         // Other runs carry a digest of their request, to recognize its repetition. A backfill needs none: its stored
         // result, the receipt, serves that purpose.
-        trigger.origin.request = None;
-        trigger.origin.is_backfill = true;
-        trigger.origin.is_exclusive = schedule.concurrency_policy != ConcurrencyPolicy::Allow;
+        run_factory.origin.request = None;
+        run_factory.origin.is_backfill = true;
+        run_factory.origin.is_exclusive = schedule.concurrency_policy != ConcurrencyPolicy::Allow;
         for time in &times {
-            trigger.origin.due = Some(Due {
+            run_factory.origin.due = Some(ScheduledTime {
                 job: id.clone(),
                 schedule: schedule.id.clone(),
                 time: **time,
             });
-            for run in trigger.runs(&self.draft) {
+            for run in run_factory.create_runs(&self.draft) {
                 self.draft.put_run(run);
             }
-            // Fails as soon as the writes exceed one log entry or the job store.
-            self.admit()?;
+            self.check_fits()?;
         }
         let size = reserved_size(self.draft.changed_runs());
         if self.draft.has_large_backlog(self.cx.limits, &ids, size) {
@@ -79,7 +76,7 @@ impl RequestPlanner<'_> {
             first: timetable.describe(**first),
             last: timetable.describe(**last),
             skipped: in_range.len() - times.len(),
-            sequential: trigger.origin.is_exclusive,
+            sequential: run_factory.origin.is_exclusive,
         }))
     }
 
@@ -128,9 +125,12 @@ impl RequestPlanner<'_> {
     /// Whether the schedule has yet to handle a past due time, and may still start it.
     fn is_imminent(&self, id: &JobId, schedule: &Schedule, time: WallTime) -> bool {
         let record = &self.catalog.jobs[id].record;
-        let handled = record.schedules.get(&schedule.id).and_then(|it| it.handled);
+        let handled_until = record
+            .schedules
+            .get(&schedule.id)
+            .and_then(|it| it.handled_until);
         let is_active = schedule.enabled && record.paused.is_none();
-        let is_unhandled = handled.is_some_and(|handled| handled < time);
+        let is_unhandled = handled_until.is_some_and(|until| until < time);
         let deadline_ms = u64::from(schedule.starting_deadline_seconds) * 1000;
         is_active && is_unhandled && self.cx.wall.0 - time.0 <= deadline_ms
     }
@@ -158,7 +158,11 @@ fn named_schedule<'a>(job: &'a JobSpec, name: Option<&str>) -> Result<&'a Schedu
     let is_selected =
         |it: &&Schedule| name.map_or(job.schedules.len() == 1, |name| it.id.as_str() == name);
     job.schedules.iter().find(is_selected).ok_or_else(|| {
-        let ids: Vec<_> = job.schedules.iter().map(|it| it.id.as_str()).collect();
+        let ids: Vec<_> = job
+            .schedules
+            .iter()
+            .map(|schedule| schedule.id.as_str())
+            .collect();
         let name_text = name.map_or("missing".to_owned(), |it| {
             format!("'{}'", short_message(it))
         });

@@ -9,11 +9,10 @@ use regency_state::DocumentWrite;
 use regency_workload::before_deploy::{
     self, APP_LABEL, JOB_PREFIX, JobOrder, JobRunner, RunStatus,
 };
-use regency_workload::{Denial, Error};
-use regency_workload::{Rights, RunAs};
+use regency_workload::{Denial, Error, Rights, RunAs};
 
 use super::{Context, RequestPlanner};
-use crate::job::Revision;
+use crate::job::JobVersion;
 use crate::run::Outcome;
 use crate::{Catalog, JobId, spec};
 
@@ -66,7 +65,7 @@ impl JobRunner for AppJobs<'_> {
             Some(Outcome::Succeeded) => return RunStatus::Succeeded,
             Some(Outcome::TimedOut) => Some("it took longer than its timeoutSeconds".to_owned()),
             Some(Outcome::Stopped) => run
-                .stop
+                .stop_request
                 .as_ref()
                 .map(|stop| format!("it was stopped, because {}", stop.reason)),
             Some(_) => run
@@ -102,18 +101,18 @@ impl JobRunner for AppJobs<'_> {
         spec::validate(&job, None, cx.wall)?;
         spec::validate_pools(&job, cx.state)?;
         let mut planner = RequestPlanner::new(self.catalog, cx, None);
-        planner.write(&job, order.upstreams.clone(), order.author);
-        // The definition that `write` has just added.
+        planner.write_version(&job, order.upstreams.clone(), order.author);
+        // The definition that `write_version` has just added.
         let definition = planner.definitions.remove(0);
-        // The request has only this workflow, and `|_| true` says that it names the job itself.
         let workflow_number = 0;
+        let is_named_by_request = |_: &JobId| true;
         let run = planner.start(
             vec![&definition],
-            |_| true,
+            is_named_by_request,
             &Submission::default(),
             workflow_number,
         )?;
-        planner.admit()?;
+        planner.check_fits()?;
         Ok((run.to_string(), planner.draft.into_writes()))
     }
 
@@ -126,7 +125,7 @@ impl JobRunner for AppJobs<'_> {
             // After a restore, a run may have a task that it does not know yet.
             .filter(|run| {
                 run.active.is_empty()
-                    && run.stop.is_none()
+                    && run.stop_request.is_none()
                     && !self.catalog.tasks.contains_key(&run.key)
             });
         draft.stop_runs(runs, "its app no longer waits for it");
@@ -137,7 +136,7 @@ impl JobRunner for AppJobs<'_> {
         let id = job_id(job);
         let mut draft = RequestPlanner::new(self.catalog, self.cx, None).draft;
         if let Some(definition) = self.catalog.definition(&id) {
-            let removal = Revision::Removed {
+            let removal = JobVersion::Removed {
                 at: self.cx.now,
                 request: None,
             };

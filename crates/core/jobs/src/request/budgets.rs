@@ -13,7 +13,7 @@ use regency_state::FEATURE_LEVEL_POOLS;
 use regency_workload::{Error, Violations};
 
 use super::{RequestPlanner, Subject};
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::market::{Budget, Credits};
 
 /// The largest value of `refill`, `max` and `balance`.
@@ -37,7 +37,7 @@ impl RequestPlanner<'_> {
             )));
         }
         let stored = self.draft.budget(principal);
-        let existing = stored.map(|budget| budget.at(self.cx.now));
+        let existing = stored.map(|budget| budget.refilled_until(self.cx.now));
         let mut violations = Violations::default();
         if principal.len() > PRINCIPAL_BYTES_MAX || principal.contains(char::is_control) {
             violations.add(
@@ -76,7 +76,7 @@ impl RequestPlanner<'_> {
             ..old
         };
         self.draft.put_budget(principal, budget);
-        self.admit()?;
+        self.check_fits()?;
         Ok(Subject::Budget(principal.to_owned()))
     }
 
@@ -93,7 +93,7 @@ impl RequestPlanner<'_> {
                 budget.deposits.to_f64()
             )));
         }
-        self.draft.remove(Key::Budget(principal.to_owned()));
+        self.draft.remove(DocumentKey::Budget(principal.to_owned()));
         Ok(Subject::Budget(principal.to_owned()))
     }
 }

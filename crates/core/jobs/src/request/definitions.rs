@@ -1,27 +1,21 @@
 //! Requests that store and remove definitions.
 //!
 //! Each change of a job is stored as a new version, whose *author* is the principal with whose
-//! rights it runs. Its *upstreams* are the ports of apps that its tasks connect to. Jobs that
-//! dependencies join are a *workflow*, and are checked together.
-//!
-//! The *draft* collects the writes of one request. A job's *home* is the cluster that stores it; it may run in others.
+//! rights it runs. Its *upstreams* are the ports of apps that its tasks connect to. The *draft*
+//! collects the writes of one request.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_api::jobs::{Applied, AppliedJob, Stopped};
 use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::Error;
-use regency_workload::pattern::PatternBudget;
 use regency_workload::stable_ports::{PortTable, role_of_missing_app};
 use serde_json::Value;
 
 use super::{RequestPlanner, Subject};
-use crate::cron::Dialect;
-use crate::document::Key;
-use crate::job::Revision;
+use crate::document::DocumentKey;
+use crate::job::JobVersion;
 use crate::spec::{self, JobSpec};
-use crate::workflow::Graph;
 use crate::{Definition, JobId};
 
 /// Most jobs in one request; each takes two writes.
@@ -63,8 +57,9 @@ impl RequestPlanner<'_> {
             // the caller may lack the right to its secrets.
             self.workflow_jobs(&job.id)
                 .iter()
-                .try_for_each(|it| self.authorize_stop(it))?;
-            let jobs = vec![self.write(job, before.upstreams.clone(), before.author.as_deref())];
+                .try_for_each(|definition| self.authorize_stop(definition))?;
+            let jobs =
+                vec![self.write_version(job, before.upstreams.clone(), before.author.as_deref())];
             return Ok(Subject::Jobs(Applied {
                 jobs,
                 plan: Vec::new(),
@@ -75,131 +70,14 @@ impl RequestPlanner<'_> {
             .iter()
             .map(|job| {
                 let upstreams = self.bind_upstreams(job)?;
-                Ok(self.write(job, upstreams, self.cx.rights.principal()))
+                Ok(self.write_version(job, upstreams, self.cx.rights.principal()))
             })
             .collect::<Result<_, Error>>()?;
-        // Checks that the draft fits into one log entry and into the store.
-        self.admit()?;
+        self.check_fits()?;
         Ok(Subject::Jobs(Applied {
             jobs,
             plan: Vec::new(),
         }))
-    }
-
-    /// Checks the jobs of one request: their patterns, then each job, then their workflows.
-    fn check_jobs(
-        &self,
-        jobs: &[JobSpec],
-        locate: impl Fn(usize, Error) -> Error,
-    ) -> Result<(), Error> {
-        let mut patterns = PatternBudget::default();
-        for (n, job) in jobs.iter().enumerate() {
-            patterns
-                .charge(&job.run.placement.rules(), "/run/placement/constraints")
-                .map_err(|error| locate(n, error))?;
-        }
-        let graph = Graph::new(self.catalog, jobs);
-        let mut ids = BTreeSet::new();
-        for (n, job) in jobs.iter().enumerate() {
-            if !ids.insert(&job.id) {
-                return Err(locate(
-                    n,
-                    Error::invalid("/id", format!("'{}' is defined twice", job.id)),
-                ));
-            }
-            self.check_job(&graph, job)
-                .map_err(|error| locate(n, error))?;
-        }
-        for (n, job) in jobs.iter().enumerate() {
-            self.check_workflow(&graph, job)
-                .map_err(|error| locate(n, error))?;
-        }
-        Ok(())
-    }
-
-    /// Checks that a job is valid here, and that the caller may run both it and its stored version.
-    pub(crate) fn check_job(&self, graph: &Graph<'_>, job: &JobSpec) -> Result<(), Error> {
-        let rights = self.cx.rights;
-        let before = self.catalog.definition(&job.id);
-        if let Some(stored) = before {
-            self.authorize(stored)?;
-        }
-        spec::validate(job, before.map(|it| &it.job), self.cx.wall)?;
-        rights.authorize(Some(&job.run.run_as()))?;
-        self.cx.clusters.check(job, self.cx.state.feature_level())?;
-        if self.cx.clusters.includes_home(job) {
-            spec::validate_pools(job, self.cx.state)?;
-        }
-        self.check_feature_levels(job)?;
-        self.check_dependencies(graph, job)
-    }
-
-    /// Checks that the cluster's feature level has everything that a job uses.
-    fn check_feature_levels(&self, job: &JobSpec) -> Result<(), Error> {
-        if !job.run.secrets.is_empty() || job.run.secret_uses().next().is_some() {
-            Error::require_level(
-                "a secret",
-                regency_state::FEATURE_LEVEL_SECRETS,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        if !job.run.files.is_empty() {
-            Error::require_level(
-                "'files'",
-                regency_state::FEATURE_LEVEL_APPLICATIONS,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        if job.run.remove_after_seconds.is_some() {
-            Error::require_level(
-                "'removeAfterSeconds'",
-                regency_state::FEATURE_LEVEL_SHARED_STORE,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        let mut command_parts = job.run.cmd.iter().chain(&job.run.args);
-        if command_parts.any(|part| part.contains("REGENCY_OUTPUT")) {
-            self.require_pipelines("$REGENCY_OUTPUT")?;
-        }
-        if job.schedules.iter().any(|it| it.dialect != Dialect::Cron) {
-            self.require_pipelines("a schedule with Metronome's meaning")?;
-        }
-        Ok(())
-    }
-
-    /// Checks that the dependencies exist. One that the caller may not see counts as missing.
-    fn check_dependencies(&self, graph: &Graph<'_>, job: &JobSpec) -> Result<(), Error> {
-        let rights = self.cx.rights;
-        for (n, parent) in job.dependencies.iter().enumerate() {
-            let parent_job = graph.job(&parent.id);
-            let is_visible = parent_job.is_some_and(|job| rights.may_view(Some(&job.run.run_as())));
-            if !is_visible {
-                let message = format!(
-                    "job '{}' does not exist; create it first, or in the same request",
-                    parent.id
-                );
-                return Err(Error::invalid(format!("/dependencies({n})/id"), message));
-            }
-        }
-        Ok(())
-    }
-
-    /// A change of one job changes when the others of its workflow run, so it needs the rights for all of them.
-    fn check_workflow<'g>(&self, graph: &Graph<'g>, job: &'g JobSpec) -> Result<(), Error> {
-        let workflow = graph.workflow(&job.id);
-        for other in workflow.iter().filter_map(|id| graph.job(id)) {
-            let denied = |why| {
-                Error::Forbidden(format!(
-                    "'{}' is joined with a job that you may not run: {why}",
-                    job.id
-                ))
-            };
-            self.cx
-                .rights
-                .authorize(Some(&other.run.run_as()))
-                .map_err(denied)?;
-        }
-        graph.validate(job, &workflow)
     }
 
     /// Resolves the upstreams of a job to stable ports.
@@ -237,7 +115,7 @@ impl RequestPlanner<'_> {
     }
 
     /// Adds a new version of a job to the draft, unless nothing has changed.
-    pub(crate) fn write(
+    pub(crate) fn write_version(
         &mut self,
         job: &JobSpec,
         upstreams: BoundUpstreams,
@@ -257,24 +135,24 @@ impl RequestPlanner<'_> {
         } else {
             let definition = Arc::new(Definition {
                 author: author.map(str::to_owned),
-                version: self.draft.head(),
+                version: self.draft.next_sequence(),
                 job: job.clone(),
                 upstreams,
-                home: self
-                    .cx
-                    .clusters
-                    .home
-                    .filter(|_| !job.run.clusters.is_empty())
-                    .map(str::to_owned),
+                home: if job.run.clusters.is_empty() {
+                    None
+                } else {
+                    self.cx.clusters.home.map(str::to_owned)
+                },
                 request: self.digest.clone(),
                 ..Definition::default()
             });
             self.definitions.push(Arc::clone(&definition));
-            let key = Key::Job(job.id.clone(), self.draft.head());
-            self.draft.put(key, &Revision::Defined(definition), author);
-            self.start_schedules(job, before.map_or(&[], |it| &it.job.schedules));
+            let key = DocumentKey::Job(job.id.clone(), self.draft.next_sequence());
+            self.draft
+                .put(key, &JobVersion::Defined(definition), author);
+            self.reset_schedule_cursors(job, before.map_or(&[], |it| &it.job.schedules));
         }
-        self.applied(job, change)
+        self.applied_job(job, change)
     }
 
     pub(super) fn remove(&mut self, id: &JobId, stop_runs: bool) -> Result<Subject, Error> {
@@ -284,8 +162,8 @@ impl RequestPlanner<'_> {
             .get(id)
             .and_then(|it| it.versions.get_max());
         // A retry of the request that removed the job succeeds again.
-        if let Some((_, Revision::Removed { request, .. })) = newest
-            && self.is_repeated(request.as_ref())
+        if let Some((_, JobVersion::Removed { request, .. })) = newest
+            && self.is_repetition_of(request.as_ref())
         {
             return Ok(Subject::Stopped(Stopped::default()));
         }
@@ -305,7 +183,7 @@ impl RequestPlanner<'_> {
                 "There are active job runs. Override with stopCurrentJobRuns=true".to_owned(),
             ));
         }
-        let removal = Revision::Removed {
+        let removal = JobVersion::Removed {
             at: self.cx.now,
             request: self.digest.clone(),
         };

@@ -30,7 +30,7 @@ impl RequestPlanner<'_> {
             self.choose_dialect(schedule, schedule_json(body, n), &[]);
         }
         match self.catalog.definition(&job.id) {
-            Some(it) if !self.is_repeated(it.request.as_ref()) => Err(Error::Conflict(
+            Some(it) if !self.is_repetition_of(it.request.as_ref()) => Err(Error::Conflict(
                 "Job with this id already exists".to_owned(),
             )),
             _ => self.store_one(job),
@@ -72,7 +72,7 @@ impl RequestPlanner<'_> {
         let mut schedule = spec::read_schedule(body)?;
         self.choose_dialect(&mut schedule, body, &[]);
         let mut job = before.job.clone();
-        if !self.is_repeated(before.request.as_ref()) {
+        if !self.is_repetition_of(before.request.as_ref()) {
             if job.schedules.iter().any(|it| it.id == schedule.id) {
                 return Err(Error::Conflict(format!(
                     "A schedule with id {} already exists",
@@ -93,11 +93,17 @@ impl RequestPlanner<'_> {
     ) -> Result<Subject, Error> {
         let before = self.stoppable_job(job)?;
         let mut job = before.job.clone();
-        match (job.schedules.iter().position(|it| it.id == *id), body) {
-            _ if self.is_repeated(before.request.as_ref()) => {}
-            (None, _) => return Err(Error::unknown("Schedule", id)),
-            (Some(index), None) => drop(job.schedules.remove(index)),
-            (Some(index), Some(body)) => {
+        if self.is_repetition_of(before.request.as_ref()) {
+            return self.store_one(job);
+        }
+        let Some(index) = job.schedules.iter().position(|schedule| schedule.id == *id) else {
+            return Err(Error::unknown("Schedule", id));
+        };
+        match body {
+            None => {
+                job.schedules.remove(index);
+            }
+            Some(body) => {
                 let mut fields = object(body)?;
                 fields.insert("id".to_owned(), json!(id));
                 job.schedules[index] = spec::read_schedule(&Value::Object(fields))?;

@@ -7,11 +7,15 @@ mod backfill;
 mod before_deploy;
 mod budgets;
 mod definitions;
+mod job_checks;
 mod metronome;
 pub mod pools;
 mod retry;
+mod rights;
 mod runs;
 mod schedules;
+mod selection;
+mod stop;
 
 use std::sync::Arc;
 
@@ -188,7 +192,7 @@ impl Request {
             Self::RemoveBudget(principal) => planner.remove_budget(principal),
         }?;
         for job in planner.definitions.iter().map(|it| &it.job) {
-            let parents = job.dependencies.iter().map(|it| &it.id);
+            let parents = job.dependencies.iter().map(|dependency| &dependency.id);
             parents.chain([&job.id]).try_for_each(refuse_reserved)?;
         }
         Ok(Plan {
@@ -297,19 +301,22 @@ impl<'a> RequestPlanner<'a> {
 
     pub(crate) fn into_writes(self) -> Vec<DocumentWrite> {
         let mut writes = self.draft.into_writes();
-        if let Some(ports) = self.ports.filter(|_| !writes.is_empty()) {
+        if !writes.is_empty()
+            && let Some(ports) = self.ports
+        {
             writes.extend(ports.into_writes());
         }
         writes
     }
 
     /// Checks that the writes so far fit into one log entry and into the store.
-    fn admit(&self) -> Result<(), Error> {
-        self.draft.admit(self.cx.limits, self.cx.rights.principal())
+    fn check_fits(&self) -> Result<(), Error> {
+        self.draft
+            .check_fits(self.cx.limits, self.cx.rights.principal())
     }
 
     /// Refuses `feature` below the feature level that brought pauses, backfills and values passed between steps.
-    fn require_pipelines(&self, feature: &str) -> Result<(), Error> {
+    fn require_pipelines_level(&self, feature: &str) -> Result<(), Error> {
         Error::require_level(
             feature,
             FEATURE_LEVEL_PIPELINES,
@@ -317,36 +324,8 @@ impl<'a> RequestPlanner<'a> {
         )
     }
 
-    /// A job that the caller may stop and remove.
-    fn stoppable_job(&self, id: &JobId) -> Result<&'a Definition, Error> {
-        let definition = self.catalog.visible_job(id, self.cx.rights)?;
-        self.authorize_stop(definition)?;
-        Ok(definition)
-    }
-
-    fn authorize_stop(&self, definition: &Definition) -> Result<(), Error> {
-        self.cx
-            .rights
-            .authorize(Some(&definition.run_as().for_stopping()))
-            .map_err(Error::from)
-    }
-
-    /// A job that the caller may run and change.
-    pub(crate) fn runnable_job(&self, id: &JobId) -> Result<&'a Definition, Error> {
-        let definition = self.catalog.visible_job(id, self.cx.rights)?;
-        self.authorize(definition)?;
-        Ok(definition)
-    }
-
-    fn authorize(&self, definition: &Definition) -> Result<(), Error> {
-        self.cx
-            .rights
-            .authorize(Some(&definition.run_as()))
-            .map_err(Error::from)
-    }
-
     /// Whether this request is a repetition of the one that stored `digest`.
-    fn is_repeated(&self, digest: Option<&String>) -> bool {
+    fn is_repetition_of(&self, digest: Option<&String>) -> bool {
         digest.is_some() && digest == self.digest.as_ref()
     }
 }

@@ -149,7 +149,7 @@ impl SettingsReader {
             self.amount("/priceGpuRate", settings.price_gpu_rate),
         ];
         if values.iter().all(Option::is_none) {
-            return old.filter(|_| !settings.no_price);
+            return if settings.no_price { None } else { old };
         }
         if settings.no_price {
             self.violations

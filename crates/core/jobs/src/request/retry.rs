@@ -1,4 +1,4 @@
-//! The request that repeats what did not succeed in a workflow.
+//! Requests that continue a workflow: the retry after a failure, and the release after a restore.
 //!
 //! A *workflow* is the runs that were started together and share one id. A retry creates no new
 //! runs: it *reopens* the unsuccessful ones and their *followers*, the runs that depend on them.
@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use regency_workload::Error;
 
-use super::runs::{check_selection, followers};
+use super::selection::check_selection;
+use super::stop::followers;
 use super::{RequestPlanner, Subject};
 use crate::conditions::skip_if_failure_is_left_out;
 use crate::run::{IndexSet, Outcome, Run};
 use crate::spec::ConcurrencyPolicy;
-use crate::workflow::Graph;
+use crate::workflow::JobGraph;
 use crate::{JobId, RunId};
 
 impl RequestPlanner<'_> {
@@ -24,12 +25,12 @@ impl RequestPlanner<'_> {
         let key = self.runnable_run(job, id)?.key.clone();
         let runs: Vec<_> = catalog
             .workflow_runs(&key.id)
-            .filter(|it| !catalog.is_removed(it))
+            .filter(|step| !catalog.is_job_removed(step))
             .collect();
         // This very request was applied before, and the client has sent it again.
         if runs
             .iter()
-            .any(|it| self.is_repeated(it.retry_request.as_ref()))
+            .any(|it| self.is_repetition_of(it.retry_request.as_ref()))
         {
             return Ok(Subject::Run(key));
         }
@@ -44,7 +45,7 @@ impl RequestPlanner<'_> {
         self.refuse_overlap(&key.id)?;
         let followers = followers(&runs, failed.clone());
         let is_running = |run: &Run| {
-            let may_have_started = run.started.is_some() || run.placement().is_some();
+            let may_have_started = run.started.is_some() || run.peer_placement().is_some();
             may_have_started && run.end.is_none()
         };
         if let Some(run) = followers.iter().find(|run| is_running(run)) {
@@ -61,15 +62,36 @@ impl RequestPlanner<'_> {
                 self.draft.put_run(repeated);
             }
         }
-        // Checks that the writes fit into one log entry and into the store.
-        self.admit()?;
+        self.check_fits()?;
+        Ok(Subject::Run(key))
+    }
+
+    /// Lets the runs of a workflow continue that are held after a restore.
+    pub(super) fn release(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
+        let catalog = self.catalog;
+        let key = self.runnable_run(job, id)?.key.clone();
+        for run in catalog
+            .workflow_runs(&key.id)
+            .filter(|step| catalog.is_held_after_restore(step))
+        {
+            if let Some(definition) = catalog.definition_of(run) {
+                self.authorize(definition)?;
+            }
+            // A run is held as long as it has the epoch from before the restore.
+            let mut released = Run {
+                epoch: self.draft.epoch(),
+                ..Run::clone(run)
+            };
+            released.resubmit_to_peers_as(self.cx.rights.principal());
+            self.draft.put_run(released);
+        }
         Ok(Subject::Run(key))
     }
 
     /// Refuses a retry that would break the concurrency policy of its workflow's schedules.
     fn refuse_overlap(&self, id: &RunId) -> Result<(), Error> {
         let catalog = self.catalog;
-        let workflow = Graph::new(catalog, &[]).workflow_of_runs(id);
+        let workflow = JobGraph::from_catalog(catalog).workflow_of_runs(id);
         let jobs = || workflow.iter().copied();
         let allows_overlap = jobs()
             .filter_map(|job| catalog.definition(job))
@@ -88,7 +110,7 @@ impl RequestPlanner<'_> {
         }
     }
 
-    /// The reopened record of an ended run. One that `follows_failure` repeats all its indexes,
+    /// The reopened record of an ended run. A run that `follows_failure` repeats all its indexes,
     /// since they may get other inputs.
     fn reopened(&self, ended: &Run, follows_failure: bool) -> Result<Run, Error> {
         let definition = self.runnable_job(&ended.key.job)?;
@@ -100,10 +122,10 @@ impl RequestPlanner<'_> {
             has_children: self
                 .catalog
                 .workflow_runs(&ended.key.id)
-                .any(|it| it.parents.iter().any(|parent| parent.id == ended.key.job)),
-            awaits_turn: false,
+                .any(|step| step.parents.iter().any(|parent| parent.id == ended.key.job)),
+            is_queued_for_backfill: false,
             starting_deadline_seconds: None,
-            stop: None,
+            stop_request: None,
             is_preempted: false,
             end: None,
             ..ended.clone()
@@ -131,10 +153,10 @@ impl RequestPlanner<'_> {
             run.outputs.clear();
         }
         if let Some(failure) = run.first_failure.take() {
-            run.keep_attempt(failure);
+            run.add_to_history(failure);
         }
-        run.use_definition(definition, self.draft.run_limits(self.cx.limits));
-        run.restart_as(self.cx.rights.principal());
+        run.set_definition_and_reserve(definition, self.draft.run_limits(self.cx.limits));
+        run.resubmit_to_peers_as(self.cx.rights.principal());
         Ok(run)
     }
 

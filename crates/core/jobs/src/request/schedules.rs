@@ -9,7 +9,7 @@ use regency_workload::Error;
 
 use super::{RequestPlanner, Subject};
 use crate::spec::{JobSpec, Schedule};
-use crate::workflow::Graph;
+use crate::workflow::JobGraph;
 use crate::{Definition, JobId};
 
 impl<'a> RequestPlanner<'a> {
@@ -19,30 +19,30 @@ impl<'a> RequestPlanner<'a> {
         let job = self.scheduled_job(id)?;
         self.workflow_jobs(id)
             .iter()
-            .try_for_each(|it| self.authorize_stop(it))?;
-        self.require_pipelines("a pause")?;
-        let mut record = self.draft.record(id);
+            .try_for_each(|definition| self.authorize_stop(definition))?;
+        self.require_pipelines_level("a pause")?;
+        let mut record = self.draft.job_record(id);
         let was_paused = record.paused.replace(self.cx.wall).is_some();
         if was_paused {
-            return Ok(Subject::Job(self.applied(job, "unchanged")));
+            return Ok(Subject::Job(self.applied_job(job, "unchanged")));
         }
-        self.draft.put_record(id, record);
-        Ok(Subject::Job(self.applied(job, "changed")))
+        self.draft.put_job_record(id, record);
+        Ok(Subject::Job(self.applied_job(job, "changed")))
     }
 
     pub(super) fn resume(&mut self, id: &JobId) -> Result<Subject, Error> {
         let job = self.scheduled_job(id)?;
         self.workflow_jobs(id)
             .iter()
-            .try_for_each(|it| self.authorize(it))?;
-        let mut record = self.draft.record(id);
+            .try_for_each(|definition| self.authorize(definition))?;
+        let mut record = self.draft.job_record(id);
         let was_paused = record.paused.take().is_some();
         if !was_paused {
-            return Ok(Subject::Job(self.applied(job, "unchanged")));
+            return Ok(Subject::Job(self.applied_job(job, "unchanged")));
         }
-        self.draft.put_record(id, record);
-        self.start_schedules(job, &[]);
-        Ok(Subject::Job(self.applied(job, "changed")))
+        self.draft.put_job_record(id, record);
+        self.reset_schedule_cursors(job, &[]);
+        Ok(Subject::Job(self.applied_job(job, "changed")))
     }
 
     /// A job with schedules that the caller may see.
@@ -51,10 +51,10 @@ impl<'a> RequestPlanner<'a> {
         if !job.schedules.is_empty() {
             return Ok(job);
         }
-        let scheduled = self
-            .workflow_jobs(id)
-            .into_iter()
-            .find(|it| !it.job.schedules.is_empty() && self.cx.rights.may_view(Some(&it.run_as())));
+        let scheduled = self.workflow_jobs(id).into_iter().find(|definition| {
+            !definition.job.schedules.is_empty()
+                && self.cx.rights.may_view(Some(&definition.run_as()))
+        });
         Err(Error::Conflict(match scheduled {
             Some(other) => format!(
                 "Job '{id}' has no schedule; name '{}', whose schedules start its workflow",
@@ -67,15 +67,18 @@ impl<'a> RequestPlanner<'a> {
     /// The stored jobs that the schedules of this one start.
     pub(super) fn workflow_jobs(&self, id: &JobId) -> Vec<&'a Definition> {
         let catalog = self.catalog;
-        let ids = Graph::new(catalog, &[]).workflow(id).into_iter();
+        let ids = JobGraph::from_catalog(catalog).workflow(id).into_iter();
         ids.filter_map(|id| Some(&**catalog.definition(id)?))
             .collect()
     }
 
     /// The response for a job, with its next due time.
-    pub(super) fn applied(&self, job: &JobSpec, change: &str) -> AppliedJob {
-        let paused = self.draft.record(&job.id).paused.is_some();
-        let active = job.schedules.iter().filter(|it| it.enabled && !paused);
+    pub(super) fn applied_job(&self, job: &JobSpec, change: &str) -> AppliedJob {
+        let paused = self.draft.job_record(&job.id).paused.is_some();
+        let active = job
+            .schedules
+            .iter()
+            .filter(|schedule| schedule.enabled && !paused);
         let next = active
             .filter_map(|it| it.timetable().ok())
             .filter_map(|it| Some(it.describe(it.next(self.cx.wall)?)))
@@ -90,12 +93,12 @@ impl<'a> RequestPlanner<'a> {
     }
 
     /// A schedule that is new, enabled again or has other times begins now: it catches up on nothing.
-    pub(super) fn start_schedules(&mut self, job: &JobSpec, before: &[Schedule]) {
-        let stored = self.draft.record(&job.id);
+    pub(super) fn reset_schedule_cursors(&mut self, job: &JobSpec, before: &[Schedule]) {
+        let stored = self.draft.job_record(&job.id);
         let mut record = stored.clone();
         record
             .schedules
-            .retain(|id, _| job.schedules.iter().any(|it| it.id == *id));
+            .retain(|id, _| job.schedules.iter().any(|schedule| schedule.id == *id));
         if job.schedules.is_empty() {
             record.paused = None;
         }
@@ -106,15 +109,15 @@ impl<'a> RequestPlanner<'a> {
             let cursor = record.schedules.entry(schedule.id.clone()).or_default();
             // Without agreed clocks the engine sets the beginning later. Keeping the old cursor
             // would make it catch up on the due times before this request.
-            cursor.handled = if self.cx.is_wall_agreed {
-                cursor.handled.max(Some(self.cx.wall))
+            cursor.handled_until = if self.cx.is_wall_agreed {
+                cursor.handled_until.max(Some(self.cx.wall))
             } else {
                 None
             };
             cursor.epoch = self.draft.epoch();
         }
         if record != stored {
-            self.draft.put_record(&job.id, record);
+            self.draft.put_job_record(&job.id, record);
         }
     }
 }

@@ -1,12 +1,10 @@
-//! The stored record of a run, with its attempts.
+//! The stored record of a run.
 //!
 //! A *run* executes a job once for each *index* of its array. An *attempt* is one task for one
-//! index, and takes one of the run's *slots*, which bound its parallelism. Each index is in exactly
-//! one of `pending`, `retrying`, `active` and `failed`, or has succeeded, or was not selected.
-//!
-//! In a *gang* all indexes start together. A *backfill* creates runs for past due times of a
-//! schedule. A *claim* keeps room on agents for a run that waits.
+//! index. Each index is in exactly one of `pending`, `retrying`, `active` and `failed`, or has
+//! succeeded, or was not selected.
 
+mod attempts;
 mod indexes;
 mod pools;
 mod reservation;
@@ -17,22 +15,21 @@ use regency_workload::RunAs;
 use regency_workload::template::Labels;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::attempts::{ActiveAttempt, AttemptStart, EndedAttempt, PendingRetry};
 pub(crate) use self::indexes::{IndexSet, InvalidRange};
-pub(crate) use self::pools::{Cause, GangAbort, Preemption};
+pub(crate) use self::pools::{GangAbort, Preemption, PreemptionCause};
 pub(crate) use self::reservation::RunLimits;
 use crate::federation::record::{PlacementId, Route};
-use crate::market::{Award, Credits, Deposit};
+use crate::market::{Award, Credits};
 use crate::spec::{Dependency, is_default};
 use crate::{JobId, RunId, RunKey};
 
 /// The reason of a stop by the policy REPLACE.
-pub(crate) const REPLACED: &str = "replaced by a later run";
+pub(crate) const REPLACED_REASON: &str = "replaced by a later run";
 /// The message of an attempt that a drain has ended.
-pub(crate) const DRAINED: &str = "its agent was drained";
-/// Ended attempts that a run keeps, beside its first failure.
-const RECENT_MAX: usize = 3;
+pub(crate) const DRAINED_MESSAGE: &str = "its agent was drained";
 /// For how long a failure in a backfill is kept, and is reported as a problem.
-const BACKFILL_GAP_RETENTION: DurationMs = DurationMs::from_secs(7 * 24 * 3600);
+const BACKFILL_FAILURE_RETENTION: DurationMs = DurationMs::from_secs(7 * 24 * 3600);
 /// Most bytes of a message, as JSON.
 const MESSAGE_BYTES_MAX: usize = 300;
 
@@ -58,10 +55,12 @@ pub(crate) struct Run {
     /// The indexes that its submission has named.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) selection: Option<IndexSet>,
+    /// Whether the tasks of all indexes start together or not at all.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_gang: bool,
     /// The bytes that it takes of the store until its end, so that a full store refuses no later write of it.
-    pub(crate) reserved: usize,
+    #[serde(rename = "reserved")]
+    pub(crate) reserved_bytes: usize,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) limits: RunLimits,
     #[serde(skip_serializing_if = "is_default")]
@@ -80,9 +79,9 @@ pub(crate) struct Run {
     pub(crate) created: WallTime,
     /// The time of its creation, its last retry or its turn in a backfill, from which its deadlines count.
     pub(crate) submitted: ClusterTime,
-    /// Whether its turn in or after a backfill has not come yet.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) awaits_turn: bool,
+    /// Whether the run is in or behind a backfill, and still waits for earlier runs to end.
+    #[serde(rename = "awaits_turn", skip_serializing_if = "is_default")]
+    pub(crate) is_queued_for_backfill: bool,
     /// It is given up if it has launched nothing after this time.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) starting_deadline_seconds: Option<u32>,
@@ -94,6 +93,7 @@ pub(crate) struct Run {
     /// The indexes that wait for an attempt, without a delay.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) pending: IndexSet,
+    /// The indexes whose next attempt has a start time.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) retrying: Vec<PendingRetry>,
     #[serde(skip_serializing_if = "is_default")]
@@ -105,11 +105,11 @@ pub(crate) struct Run {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) first_failure: Option<EndedAttempt>,
     /// The other attempts that ended last.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) recent: Vec<EndedAttempt>,
+    #[serde(rename = "recent", skip_serializing_if = "is_default")]
+    pub(crate) recent_attempts: Vec<EndedAttempt>,
     /// The end that it will have when its tasks are killed.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) stop: Option<Stop>,
+    #[serde(rename = "stop", skip_serializing_if = "is_default")]
+    pub(crate) stop_request: Option<StopRequest>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) end: Option<RunEnd>,
     /// The last times that attempts of it were preempted.
@@ -120,9 +120,9 @@ pub(crate) struct Run {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_preempted: bool,
     /// Set while the members of its gang are being ended.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) abort: Option<GangAbort>,
-    /// The pool and time of its last launch out of a claim.
+    #[serde(rename = "abort", skip_serializing_if = "is_default")]
+    pub(crate) gang_abort: Option<GangAbort>,
+    /// The pool and time of its last launch out of a claim, which is room that the planner kept for it.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) last_claim: Option<(String, ClusterTime)>,
     /// The price of its last claim, if that was in a pool with prices.
@@ -132,11 +132,11 @@ pub(crate) struct Run {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) paid: Credits,
     /// Set if it may run in a peer cluster.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) route: Option<Box<Route>>,
+    #[serde(rename = "route", skip_serializing_if = "is_default")]
+    pub(crate) peer_route: Option<Box<Route>>,
     /// Set if a peer cluster has placed it here.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) guest_of: Option<PlacementId>,
+    #[serde(rename = "guest_of", skip_serializing_if = "is_default")]
+    pub(crate) guest_placement: Option<PlacementId>,
 }
 
 /// The submission or due time that created the runs of a workflow.
@@ -151,77 +151,21 @@ pub(crate) struct Origin {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) env: Labels,
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) due: Option<Due>,
+    pub(crate) due: Option<ScheduledTime>,
     /// Whether its runs wait for the end of all earlier runs of their workflow.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_exclusive: bool,
+    /// Whether a user has requested the runs for a past due time of a schedule.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_backfill: bool,
 }
 
 /// The due time of a schedule for which a run was created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Due {
+pub(crate) struct ScheduledTime {
     pub(crate) job: JobId,
     pub(crate) schedule: JobId,
     pub(crate) time: WallTime,
-}
-
-/// An index that waits for its next attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PendingRetry {
-    pub(crate) index: u32,
-    pub(crate) failures: u32,
-    pub(crate) at: ClusterTime,
-}
-
-/// An attempt whose task was launched, and whose end is not recorded.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct ActiveAttempt {
-    pub(crate) index: u32,
-    /// Its number among the launches of the run.
-    pub(crate) launch: u64,
-    /// The earlier failures of its index.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) failures: u32,
-    /// Recorded only if the job has a timeout.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) start: Option<AttemptStart>,
-    /// Whether it was killed for its timeout.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) timed_out: bool,
-    /// Whether it was killed for other work.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) preempted: bool,
-    /// The credits that were taken for it, in a pool with prices.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) deposit: Option<Deposit>,
-}
-
-/// The start of an attempt's command. The agent's clock is recorded too, because cluster time does
-/// not advance without a leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AttemptStart {
-    pub(crate) at: ClusterTime,
-    pub(crate) agent_wall: WallTime,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct EndedAttempt {
-    pub(crate) index: u32,
-    pub(crate) launch: u64,
-    /// Its number among the attempts of its index, from 1.
-    pub(crate) attempt: u32,
-    pub(crate) outcome: Outcome,
-    /// `None` if its command did not exit by itself and did not time out.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) status: Option<u8>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) message: String,
-    pub(crate) agent: Option<String>,
-    pub(crate) started: Option<WallTime>,
-    pub(crate) finished: WallTime,
 }
 
 /// The kind of end of a run or an attempt.
@@ -249,7 +193,7 @@ impl Outcome {
 
 /// A request to end a run early.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stop {
+pub(crate) struct StopRequest {
     pub(crate) outcome: Outcome,
     pub(crate) reason: String,
 }
@@ -270,7 +214,7 @@ pub(crate) struct Stderr {
 
 impl Run {
     /// Its place among the runs of its job. Those of one backfill share a write, and their ids begin with the due time.
-    pub(crate) fn position(&self) -> (u64, &RunId) {
+    pub(crate) fn creation_order(&self) -> (u64, &RunId) {
         (self.sequence, &self.key.id)
     }
 
@@ -300,90 +244,14 @@ impl Run {
         self.n_selected() - self.n_waiting() - self.active.len() as u32 - self.failed.len()
     }
 
-    /// Whether the task of an attempt is to be killed.
-    pub(crate) fn is_killing(&self, attempt: &ActiveAttempt) -> bool {
-        attempt.timed_out || attempt.preempted || self.stop.is_some() || self.abort.is_some()
-    }
-
     /// Requests the stop of an unfinished run. The first request decides its outcome.
     pub(crate) fn request_stop(&mut self, outcome: Outcome, reason: &str) {
         if self.end.is_none() {
-            self.stop.get_or_insert_with(|| Stop {
+            self.stop_request.get_or_insert_with(|| StopRequest {
                 outcome,
                 reason: short_message(reason),
             });
         }
-    }
-
-    /// The number of attempts that may start at `now`: retries that are due, and pending indexes.
-    ///
-    /// Up to `delayed_indexes` indexes wait for a retry without taking a slot. For example, with 4
-    /// free slots, a limit of 2, and 3 retries that are not due, 4 + 2 - 3 = 3 pending indexes may
-    /// start.
-    pub(crate) fn n_startable(&self, slots: u32, now: ClusterTime) -> usize {
-        let n_free = (slots as usize).saturating_sub(self.active.len());
-        let n_new_max =
-            (n_free + self.limits.delayed_indexes as usize).saturating_sub(self.retrying.len());
-        let n_due = self.retrying.iter().filter(|it| it.at <= now).count();
-        let n_new = n_new_max.min(self.pending.len() as usize);
-        n_free.min(n_due + n_new)
-    }
-
-    /// The attempt that would start next at `now`, if any may.
-    pub(crate) fn next_attempt(&self, slots: u32, now: ClusterTime) -> Option<ActiveAttempt> {
-        if self.n_startable(slots, now) == 0 {
-            return None;
-        }
-        let (index, failures) = match self.retrying.iter().find(|it| it.at <= now) {
-            Some(retry) => (retry.index, retry.failures),
-            None => (self.pending.first()?, 0),
-        };
-        Some(ActiveAttempt {
-            index,
-            launch: self.launches + 1,
-            failures,
-            ..ActiveAttempt::default()
-        })
-    }
-
-    /// Records a launch. Returns false, and changes nothing, if the index does not wait.
-    pub(crate) fn record_launch(&mut self, attempt: ActiveAttempt, wall: WallTime) -> bool {
-        let is_its_retry = |retry: &PendingRetry| retry.index == attempt.index;
-        if let Some(position) = self.retrying.iter().position(is_its_retry) {
-            self.retrying.remove(position);
-        } else if !self.pending.remove(attempt.index) {
-            return false;
-        }
-        self.launches = self.launches.max(attempt.launch);
-        self.started.get_or_insert(wall);
-        self.active.push(attempt);
-        true
-    }
-
-    /// Adds an ended attempt to the short history. Successes are evicted before failures, and only
-    /// the last drained attempt is kept.
-    pub(crate) fn keep_attempt(&mut self, ended: EndedAttempt) {
-        if ended.message == DRAINED {
-            self.recent.retain(|it| it.message != DRAINED);
-        }
-        if self.recent.len() >= RECENT_MAX {
-            let success = self
-                .recent
-                .iter()
-                .position(|it| it.outcome == Outcome::Succeeded);
-            // Without a success the second oldest goes, since the oldest failure is often the cause
-            // of the others.
-            self.recent.remove(success.unwrap_or(1));
-        }
-        self.recent.push(ended);
-    }
-
-    /// The attempt whose stderr is kept: the first failure, or else the last one that was retried.
-    pub(crate) fn reported_failure(&self) -> Option<&EndedAttempt> {
-        let has_failed = |it: &&EndedAttempt| it.outcome.is_failure();
-        self.first_failure
-            .as_ref()
-            .or_else(|| self.recent.iter().rfind(has_failed))
     }
 
     /// Whether it has failed, timed out or was stopped.
@@ -393,10 +261,10 @@ impl Run {
     }
 
     /// Whether it is a recent failure in a backfill, which no success of a later due time makes up for.
-    pub(crate) fn is_backfill_gap(&self, now: ClusterTime) -> bool {
+    pub(crate) fn is_recent_backfill_failure(&self, now: ClusterTime) -> bool {
         self.origin.is_backfill
             && self.end.is_some_and(|end| {
-                end.outcome.is_failure() && now.since(end.at) < BACKFILL_GAP_RETENTION
+                end.outcome.is_failure() && now.since(end.at) < BACKFILL_FAILURE_RETENTION
             })
     }
 

@@ -29,12 +29,12 @@ pub(crate) struct Preemption {
     pub(crate) wall: WallTime,
     pub(crate) tasks: u32,
     #[serde(flatten)]
-    pub(crate) cause: Cause,
+    pub(crate) cause: PreemptionCause,
 }
 
 /// For whom attempts are preempted, and by which rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Cause {
+pub(crate) struct PreemptionCause {
     /// The run or app, as the owner of its claim. It is shown only to readers who may see it.
     pub(crate) claimant: Option<String>,
     /// The rule as text, which is printed after the claimant if there is one.
@@ -47,7 +47,8 @@ pub(crate) struct GangAbort {
     /// The member that caused it.
     pub(crate) cause: EndedAttempt,
     /// Whether the next attempt uses no retry.
-    pub(crate) is_free: bool,
+    #[serde(rename = "is_free")]
+    pub(crate) uses_no_retry: bool,
 }
 
 impl Run {
@@ -75,8 +76,13 @@ impl Run {
     }
 
     /// Marks the attempts with these launch numbers as preempted.
-    pub(crate) fn record_preemption(&mut self, launches: &[u64], cause: &Cause, wall: WallTime) {
-        let cause = Cause {
+    pub(crate) fn record_preemption(
+        &mut self,
+        launches: &[u64],
+        cause: &PreemptionCause,
+        wall: WallTime,
+    ) {
+        let cause = PreemptionCause {
             claimant: cause.claimant.as_deref().map(short_message),
             rule: short_message(&cause.rule),
         };
@@ -102,7 +108,7 @@ impl Run {
         let killed = self
             .active
             .iter_mut()
-            .filter(|it| launches.contains(&it.launch));
+            .filter(|attempt| launches.contains(&attempt.launch));
         killed.for_each(|attempt| attempt.preempted = true);
     }
 

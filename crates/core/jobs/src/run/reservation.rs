@@ -2,22 +2,21 @@
 //! run's JSON, so that a full store never refuses a later write of the run.
 //!
 //! A run executes its job once for each of `count` *indexes*. An *attempt* is one task for one
-//! index, and the *slots* are the attempts that may run at a time. A run that may go to a peer
-//! cluster has a *route*, and one that came from a peer is a *guest*.
+//! index, and the *slots* are the attempts that may run at a time.
 
 use serde::{Deserialize, Serialize};
 
-use super::{DRAINED, MESSAGE_BYTES_MAX, RECENT_MAX, Run};
+use super::attempts::RECENT_MAX;
+use super::{DRAINED_MESSAGE, MESSAGE_BYTES_MAX, Run};
 use crate::Definition;
 use crate::federation::record::Route;
 use crate::spec::is_default;
 
-/// Upper bounds of the JSON of a run's parts: its fields of bounded size, an active, an ended and a
-/// drained attempt, a pending retry, the id of a guest, and one index in a list.
+// Upper bounds of the JSON of a run's parts.
 const FIXED_BYTES: usize = 700 + MESSAGE_BYTES_MAX;
 const ACTIVE_BYTES: usize = 200;
 pub(super) const ENDED_BYTES: usize = 280 + MESSAGE_BYTES_MAX;
-const DRAINED_BYTES: usize = 280 + DRAINED.len();
+const DRAINED_BYTES: usize = 280 + DRAINED_MESSAGE.len();
 const RETRY_BYTES: usize = 60;
 const PLACEMENT_ID_BYTES: usize = 180;
 const INDEX_BYTES: usize = 7;
@@ -41,28 +40,33 @@ impl Run {
     }
 
     /// Gives the run this definition, and reserves the room that it can take with it.
-    pub(crate) fn use_definition(&mut self, definition: &Definition, limits: RunLimits) {
+    pub(crate) fn set_definition_and_reserve(
+        &mut self,
+        definition: &Definition,
+        limits: RunLimits,
+    ) {
         let spec = &definition.job.run;
         self.version = definition.version;
         self.is_gang = spec.gang.is_some();
         self.user = definition.run_as().user;
         self.priority = self.origin.priority.unwrap_or(spec.priority);
-        if self.placement().is_some() {
+        if self.peer_placement().is_some() {
             self.forget_attempts();
         }
-        self.route = Route::for_job(definition).map(Box::new);
+        self.peer_route = Route::for_job(definition).map(Box::new);
         let n_slots = spec.slots().min(self.count);
         self.limits = RunLimits {
             output_bytes: limits.output_bytes.max(self.limits.output_bytes),
-            delayed_indexes: match spec.has_retries() {
-                true => limits.delayed_indexes.min(self.count - n_slots),
-                false => 0,
+            delayed_indexes: if spec.has_retries() {
+                limits.delayed_indexes.min(self.count - n_slots)
+            } else {
+                0
             },
         };
         self.reserve_space(definition, n_slots);
     }
 
-    /// Sets `reserved` to the sum of the bounds of all parts, with `n_slots` attempts at a time.
+    /// Sets `reserved_bytes` to the sum of the bounds of all parts, with `n_slots` attempts at a time.
     fn reserve_space(&mut self, definition: &Definition, n_slots: u32) {
         let spec = &definition.job.run;
         // These fields are known already, so their real size counts.
@@ -77,25 +81,33 @@ impl Run {
         ]);
         let has_single_attempt =
             self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0;
-        let attempt_bytes = match has_single_attempt {
+        let attempt_bytes = if has_single_attempt {
             // Its active attempt is smaller than the ended one that replaces it.
-            true => DRAINED_BYTES + ENDED_BYTES,
-            false => n_slots as usize * ACTIVE_BYTES + (RECENT_MAX + 1) * ENDED_BYTES,
+            DRAINED_BYTES + ENDED_BYTES
+        } else {
+            n_slots as usize * ACTIVE_BYTES + (RECENT_MAX + 1) * ENDED_BYTES
         };
         // Only a run that others depend on keeps outputs. Their limit counts the bytes of their lines, of which the
         // shortest grows most: `A=` and a newline are 3 bytes, and `"A":"",` in JSON is 7.
-        let output_bytes = usize::from(self.has_children) * self.limits.output_bytes * 7 / 3;
-        let route_bytes = if self.route.is_some() {
+        let output_bytes = if self.has_children {
+            self.limits.output_bytes * 7 / 3
+        } else {
+            0
+        };
+        let route_bytes = if self.peer_route.is_some() {
             Route::bytes_max(definition)
         } else {
             0
         };
-        self.reserved = FIXED_BYTES
+        self.reserved_bytes = FIXED_BYTES
             + variable_fields.to_string().len()
             + attempt_bytes
             + output_bytes
             + route_bytes
-            + self.guest_of.as_ref().map_or(0, |_| PLACEMENT_ID_BYTES)
+            + self
+                .guest_placement
+                .as_ref()
+                .map_or(0, |_| PLACEMENT_ID_BYTES)
             + self.limits.delayed_indexes as usize * RETRY_BYTES
             + self.count as usize * INDEX_BYTES
             + self.reserved_for_pools(spec);

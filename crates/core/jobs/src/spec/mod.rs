@@ -338,9 +338,10 @@ impl RunSpec {
 
     /// The roles that its tasks may have, in the order of preference.
     pub(crate) fn roles(&self) -> &[String] {
-        match self.pools.is_empty() {
-            true => std::slice::from_ref(&self.role),
-            false => &self.pools,
+        if self.pools.is_empty() {
+            std::slice::from_ref(&self.role)
+        } else {
+            &self.pools
         }
     }
 

@@ -34,17 +34,16 @@ impl RunSpec {
     }
 
     /// Whether its tasks can be placed on ordinary offers. The others start only out of claims.
-    pub(crate) fn takes_offers(&self, state: &State) -> bool {
+    pub(crate) fn can_launch_without_claim(&self, state: &State) -> bool {
         self.gang.is_none()
             && matches!(self.roles(), [role] if state.policy_of(role).pricing.is_none())
     }
 
     /// For a gang, the time after its launch at which all members must be running.
-    pub(crate) fn gang_start(&self) -> Option<DurationMs> {
-        let seconds = self
-            .gang
-            .map(|_| self.gang_start_seconds.unwrap_or(GANG_START_SECONDS))?;
-        Some(DurationMs::from_secs(seconds.into()))
+    pub(crate) fn gang_start_timeout(&self) -> Option<DurationMs> {
+        let seconds = self.gang_start_seconds.unwrap_or(GANG_START_SECONDS);
+        let is_gang = self.gang.is_some();
+        is_gang.then(|| DurationMs::from_secs(seconds.into()))
     }
 }
 
@@ -159,7 +158,7 @@ pub(crate) fn check_in_cluster(job: &JobSpec, state: &State) -> Result<(), Error
             let current_bid = run.bid.map_or("is missing".to_owned(), |it| {
                 format!("is {it}, or {} for each cpu", bid.rate)
             });
-            let minimum_bid = bid.for_task(pricing.floor);
+            let minimum_bid = bid.task_bid_for_rate(pricing.floor);
             violations.add(
                 "/run/bid",
                 format!(

@@ -94,8 +94,11 @@ impl RunSpec {
         let delay = DurationMs((seconds * 1000.0) as u64);
         // Metronome's clients send 0 for none.
         let deadline = self.restart.active_deadline_seconds.filter(|it| *it > 0);
-        deadline
-            .is_none_or(|it| run_age.0 + delay.0 < u64::from(it) * 1000)
-            .then_some(delay)
+        if let Some(seconds) = deadline
+            && run_age.0 + delay.0 >= u64::from(seconds) * 1000
+        {
+            return None;
+        }
+        Some(delay)
     }
 }

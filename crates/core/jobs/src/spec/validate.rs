@@ -93,9 +93,9 @@ fn check_sample_task(job: &JobSpec) -> Result<(), Error> {
 }
 
 fn volume_paths(run: &RunSpec) -> impl Iterator<Item = VolumePath<'_>> {
-    run.volumes.iter().map(|it| VolumePath {
-        path: &it.container_path,
-        is_secret: it.secret.is_some(),
+    run.volumes.iter().map(|volume| VolumePath {
+        path: &volume.container_path,
+        is_secret: volume.secret.is_some(),
     })
 }
 

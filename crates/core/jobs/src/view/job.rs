@@ -6,7 +6,7 @@ use regency_workload::Error;
 use super::{View, run};
 use crate::job::Totals;
 use crate::spec::Schedule;
-use crate::workflow::{Graph, in_dependency_order};
+use crate::workflow::{JobGraph, in_dependency_order};
 use crate::{Definition, JobId};
 
 /// The due times that the status of one job shows for each schedule.
@@ -24,7 +24,7 @@ impl View<'_> {
             jobs: self
                 .catalog
                 .visible_jobs(self.reader.rights)
-                .map(|it| self.summary(it, NEXT_DUE_TIME_ONLY))
+                .map(|definition| self.summary(definition, NEXT_DUE_TIME_ONLY))
                 .collect(),
         }
     }
@@ -38,7 +38,7 @@ impl View<'_> {
         let rights = self.reader.rights;
         let definition = catalog.visible_job(id, rights)?;
         // A job's workflow consists of all jobs that are joined with it by dependencies.
-        let workflow_jobs = Graph::new(catalog, &[])
+        let workflow_jobs = JobGraph::from_catalog(catalog)
             .workflow(id)
             .into_iter()
             .filter_map(|it| catalog.visible_job(it, rights).ok());
@@ -47,7 +47,7 @@ impl View<'_> {
                 .job
                 .dependencies
                 .iter()
-                .any(|it| it.id == parent.job.id)
+                .any(|dependency| dependency.id == parent.job.id)
         });
         let scheduled = workflow_jobs
             .iter()
@@ -83,15 +83,15 @@ impl View<'_> {
             dependencies: job
                 .dependencies
                 .iter()
-                .map(|it| it.id.to_string())
+                .map(|dependency| dependency.id.to_string())
                 .collect(),
             schedules: job
                 .schedules
                 .iter()
-                .map(|it| self.schedule(&job.id, it, n_due))
+                .map(|schedule| self.schedule(&job.id, schedule, n_due))
                 .collect(),
             paused_ms: self.catalog.paused_since(&job.id).map(|it| it.0),
-            unfinished_runs: stored.map_or(0, |it| it.current(&it.unfinished).count()),
+            unfinished_runs: stored.map_or(0, |it| it.since_last_removal(&it.unfinished).count()),
             succeeded_runs: totals.succeeded,
             failed_runs: totals.failed,
             latest_state: latest.map(|it| run::state(self.catalog, it)),
@@ -106,11 +106,11 @@ impl View<'_> {
             .catalog
             .jobs
             .get(id)
-            .map(|it| it.record.pruned)
+            .map(|it| it.record.pruned_totals)
             .unwrap_or_default();
         self.catalog
             .finished_runs(id)
-            .filter_map(|it| it.end)
+            .filter_map(|run| run.end)
             .for_each(|end| totals.add(&end));
         totals
     }
@@ -130,7 +130,7 @@ impl View<'_> {
         let missed = record.and_then(|it| it.last_missed);
         // The next due times are after now, and after all that were handled already.
         let after = record
-            .and_then(|it| it.handled)
+            .and_then(|it| it.handled_until)
             .unwrap_or_default()
             .max(self.reader.wall);
         let is_active = schedule.enabled && self.catalog.paused_since(job).is_none();

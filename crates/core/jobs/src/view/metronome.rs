@@ -10,11 +10,10 @@ use super::View;
 use super::bodies::{
     FinishedRun, HistorySummary, JobHistory, MetronomeJob, MetronomeRun, MetronomeSchedule, RunTask,
 };
-use crate::engine::started;
+use crate::engine::command_start_time;
 use crate::run::{Outcome, Run};
-use crate::spec::Dependency;
 use crate::spec::schema::ADDED_RUN_FIELDS;
-use crate::spec::{ConcurrencyPolicy, RunSpec, Schedule};
+use crate::spec::{ConcurrencyPolicy, Dependency, RunSpec, Schedule};
 use crate::{Definition, JobId, RunId};
 
 /// The runs in each list of a job's history, as by Metronome's default.
@@ -41,7 +40,7 @@ impl View<'_> {
     pub fn metronome_jobs(&self, embed: Embed) -> Value {
         self.catalog
             .visible_jobs(self.reader.rights)
-            .map(|it| self.job_json(it, embed))
+            .map(|definition| self.job_json(definition, embed))
             .collect()
     }
 
@@ -106,7 +105,7 @@ impl View<'_> {
     fn active_runs<'a>(&'a self, job: &'a JobId) -> impl Iterator<Item = &'a Run> {
         self.catalog
             .unfinished_runs(job)
-            .map(|it| &**it)
+            .map(|run| &**run)
             .filter(|it| self.catalog.is_run_visible(it, self.reader.rights))
     }
 
@@ -114,8 +113,8 @@ impl View<'_> {
         let job = &definition.job;
         let id = &definition.job.id;
         let run = run_spec_json(&job.run, embed);
-        let dependencies = job.dependencies.iter().map(|it| Dependency {
-            id: it.id.clone(),
+        let dependencies = job.dependencies.iter().map(|dependency| Dependency {
+            id: dependency.id.clone(),
             // Metronome has no conditions, and the default is left out of the JSON.
             condition: Default::default(),
         });
@@ -129,7 +128,7 @@ impl View<'_> {
             schedules: embed.schedules.then(|| job
                 .schedules
                 .iter()
-                .map(|it| self.schedule_body(id, it))
+                .map(|schedule| self.schedule_body(id, schedule))
                 .collect()),
             active_runs: embed
                 .active_runs
@@ -155,12 +154,12 @@ impl View<'_> {
                 .catalog
                 .finished_runs(id)
                 .rev()
-                .filter(|it| self.catalog.is_run_visible(it, self.reader.rights));
+                .filter(|run| self.catalog.is_run_visible(run, self.reader.rights));
             let ended = runs.filter_map(|run| {
                 Some((run, run.end.filter(|it| outcomes.contains(&it.outcome))?))
             });
             let entries = ended.take(HISTORY_MAX).map(|(run, end)| {
-                let attempts = run.first_failure.iter().chain(&run.recent);
+                let attempts = run.first_failure.iter().chain(&run.recent_attempts);
                 let tasks: Vec<String> = attempts
                     .map(|it| run.key.task_id(it.index, it.launch))
                     .collect();
@@ -206,13 +205,17 @@ impl View<'_> {
         let tasks: Vec<_> = run
             .active
             .iter()
-            .filter_map(|it| self.catalog.task_of(run, it))
+            .filter_map(|attempt| self.catalog.task_of(run, attempt))
             .collect();
         let has_ended_tasks = run.launches > tasks.len() as u64;
         let status = match run.end {
             Some(end) if end.outcome == Outcome::Succeeded => "SUCCESS",
             Some(_) => "FAILED",
-            None if has_ended_tasks || tasks.iter().any(|task| started(task).is_some()) => "ACTIVE",
+            None if has_ended_tasks
+                || tasks.iter().any(|task| command_start_time(task).is_some()) =>
+            {
+                "ACTIVE"
+            }
             None if tasks.is_empty() => "INITIAL",
             None => "STARTING",
         };
@@ -226,7 +229,7 @@ impl View<'_> {
                 state if state.is_terminal() => TaskState::Failed,
                 _ => TaskState::Running,
             };
-            let began = started(task).or(task.statuses.first().map(|it| it.wall));
+            let began = command_start_time(task).or(task.statuses.first().map(|it| it.wall));
             RunTask {
                 id: task.key.task.as_str(),
                 started_at: began.map(time),

@@ -1,13 +1,17 @@
 //! Responses: the bodies of `/regency/jobs`, `/regency/pools` and Metronome's `/v1/jobs`, and the problems and counts of jobs.
 
 pub mod bodies;
+mod counts;
+mod failures;
 mod health;
 mod job;
 pub mod metronome;
 mod pending;
 mod plan;
+mod pool_backlog;
 mod pool_waiting;
 mod pools;
+mod price_waiting;
 mod run;
 mod waiting;
 
@@ -19,7 +23,8 @@ use regency_types::{ClusterTime, WallTime};
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::{Denial, Rights};
 
-pub use self::health::{JobCounts, JobProblem};
+pub use self::counts::JobCounts;
+pub use self::health::JobProblem;
 use crate::{Catalog, Definition, JobId};
 
 /// The reader of a response, and the facts beside the catalog that it depends on.
@@ -43,7 +48,7 @@ pub struct Reader<'a> {
     pub wall: WallTime,
 }
 
-/// The properties in which runs agree that wait for the same reason.
+/// The key of the cache of reasons: runs that agree in these fields wait for the same reason.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct WaitingKind {
     job: JobId,

@@ -13,7 +13,7 @@ use super::View;
 use crate::Definition;
 use crate::engine::shape;
 use crate::market::{Bid, Credits};
-use crate::planning::n_wanted;
+use crate::planning::n_tasks_wanted;
 use crate::precondition::blocker;
 use crate::run::Run;
 use crate::spec::RunSpec;
@@ -38,14 +38,14 @@ impl<'a> View<'a> {
         for run in unfinished.filter(|run| is_selected(run)) {
             let Some(definition) = catalog
                 .definition_of(run)
-                .filter(|it| self.lacks_only_resources(run, it))
+                .filter(|definition| self.lacks_only_resources(run, definition))
             else {
                 continue;
             };
             let balance = balances.entry(run.payer()).or_insert_with(|| {
                 let budget = catalog.budgets.get(run.payer());
                 budget
-                    .map(|it| it.at(self.reader.now).balance)
+                    .map(|it| it.refilled_until(self.reader.now).balance)
                     .unwrap_or_default()
             });
             let count = self.take_deposits(run, &definition.job.run, balance);
@@ -67,7 +67,7 @@ impl<'a> View<'a> {
     /// deposits.
     fn take_deposits(&self, run: &Run, spec: &RunSpec, balance: &mut Credits) -> usize {
         let now = self.reader.now;
-        let wanted = n_wanted(spec, run, now);
+        let wanted = n_tasks_wanted(spec, run, now);
         let has_free_pool = self.priced_pools(spec).count() < spec.roles().len();
         if has_free_pool {
             return wanted;
@@ -89,14 +89,14 @@ impl<'a> View<'a> {
 
     fn lacks_only_resources(&self, run: &Run, definition: &Definition) -> bool {
         let spec = &definition.job.run;
-        let is_ending = run.stop.is_some() || run.abort.is_some();
+        let is_ending = run.stop_request.is_some() || run.gang_abort.is_some();
         let is_gang_running = spec.gang.is_some() && !run.active.is_empty();
         if is_ending || is_gang_running {
             return false;
         }
         run.next_attempt(spec.slots(), self.reader.now).is_some()
             && blocker(self.catalog, run).is_none()
-            && !self.catalog.is_held(run)
+            && !self.catalog.is_held_after_restore(run)
             && (self.reader.authorize)(definition).is_ok()
     }
 

@@ -24,7 +24,7 @@ impl View<'_> {
         let mut catalog = self.catalog.clone();
         catalog.advance(after);
         let view = View::new(&catalog, self.reader);
-        let mut trial = Trial::new(view.survey());
+        let mut trial = Trial::new(view.cluster_model());
         let mut field_budget = FieldBudget::default();
         let changed_jobs = applied.jobs.iter().filter(|job| job.change != "unchanged");
         let plans = changed_jobs.filter_map(|job| {

@@ -1,19 +1,14 @@
-//! The reason why a run that waits only for resources gets none: its pool, a claim, a price or its budget.
+//! The reason why a run that waits only for resources gets none.
 //!
 //! A *claim* keeps room on agents for one run; an *assured* claim waits only for killed tasks to
-//! end. In a pool with a price, a run *bids* a rate between the pool's *floor* and *cap*, each task
-//! needs a *deposit* from its payer's budget, and each launch is recorded as a *sale*. A *gang*
-//! needs room for all its members at once.
+//! end. A *gang* is a run that needs room for all its tasks at once.
 
 use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Rival, Shape};
-use regency_resources::Milli;
-use regency_state::model::Pricing;
 use regency_workload::constraint::ConstraintError;
 use regency_workload::explain::agents;
 
 use super::{View, WaitingKind};
-use crate::market::{AGING, Bid, Budget, Credits};
-use crate::planning::{active_runs, demand, n_wanted, waiting_since};
+use crate::planning::{active_runs, demand};
 use crate::run::Run;
 use crate::spec::RunSpec;
 use crate::{Definition, RunKey};
@@ -30,20 +25,26 @@ pub(super) enum DiagnosisError {
 impl<'a> View<'a> {
     /// All reasons in one text: the run's claim, its lack of room, its lost bids and its last
     /// preemption.
-    pub(super) fn placement_obstacle(&self, run: &Run, definition: &Definition) -> String {
+    pub(super) fn no_room_reason(&self, run: &Run, definition: &Definition) -> String {
         let state = &self.catalog.state;
         let spec = &definition.job.run;
         let claim = state.claim(run.key.owner().as_str());
-        let priority = Some(run.priority).filter(|_| !run.is_preempted);
+        let priority = if run.is_preempted {
+            None
+        } else {
+            Some(run.priority)
+        };
         let mut parts = Vec::new();
         if let Some(claim) = claim {
             let pool = PoolName::from_role(&claim.role);
             let n_agents = claim.parts.len();
             // "1 agent " or "3 agents ": the empty strings stand in for a verb.
             let agents_text = agents(n_agents, "", "");
-            parts.push(match claim.is_assured {
-                true => format!("has a claim in pool '{pool}' on {}, and starts when the tasks that are being killed there have ended", agents_text.trim_end()),
-                false => format!("is first in pool '{pool}', and has a claim on {} that keeps what becomes free there", agents_text.trim_end()),
+            let agents_text = agents_text.trim_end();
+            parts.push(if claim.is_assured {
+                format!("has a claim in pool '{pool}' on {agents_text}, and starts when the tasks that are being killed there have ended")
+            } else {
+                format!("is first in pool '{pool}', and has a claim on {agents_text} that keeps what becomes free there")
             });
         }
         if claim.is_none_or(|it| !it.is_assured) {
@@ -64,14 +65,16 @@ impl<'a> View<'a> {
                     .filter_map(|(pool, pricing)| self.outbid_reason(run, spec, pool, &pricing)),
             );
         }
-        if let Some(last) = run.preemptions.last().filter(|_| run.is_preempted) {
+        if run.is_preempted
+            && let Some(last) = run.preemptions.last()
+        {
             parts.push(format!("was preempted {}", self.preemption(last).cause));
         }
         parts.join("; ")
     }
 
     /// The planner's model of the state.
-    pub(crate) fn survey(&self) -> Cluster<'a> {
+    pub(crate) fn cluster_model(&self) -> Cluster<'a> {
         let catalog = self.catalog;
         let runs = active_runs(catalog);
         let mut cluster = Cluster::survey(
@@ -99,7 +102,7 @@ impl<'a> View<'a> {
         let needs = definition.requirements(role, self.reader.default_roles, self.reader.region)?;
         let demand = demand(definition, run, self.reader.now);
         let mut cluster = self.cluster.borrow_mut();
-        let cluster = cluster.get_or_insert_with(|| self.survey());
+        let cluster = cluster.get_or_insert_with(|| self.cluster_model());
         Ok(cluster.diagnose(&Shape::for_run(needs), &demand, Some(run.priority)))
     }
 
@@ -175,128 +178,14 @@ impl<'a> View<'a> {
     }
 
     pub(super) fn may_see_rival(&self, rival: Rival<'_>) -> bool {
-        rival.is_visible(self.reader.rights, |owner| self.may_see(owner))
+        rival.is_visible(self.reader.rights, |owner| self.may_see_owner(owner))
     }
 
     /// Whether the reader may know the owner of a claim.
-    pub(super) fn may_see(&self, owner: &Owner) -> bool {
+    pub(super) fn may_see_owner(&self, owner: &Owner) -> bool {
         let rights = self.reader.rights;
         let is_visible = |key: RunKey| self.catalog.visible_job(&key.job, rights).is_ok();
         rights.may_view(None) || RunKey::from_owner(owner.as_str()).is_some_and(is_visible)
-    }
-
-    pub(super) fn priced_pools<'s>(
-        &'s self,
-        spec: &'s RunSpec,
-    ) -> impl Iterator<Item = (PoolName<'s>, Pricing)> {
-        let pools = spec.roles().iter().map(|it| PoolName::from_role(it));
-        pools.filter_map(|pool| Some((pool, self.catalog.state.policy_of(pool.as_str()).pricing?)))
-    }
-
-    /// The reason why a run can start in none of its pools until somebody acts.
-    pub(super) fn payment_obstacle(&self, run: &Run, spec: &RunSpec) -> Option<String> {
-        let reasons: Vec<String> = self
-            .priced_pools(spec)
-            .filter_map(|(pool, pricing)| self.unaffordable_reason(run, spec, pool, &pricing))
-            .collect();
-        let is_barred_from_all_pools = reasons.len() == spec.roles().len();
-        is_barred_from_all_pools.then(|| reasons.join("; "))
-    }
-
-    /// The reason why a run will never be able to pay the floor of a pool, if there is one.
-    fn unaffordable_reason(
-        &self,
-        run: &Run,
-        spec: &RunSpec,
-        pool: PoolName<'_>,
-        pricing: &Pricing,
-    ) -> Option<String> {
-        let bid = Bid::new(spec, pricing);
-        if bid.rate < pricing.floor {
-            return Some(format!(
-                "pool '{pool}' has the floor {}, so its job must bid {} or more",
-                pricing.floor,
-                bid.for_task(pricing.floor)
-            ));
-        }
-        let payer = run.payer();
-        let n_required = spec.gang.unwrap_or(1) as usize;
-        let deposit_per_task = bid.deposit(pricing.floor, self.reader.now).amount;
-        let deposit = deposit_per_task.times(n_required);
-        let balance_max = self.catalog.budgets.get(payer).map(highest_balance);
-        if deposit <= balance_max.unwrap_or_default() {
-            return None;
-        }
-        Some(match balance_max {
-            None => format!(
-                "pool '{pool}' has a price, and '{payer}' has no budget; see 'regency budget set'"
-            ),
-            Some(balance_max) => format!(
-                "its deposit in pool '{pool}' is {} credits for its timeout, and the budget of '{payer}' never has more than {}",
-                deposit.to_f64(),
-                balance_max.to_f64()
-            ),
-        })
-    }
-
-    /// The reason why a run cannot bid in a pool, or the last sale that it lost to another job
-    /// while it waited.
-    fn outbid_reason(
-        &self,
-        run: &Run,
-        spec: &RunSpec,
-        pool: PoolName<'_>,
-        pricing: &Pricing,
-    ) -> Option<String> {
-        let bid = Bid::new(spec, pricing);
-        let now = self.reader.now;
-        let payer = run.payer();
-        let balance = self
-            .catalog
-            .budgets
-            .get(payer)
-            .map(|it| it.at(now).balance)
-            .unwrap_or_default();
-        let required = spec.gang.unwrap_or(1) as usize;
-        let Some(rate) = bid.effective(balance, required, n_wanted(spec, run, now)) else {
-            let deposit = bid.deposit(pricing.floor, now).amount.times(required);
-            return Some(match bid.rate < pricing.floor {
-                true => format!("its bid is below the floor of pool '{pool}'"),
-                false => format!(
-                    "the budget of '{payer}' has {:.2} of the {:.2} credits that its deposit in pool '{pool}' needs",
-                    balance.to_f64(),
-                    deposit.to_f64()
-                ),
-            });
-        };
-        let since = waiting_since(self.catalog, run);
-        let mut sales = self.catalog.sales.get(pool.as_str())?.iter().rev();
-        let lost_sale = sales
-            .find(|it| it.at >= since && it.award.bid >= rate && it.job != run.key.job.as_str())?;
-        // The least rate that would have beaten the winner.
-        let needed = Milli(lost_sale.award.bid.0 + 1);
-        // A run that has waited for `AGING` goes before all bids.
-        let minutes = AGING.0.saturating_sub(now.since(since).0).div_ceil(60_000);
-        let remedy = match needed > pricing.cap {
-            true => "at the cap, priority decides".to_owned(),
-            false if bid.rate >= needed => format!("the budget of '{payer}' covers no more"),
-            false => format!(
-                "it would have needed {needed}, a bid of {}",
-                bid.for_task(needed)
-            ),
-        };
-        Some(format!(
-            "was outbid in pool '{pool}' at {rate} for each cpu: {remedy}; in {minutes} min it goes first"
-        ))
-    }
-}
-
-/// The most that a budget will ever hold. Without refills it can only get its deposits back.
-fn highest_balance(budget: &Budget) -> Credits {
-    if budget.refill.0 > 0 {
-        budget.max
-    } else {
-        budget.balance.plus(budget.deposits)
     }
 }
 
@@ -309,12 +198,13 @@ pub(super) fn without_hidden_pool(rule: &str, may_view: impl Fn(&str) -> bool) -
     let word = rest.split(' ').next().unwrap_or_default();
     // A long rule was cut, and lacks the closing quote.
     let pool = word.rsplit_once('\'').map_or(word, |(pool, _)| pool);
-    match may_view(pool) {
-        true => rule.to_owned(),
-        false => format!(
+    if may_view(pool) {
+        rule.to_owned()
+    } else {
+        format!(
             "{head}pool (hidden){}",
             rest.get(pool.len() + 1..).unwrap_or_default()
-        ),
+        )
     }
 }
 

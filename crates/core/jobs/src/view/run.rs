@@ -1,10 +1,7 @@
 //! Runs and their attempts, as `/regency/jobs` shows them.
 //!
-//! An *attempt* is one task for one *index* of a run. In a *gang* all indexes run together, and are
-//! called *ranks*. A run with a *placement* was handed to a peer cluster, and one that was
-//! unfinished in a restored backup is *held*.
-//!
-//! A *claim* sets resources of a pool aside for a run. The run's `award` has the price of its last claim.
+//! An *attempt* is one task for one *index* of a run. In a gang, whose tasks all run together, the
+//! indexes are called *ranks*.
 
 use std::sync::Arc;
 
@@ -17,7 +14,7 @@ use regency_workload::template::Labels;
 
 use super::View;
 use super::pool_waiting::without_hidden_pool;
-use crate::engine::started;
+use crate::engine::command_start_time;
 use crate::run::{ActiveAttempt, EndedAttempt, Outcome, Preemption, Run};
 use crate::workflow::in_dependency_order;
 use crate::{Catalog, JobId, RunId};
@@ -47,7 +44,7 @@ impl View<'_> {
         let runs = self
             .catalog
             .workflow_runs(id)
-            .filter(|it| self.catalog.is_run_visible(it, self.reader.rights));
+            .filter(|step| self.catalog.is_run_visible(step, self.reader.rights));
         let runs = in_dependency_order(runs.collect(), |child, parent| {
             child.parents.iter().any(|it| it.id == parent.key.job)
         });
@@ -70,7 +67,7 @@ impl View<'_> {
         let mut runs: Vec<&Arc<Run>> = runs
             .filter(|it| self.catalog.is_run_visible(it, self.reader.rights))
             .collect();
-        runs.sort_by_key(|it| it.position());
+        runs.sort_by_key(|it| it.creation_order());
         let page = runs.iter().rev().skip(offset).take(limit);
         Ok(RunList {
             runs: page.map(|it| self.describe(it)).collect(),
@@ -101,7 +98,11 @@ impl View<'_> {
             } else {
                 Labels::new()
             },
-            dependencies: run.parents.iter().map(|it| it.id.to_string()).collect(),
+            dependencies: run
+                .parents
+                .iter()
+                .map(|parent| parent.id.to_string())
+                .collect(),
             created_ms: run.created.0,
             started_ms: run.started.map(|it| it.0),
             finished_ms: run.end.map(|it| it.wall.0),
@@ -117,10 +118,11 @@ impl View<'_> {
             launches: run.launches,
             attempts: self.attempts(run),
             pool: run.last_claim.as_ref().map(|(pool, _)| pool.clone()),
-            price: run
-                .award
-                .filter(|_| run.last_claim.is_some())
-                .map(|it| it.price.to_f64()),
+            // A price is won with a claim on room, and applies once that claim has been launched.
+            price: match run.award {
+                Some(award) if run.last_claim.is_some() => Some(award.price.to_f64()),
+                _ => None,
+            },
             paid: run.paid.to_f64(),
             preemptions: run
                 .preemptions
@@ -129,8 +131,8 @@ impl View<'_> {
                 .collect(),
             cluster: None,
         };
-        if let Some(placement) = run.placement() {
-            placement.amend(&mut response);
+        if let Some(placement) = run.peer_placement() {
+            placement.add_peer_attempts_to(&mut response);
         }
         response
     }
@@ -141,7 +143,7 @@ impl View<'_> {
         let ended = run
             .first_failure
             .iter()
-            .chain(&run.recent)
+            .chain(&run.recent_attempts)
             .map(|it| (it.launch, self.ended_attempt(run, it)));
         let active = run
             .active
@@ -174,7 +176,7 @@ impl View<'_> {
             time_ms: preemption.wall.0,
             tasks: preemption.tasks,
             cause: match &preemption.cause.claimant {
-                Some(name) if self.may_see(&Owner::from_text(name)) => {
+                Some(name) if self.may_see_owner(&Owner::from_text(name)) => {
                     format!("for {name}, {rule}")
                 }
                 Some(_) => format!("for the work of another user, {rule}"),
@@ -190,12 +192,12 @@ impl View<'_> {
             agent_id: task.map(|it| it.agent.to_string()),
             index: attempt.index,
             attempt: attempt.failures + 1,
-            state: if run.is_killing(attempt) {
+            state: if run.must_kill(attempt) {
                 RunState::Stopping
             } else {
                 RunState::Running
             },
-            started_ms: task.and_then(|it| started(it)).map(|it| it.0),
+            started_ms: task.and_then(|it| command_start_time(it)).map(|it| it.0),
             ..api::Attempt::default()
         }
     }
@@ -228,18 +230,20 @@ pub(super) fn state(catalog: &Catalog, run: &Run) -> RunState {
     match run.end {
         Some(end) => end.outcome.into(),
         None if catalog.unknown_state_reason(run).is_some() => RunState::Unknown,
-        None if run.stop.is_some() => RunState::Stopping,
-        None if !run.active.is_empty() || run.placement().is_some_and(|it| it.n_running > 0) => {
+        None if run.stop_request.is_some() => RunState::Stopping,
+        None if !run.active.is_empty()
+            || run.peer_placement().is_some_and(|it| it.n_running > 0) =>
+        {
             RunState::Running
         }
-        None if catalog.is_held(run) => RunState::Held,
+        None if catalog.is_held_after_restore(run) => RunState::Held,
         None => RunState::Waiting,
     }
 }
 
 /// The reason why a finished run was stopped or has failed; `None` for a success.
 pub(super) fn end_reason(run: &Run) -> Option<String> {
-    if let Some(stop) = &run.stop {
+    if let Some(stop) = &run.stop_request {
         return Some(stop.reason.clone());
     }
     let failure = run.first_failure.as_ref()?;

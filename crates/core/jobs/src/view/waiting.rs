@@ -1,14 +1,14 @@
 //! The reason why an unfinished run does not advance, in words for people.
 //!
-//! A run is *blocked* if it needs an operator, and otherwise only waits. One with a *route* may run
-//! in a peer cluster, and one with a *placement* was handed to one. After a restore from a backup,
-//! unfinished runs are *held*, and tasks that the backup does not know are *orphans*.
+//! A run is *blocked* if it needs an operator, and otherwise only waits. *Orphans* are live tasks
+//! that a restored backup does not know.
 
 use regency_types::TaskState;
 
 use super::View;
 use crate::Definition;
-use crate::precondition::{Blocker, blocker, overlapping_orphan};
+use crate::overlap::overlapping_orphan;
+use crate::precondition::{Blocker, blocker};
 use crate::run::Run;
 
 impl View<'_> {
@@ -17,16 +17,16 @@ impl View<'_> {
         if let Some(why) = self.blocked_reason(run) {
             return Some(why);
         }
-        if let Some(stop) = &run.stop {
+        if let Some(stop) = &run.stop_request {
             return Some(stop.reason.clone());
         }
-        if let Some(abort) = &run.abort {
+        if let Some(abort) = &run.gang_abort {
             return Some(format!(
                 "its gang is being ended; rank {}: {}",
                 abort.cause.index, abort.cause.message
             ));
         }
-        if let Some(placement) = run.placement() {
+        if let Some(placement) = run.peer_placement() {
             let shortage = placement.shortage.as_deref();
             let reason = shortage.unwrap_or("waits for its next attempt");
             return (placement.n_running == 0)
@@ -48,21 +48,21 @@ impl View<'_> {
                 Some("waits until the agents have reported to the restored cluster".to_owned())
             }
             // No cluster has started it yet, so each gives its reason. "Home" is this cluster.
-            None | Some(Blocker::Peer) if run.route.is_some() && run.started.is_none() => {
+            None | Some(Blocker::Peer) if run.peer_route.is_some() && run.started.is_none() => {
                 let at_home = || {
                     self.launch_obstacle(run, definition)
-                        .unwrap_or_else(|| self.placement_obstacle(run, definition))
+                        .unwrap_or_else(|| self.no_room_reason(run, definition))
                 };
                 Some(self.reasons_by_cluster(run, definition, &at_home))
             }
-            // Whatever there is to say about these was returned above.
+            // `blocked_reason` and the placement in a peer, above, cover these cases.
             Some(Blocker::Held | Blocker::Orphan(_) | Blocker::Peer) => None,
             // An attempt may start now, so what it lacks is room on an agent.
             None if run
                 .next_attempt(definition.job.run.slots(), self.reader.now)
                 .is_some() =>
             {
-                Some(self.placement_obstacle(run, definition))
+                Some(self.no_room_reason(run, definition))
             }
             None => self.retry_reason(run),
         }
@@ -70,13 +70,16 @@ impl View<'_> {
 
     /// The next retry that is not due yet, with the end of the attempt before it.
     fn retry_reason(&self, run: &Run) -> Option<String> {
-        let delayed = run.retrying.iter().filter(|it| it.at > self.reader.now);
+        let delayed = run
+            .retrying
+            .iter()
+            .filter(|retry| retry.at > self.reader.now);
         let retry = delayed.min_by_key(|it| it.at)?;
         let seconds = retry.at.since(self.reader.now).0.div_ceil(1000);
         let last = run
-            .recent
+            .recent_attempts
             .iter()
-            .rfind(|it| run.is_gang || it.index == retry.index);
+            .rfind(|attempt| run.is_gang || attempt.index == retry.index);
         let last = last
             .map(|it| format!("; the last ended with: {}", it.message))
             .unwrap_or_default();
@@ -88,12 +91,15 @@ impl View<'_> {
 
     /// The reason why a run cannot advance without an operator, if there is one.
     pub(crate) fn blocked_reason(&self, run: &Run) -> Option<String> {
-        if let Some(placement) = run.placement() {
+        if let Some(placement) = run.peer_placement() {
             return self.blocked_in_peer_reason(run, placement);
         }
         let catalog = self.catalog;
         let key = &run.key;
-        let mut tasks = run.active.iter().filter_map(|it| catalog.task_of(run, it));
+        let mut tasks = run
+            .active
+            .iter()
+            .filter_map(|attempt| catalog.task_of(run, attempt));
         if let Some(task) = tasks.find(|it| it.state == TaskState::Unreachable) {
             let host = catalog.hosts.get(&task.agent).map_or("", |it| &it.name);
             return Some(format!(
@@ -102,18 +108,18 @@ impl View<'_> {
             ));
         }
         // The home is the cluster that placed the run here.
-        if let Some(home) = catalog.former_home(run)
-            && run.stop.is_none()
+        if let Some(home) = catalog.home_before_restore(run)
+            && run.stop_request.is_none()
         {
             return Some(format!(
                 "its home {home} no longer follows it, since one of the two was restored, and may start it again; 'regency job stop {} {}' ends it here",
                 key.job, key.id
             ));
         }
-        if run.stop.is_some() || run.n_waiting() == 0 {
+        if run.stop_request.is_some() || run.n_waiting() == 0 {
             return None;
         }
-        if catalog.is_held(run) {
+        if catalog.is_held_after_restore(run) {
             return Some(format!(
                 "it was unfinished in the restored backup, and may have run since; continue with 'regency job release {0} {1}', or end it with 'regency job stop {0} {1}'",
                 key.job, key.id
@@ -129,7 +135,9 @@ impl View<'_> {
             // A run that can still go to a peer may find its secrets and its budget there. It is
             // blocked only if all its clusters refuse it.
             Some(definition)
-                if run.route.is_some() && run.started.is_none() && self.may_leave(definition) =>
+                if run.peer_route.is_some()
+                    && run.started.is_none()
+                    && self.may_send_to_peer(definition) =>
             {
                 self.refusals_of_all_clusters(run, definition)
             }

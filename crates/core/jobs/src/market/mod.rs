@@ -1,25 +1,21 @@
-//! Bids, prices and budgets of the pools that sell their room. Money is counted in whole numbers.
+//! Budgets and charges for the pools that sell their room. Money is counted in whole numbers.
 //!
-//! The deposit of an attempt is taken in the entry that launches it, and its unused part returns in the entry that
-//! records its end. So there is no debt and no periodic write, and a failover changes no charge.
-//!
-//! A *rate* is in credits for one cpu and one hour, between the pool's *floor* and *cap*. For
-//! example, a task of 2 cpus with a timeout of 3 hours that starts at the rate 5 deposits 30
-//! credits. If it ends after one hour, it costs 10 and 20 return.
-//!
-//! A *pool* is a share of the cluster, and an *attempt* is one task of a job. A `Milli` is a number in thousandths.
+//! Each task of a job, an *attempt*, pays a *deposit* in the log entry that launches it. The unused
+//! part returns in the entry that records its end. So there is no debt and no periodic write, and a
+//! failover changes no charge.
+
+mod bid;
 
 use regency_resources::Milli;
-use regency_state::model::Pricing;
 use regency_types::{ClusterTime, DurationMs, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::spec::RunSpec;
+pub(crate) use self::bid::Bid;
 
 /// The budget of runs that no principal submitted.
 pub(crate) const ANONYMOUS: &str = "anonymous";
 /// A run that has waited this long goes first, at the floor.
-pub(crate) const AGING: DurationMs = DurationMs::from_secs(3600);
+pub(crate) const WAIT_UNTIL_FIRST_IN_LINE: DurationMs = DurationMs::from_secs(3600);
 /// The sales that a pool keeps.
 pub(crate) const SALES_MAX: usize = 32;
 /// Upper bounds of the stored size of a pool's sales and of a budget, without the name in their key.
@@ -83,7 +79,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// The budget with its refills up to `now`.
-    pub(crate) fn at(self, now: ClusterTime) -> Self {
+    pub(crate) fn refilled_until(self, now: ClusterTime) -> Self {
         let refills = Credits::saturated(
             u128::from(self.refill.0) * u128::from(now.since(self.at).0) / HOUR_MS,
         );
@@ -96,7 +92,7 @@ impl Budget {
     }
 
     /// Takes a deposit; `None` if the balance does not cover it.
-    pub(crate) fn deposit(self, amount: Credits) -> Option<Self> {
+    pub(crate) fn after_deposit(self, amount: Credits) -> Option<Self> {
         (amount <= self.balance).then(|| Self {
             balance: self.balance.less(amount),
             deposits: self.deposits.plus(amount),
@@ -131,8 +127,13 @@ pub(crate) struct Settlement {
 }
 
 impl Settlement {
+    /// Adds an attempt that never ran, and so costs nothing.
+    pub(crate) fn refund(&mut self, deposit: Deposit) {
+        self.deposits = self.deposits.plus(deposit.amount);
+    }
+
     /// Adds an attempt that ran until `end`.
-    pub(crate) fn add(&mut self, deposit: Deposit, end: ClusterTime) {
+    pub(crate) fn charge_until(&mut self, deposit: Deposit, end: ClusterTime) {
         self.deposits = self.deposits.plus(deposit.amount);
         let cost = deposit.hourly.during(end.since(deposit.since));
         self.cost = self.cost.plus(cost.min(deposit.amount));
@@ -153,7 +154,7 @@ pub(crate) struct Sale {
     pub(crate) award: Award,
 }
 
-/// The result of a round for a run that won, for one cpu and one hour.
+/// The price at which a run has won room in a pool, in credits for one cpu and one hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Award {
     pub(crate) price: Milli,
@@ -161,101 +162,12 @@ pub(crate) struct Award {
     pub(crate) bid: Milli,
 }
 
-/// The bid of a job in one pool.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Bid {
-    /// The credits that it offers for one cpu and one hour, before the pool's cap is applied.
-    pub(crate) rate: Milli,
-    /// The cpus that one task counts as.
-    size: Milli,
-    timeout: DurationMs,
-    pricing: Pricing,
-}
-
-impl Bid {
-    /// The bid of a job, which is 0 if it names none. Memory (for each GiB) and gpus count as
-    /// further cpus, by the pool's factors. A bid of 25 for a task that counts as 10 cpus has the
-    /// rate 2.5.
-    pub(crate) fn new(spec: &RunSpec, pricing: &Pricing) -> Self {
-        let milli = |value| Milli::from_f64(value).unwrap_or(Milli::INPUT_MAX);
-        let extra_cpus = spec.mem / 1024.0 * pricing.mem_rate.to_f64()
-            + f64::from(spec.gpus) * pricing.gpu_rate.to_f64();
-        let size = milli(spec.cpus + extra_cpus).max(Milli(1));
-        Self {
-            rate: Milli(milli(spec.bid.unwrap_or(0.0)).0 * 1000 / size.0),
-            size,
-            timeout: DurationMs::from_secs(spec.timeout_seconds.unwrap_or(0).into()),
-            pricing: *pricing,
-        }
-    }
-
-    pub(crate) fn floor(&self) -> Milli {
-        self.pricing.floor
-    }
-
-    /// The least bid for one task that amounts to this rate.
-    pub(crate) fn for_task(&self, rate: Milli) -> Milli {
-        Milli(self.hourly(rate).0.div_ceil(1000).cast_signed())
-    }
-
-    /// The cost of one task for one hour. Rate and size are in thousandths, so their product is in
-    /// millionths.
-    fn hourly(&self, rate: Milli) -> Credits {
-        Credits::saturated(
-            u128::from(rate.0.unsigned_abs()) * u128::from(self.size.0.unsigned_abs()),
-        )
-    }
-
-    /// The deposit for one task that starts at this price.
-    pub(crate) fn deposit(&self, price: Milli, now: ClusterTime) -> Deposit {
-        let hourly = self.hourly(price);
-        Deposit {
-            amount: hourly.during(self.timeout),
-            hourly,
-            since: now,
-        }
-    }
-
-    /// The number of tasks whose deposits a balance covers at this price.
-    pub(crate) fn n_affordable(&self, price: Milli, balance: Credits) -> usize {
-        // The start time does not affect the amount.
-        let per_task = self.deposit(price, ClusterTime(0)).amount;
-        balance
-            .0
-            .checked_div(per_task.0)
-            .map_or(usize::MAX, |n| n as usize)
-    }
-
-    /// The rate with which the bid competes. It is lowered to the cap, and to the rate at which the
-    /// balance covers all `wanted` tasks, but not below the floor. So a higher bid never gets fewer
-    /// tasks. `None` if the bid is below the floor, or the balance does not cover the `required`
-    /// tasks at the floor.
-    pub(crate) fn effective(
-        &self,
-        balance: Credits,
-        required: usize,
-        wanted: usize,
-    ) -> Option<Milli> {
-        let Pricing { floor, cap, .. } = self.pricing;
-        if self.rate < floor || self.n_affordable(floor, balance) < required {
-            return None;
-        }
-        let covered = self.covered_rate(balance, wanted).unwrap_or(cap);
-        Some(self.rate.min(cap).min(covered.max(floor)))
-    }
-
-    /// The highest rate at which a balance covers the deposits of `n_tasks`; `None` if it covers every rate.
-    fn covered_rate(&self, balance: Credits, n_tasks: usize) -> Option<Milli> {
-        let balance_per_task = u128::from(balance.0 / n_tasks.max(1) as u64);
-        let cpu_time = u128::from(self.size.0.unsigned_abs()) * u128::from(self.timeout.0);
-        let rate = (balance_per_task * HOUR_MS).checked_div(cpu_time)?;
-        i64::try_from(rate).ok().map(Milli)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use regency_state::model::Pricing;
+
     use super::*;
+    use crate::spec::RunSpec;
 
     const PRICING: Pricing = Pricing {
         floor: Milli::from_units(1),
@@ -278,8 +190,9 @@ mod tests {
 
     #[test]
     fn a_bid_counts_for_each_cpu_up_to_the_cap_and_as_far_as_the_budget_covers_it() {
-        let effective =
-            |amount, balance, wanted| bid(amount).effective(Credits::from_f64(balance), 1, wanted);
+        let effective = |amount, balance, wanted| {
+            bid(amount).effective_rate(Credits::from_f64(balance), 1, wanted)
+        };
         assert_eq!(effective(25.0, 100.0, 1), Some(Milli(2500)));
         assert_eq!(effective(90.0, 100.0, 1), Some(PRICING.cap));
         assert_eq!(effective(90.0, 100.0, 10), Some(Milli(2000)));
@@ -297,22 +210,22 @@ mod tests {
             max,
             ..Budget::default()
         }
-        .at(hours(1.0));
+        .refilled_until(hours(1.0));
         let deposit = bid(25.0).deposit(Milli::from_units(2), hours(1.0));
         assert_eq!((budget.balance, deposit.amount.to_f64()), (max, 10.0));
-        assert_eq!(budget.deposit(Credits(max.0 + 1)), None);
+        assert_eq!(budget.after_deposit(Credits(max.0 + 1)), None);
         let mut settlement = Settlement::default();
-        settlement.add(deposit, hours(1.25));
+        settlement.charge_until(deposit, hours(1.25));
         let after = budget
-            .deposit(deposit.amount)
+            .after_deposit(deposit.amount)
             .unwrap()
-            .at(hours(1.25))
+            .refilled_until(hours(1.25))
             .settle(settlement);
         assert_eq!(
             [after.balance, after.deposits, after.spent].map(Credits::to_f64),
             [15.0, 0.0, 5.0]
         );
-        settlement.add(deposit, hours(9.0));
+        settlement.charge_until(deposit, hours(9.0));
         assert_eq!(
             settlement.cost.to_f64(),
             15.0,

@@ -1,0 +1,115 @@
+//! The effect of ended attempts on their run: each index succeeds, is tried again, or fails for
+//! good.
+//!
+//! A run executes its job once for each *index* of its array. An *attempt* is one task for one
+//! index.
+
+use regency_types::{ClusterTime, DurationMs};
+use regency_workload::Call;
+
+use super::attempt::{AttemptJudge, Verdict};
+use super::gang;
+use super::progress::RunUpdate;
+use crate::run::{ActiveAttempt, EndedAttempt, Outcome, PendingRetry, Run};
+
+/// The delay before a launch that never ran is repeated. It uses no retry.
+pub(super) const RELAUNCH_DELAY: DurationMs = DurationMs::from_secs(1);
+
+impl RunUpdate {
+    /// Takes the attempts that have ended out of `run.active`, and records their results.
+    pub(super) fn record_ended_attempts(&mut self, judge: &AttemptJudge<'_>) {
+        for mut attempt in std::mem::take(&mut self.run.active) {
+            let mut verdict = judge.update_and_judge(&mut attempt);
+            if let Verdict::Ended(ended) = &mut verdict {
+                judge.collect_outputs_or_fail(&attempt, ended, &mut self.run);
+            }
+            self.settle_deposit(&attempt, &verdict, judge.inputs.now);
+            if matches!(verdict, Verdict::Abandoned(_))
+                && let Some(task) = judge.task_of(&attempt)
+            {
+                self.calls.push(Call::Kill(task.key.task.clone()));
+            }
+            if let Verdict::Active { next_check } = verdict {
+                self.run.active.push(attempt);
+                self.check_again_by(next_check);
+            } else if judge.spec.gang.is_some() {
+                gang::record_member_end(judge, &mut self.run, &attempt, verdict);
+            } else {
+                record_end(judge, &mut self.run, &attempt, verdict);
+            }
+        }
+        self.run.paid = self.run.paid.plus(self.settlement.cost);
+    }
+
+    /// Charges an ended attempt, if it has paid a deposit because its pool has a price.
+    fn settle_deposit(&mut self, attempt: &ActiveAttempt, verdict: &Verdict, now: ClusterTime) {
+        let Some(deposit) = attempt.deposit else {
+            return;
+        };
+        match verdict {
+            Verdict::Active { .. } => {}
+            Verdict::NeverRan => self.settlement.refund(deposit),
+            Verdict::Abandoned(_) | Verdict::Ended(_) => self.settlement.charge_until(deposit, now),
+        }
+    }
+}
+
+/// Records the end of an attempt that is not a member of a gang.
+fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, verdict: Verdict) {
+    let now = judge.inputs.now;
+    match verdict {
+        Verdict::Active { .. } => {}
+        Verdict::NeverRan => repeat_without_using_retry(run, attempt, now + RELAUNCH_DELAY),
+        Verdict::Abandoned(ended) => {
+            repeat_without_using_retry(run, attempt, now);
+            run.add_to_history(ended);
+        }
+        Verdict::Ended(ended) => match ended.outcome {
+            Outcome::Succeeded => run.add_to_history(ended),
+            Outcome::Preempted => {
+                repeat_without_using_retry(run, attempt, now);
+                run.add_to_history(ended);
+            }
+            // The task may have ended in any way since the backup, so it counts as no failure.
+            Outcome::Lost if judge.inputs.catalog.is_held_after_restore(judge.run) => {
+                run.pending.insert(ended.index);
+                run.add_to_history(ended);
+            }
+            _ => retry_or_fail_index(judge, run, ended),
+        },
+    }
+}
+
+fn repeat_without_using_retry(run: &mut Run, attempt: &ActiveAttempt, at: ClusterTime) {
+    run.retrying.push(PendingRetry {
+        index: attempt.index,
+        failures: attempt.failures,
+        at,
+    });
+}
+
+/// Schedules a retry if the job's policy allows one and the run is not being stopped.
+fn retry_or_fail_index(judge: &AttemptJudge<'_>, run: &mut Run, ended: EndedAttempt) {
+    let now = judge.inputs.now;
+    let failures = ended.n_earlier_failures() + 1;
+    let run_age = now.since(run.submitted);
+    if let Some(delay) = judge.spec.retry_delay(failures, ended.status, run_age)
+        && run.stop_request.is_none()
+    {
+        // A preempted run may not preempt others. Using a retry lifts that ban.
+        run.is_preempted = false;
+        run.retrying.push(PendingRetry {
+            index: ended.index,
+            failures,
+            at: now + delay,
+        });
+        run.add_to_history(ended);
+        return;
+    }
+    run.failed.insert(ended.index);
+    if ended.outcome != Outcome::Stopped && run.first_failure.is_none() {
+        run.first_failure = Some(ended);
+    } else {
+        run.add_to_history(ended);
+    }
+}

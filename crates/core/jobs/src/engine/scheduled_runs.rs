@@ -1,0 +1,152 @@
+//! The creation of the runs for one due time of a schedule, under its concurrency policy.
+//!
+//! A due time starts a *workflow*: one run of the job and of each job that dependencies join with
+//! it. A *backfill* is a user's request to run past due times.
+
+use std::collections::BTreeSet;
+
+use regency_types::WallTime;
+use regency_workload::store::StoreSize;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Inputs;
+use crate::conditions::survives_replacement;
+use crate::cron::Dialect;
+use crate::draft::{Admission, Draft, reserved_size};
+use crate::job::MissCause;
+use crate::run::{Origin, REPLACED_REASON, ScheduledTime};
+use crate::run_factory::RunFactory;
+use crate::spec::{ConcurrencyPolicy, Schedule};
+use crate::workflow::JobGraph;
+use crate::{Catalog, Definition, JobId};
+
+/// The result of trying to start the runs of a due time.
+pub(super) enum StartResult {
+    Started,
+    Missed(MissCause),
+    /// The stops of the runs to replace did not all fit into this log entry. The cursor stays, so the next round tries
+    /// again.
+    NextRound,
+}
+
+/// Creates the runs of one due time, as far as the concurrency policy and the store allow.
+pub(super) fn start_workflow(
+    inputs: Inputs<'_>,
+    definition: &Definition,
+    schedule: &Schedule,
+    time: WallTime,
+    draft: &mut Draft<'_>,
+) -> StartResult {
+    let catalog = inputs.catalog;
+    let job = &definition.job.id;
+    let policy = schedule.concurrency_policy;
+    let workflow = JobGraph::from_catalog(catalog).workflow(job);
+    let all_unfinished = || workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
+    // Runs of a backfill are neither replaced nor counted as an overlap. Unless the policy is `Allow`, new
+    // runs wait for them.
+    let unfinished = all_unfinished().filter(|it| !it.origin.is_backfill);
+    if policy == ConcurrencyPolicy::Forbid && would_overlap(catalog, &workflow, draft) {
+        return StartResult::Missed(MissCause::Overlap);
+    }
+    let follows_backfill =
+        policy != ConcurrencyPolicy::Allow && all_unfinished().any(|it| it.origin.is_backfill);
+    // An exclusive run waits for the end of all earlier runs of its workflow.
+    let is_exclusive = match policy {
+        ConcurrencyPolicy::Allow => false,
+        ConcurrencyPolicy::Forbid => follows_backfill,
+        ConcurrencyPolicy::Replace | ConcurrencyPolicy::Queue => true,
+    };
+    let run_factory = RunFactory {
+        jobs: workflow
+            .iter()
+            .filter_map(|id| Some(&**catalog.definition(id)?))
+            .collect(),
+        origin: Origin {
+            due: Some(ScheduledTime {
+                job: job.clone(),
+                schedule: schedule.id.clone(),
+                time,
+            }),
+            is_exclusive,
+            ..Origin::default()
+        },
+        submitter: definition.author.as_deref(),
+        id_seed: xxh3_64(format!("{job}/{}", schedule.id).as_bytes()),
+        limits: inputs.limits,
+        now: inputs.now,
+        wall: inputs.wall,
+    };
+    let runs = run_factory.create_runs(draft);
+    let size = reserved_size(&runs);
+    if !has_store_room(draft, &run_factory, &workflow, policy, size) {
+        return StartResult::Missed(MissCause::StoreFull);
+    }
+    if policy == ConcurrencyPolicy::Replace {
+        let replaced = unfinished.filter(|it| !survives_replacement(catalog, it));
+        let stopped = draft.stop_runs(replaced, REPLACED_REASON);
+        if stopped.remaining > 0 {
+            return StartResult::NextRound;
+        }
+    }
+    for mut run in runs {
+        // The deadlines of a run behind a backfill count only from its turn.
+        run.is_queued_for_backfill = follows_backfill;
+        let waits_for_no_run = run.parents.is_empty() && !is_exclusive;
+        // In Metronome's dialect, the deadline also ends a run that was created in time but has launched nothing.
+        if schedule.dialect == Dialect::Metronome && waits_for_no_run {
+            run.starting_deadline_seconds = Some(schedule.starting_deadline_seconds);
+        }
+        draft.put_run(run);
+    }
+    StartResult::Started
+}
+
+fn has_store_room(
+    draft: &Draft<'_>,
+    run_factory: &RunFactory<'_>,
+    workflow: &BTreeSet<&JobId>,
+    policy: ConcurrencyPolicy,
+    size: StoreSize,
+) -> bool {
+    // A workflow whose unfinished runs pile up is refused before the store is so full that other
+    // jobs lose their history.
+    let is_crowding = policy != ConcurrencyPolicy::Replace
+        && !draft.has_room(
+            run_factory.limits,
+            Admission::Backlog,
+            run_factory.submitter,
+            size,
+        )
+        && draft.has_large_backlog(run_factory.limits, workflow, StoreSize::default());
+    !is_crowding
+        && draft.has_room(
+            run_factory.limits,
+            Admission::Schedule,
+            run_factory.submitter,
+            size,
+        )
+}
+
+/// Whether a workflow still has work: a run outside a backfill that this round has not ended, tasks
+/// that a restored backup does not know, or a run of a removed job.
+fn would_overlap(catalog: &Catalog, workflow: &BTreeSet<&JobId>, draft: &Draft<'_>) -> bool {
+    let has_unfinished_run = workflow
+        .iter()
+        .flat_map(|id| catalog.unfinished_runs(id))
+        .filter(|run| !run.origin.is_backfill)
+        .filter_map(|run| draft.run(&run.key))
+        .any(|run| run.end.is_none());
+    has_unfinished_run
+        || workflow
+            .iter()
+            .any(|id| catalog.oldest_run_with_orphans(id).is_some() || has_removed_run(catalog, id))
+}
+
+/// Whether a run of a removed job with this id is still being stopped.
+fn has_removed_run(catalog: &Catalog, id: &JobId) -> bool {
+    catalog.jobs.get(id).is_some_and(|job| {
+        job.unfinished
+            .get_min()
+            .is_some_and(|(sequence, _)| *sequence < job.last_removal_sequence())
+    })
+}

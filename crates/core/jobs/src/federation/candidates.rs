@@ -1,0 +1,126 @@
+//! The choice of the waiting runs that their *home*, the cluster that stores their job, offers to a
+//! peer cluster.
+//!
+//! Runs with equal requirements form a *class*, about which the peer is queried only once.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_types::{ClusterTime, DurationMs};
+use serde_json::json;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::trial::RoomTrial;
+use crate::planning::waiting_since;
+use crate::precondition::{Blocker, blocker};
+use crate::run::Run;
+use crate::view::View;
+use crate::{Catalog, Definition, RunKey, engine, outputs};
+
+/// A run that has not started in a cluster within this time is offered to the others.
+pub(super) const START_TIMEOUT: DurationMs = DurationMs::from_secs(60);
+/// For how long a run is not offered to a peer that has refused it.
+const REFUSAL_PAUSE: DurationMs = DurationMs::from_secs(30);
+
+/// The digest that identifies a class of runs.
+pub(super) type ClassDigest = u64;
+
+/// The movable runs that name a peer, by class, without those that prefer their home and fit there.
+pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<RunKey>)> {
+    let catalog = view.catalog;
+    let now = view.reader.now;
+    let mut movable: Vec<&Run> = catalog
+        .runs_naming_peers()
+        .filter(|run| is_movable(catalog, run))
+        .collect();
+    movable.sort_by_key(|run| (Reverse(run.priority), run.creation_order()));
+    let mut home_trial = None;
+    let mut classes_full_at_home = BTreeSet::new();
+    let mut position_of_class = BTreeMap::new();
+    let mut classes: Vec<(ClassDigest, Vec<RunKey>)> = Vec::new();
+    for run in movable {
+        let Some(definition) = catalog.definition_of(run) else {
+            continue;
+        };
+        let clusters = &definition.job.run.clusters;
+        let class = class_of(definition, run);
+        let prefers_home = clusters
+            .iter()
+            .take_while(|name| *name != peer)
+            .any(|name| definition.is_home(name));
+        let tries_home_first = prefers_home
+            && !classes_full_at_home.contains(&class)
+            && now.since(waiting_since(catalog, run)) < START_TIMEOUT;
+        if tries_home_first {
+            // The runs that cannot move take their room at home first.
+            let cannot_move = |other: &Run| other.peer_route.is_none() || other.started.is_some();
+            let trial = home_trial.get_or_insert_with(|| RoomTrial::new(view, &cannot_move));
+            if view.launch_obstacle(run, definition).is_none() {
+                let fits_at_home = trial.try_take_room(definition);
+                if fits_at_home {
+                    continue;
+                }
+            }
+            classes_full_at_home.insert(class);
+        }
+        let names_peer = clusters.iter().any(|name| name == peer);
+        if names_peer && !was_just_refused(run, peer, now) && view.may_send_to_peer(definition) {
+            let position = *position_of_class.entry(class).or_insert_with(|| {
+                classes.push((class, Vec::new()));
+                classes.len() - 1
+            });
+            let (_, keys) = &mut classes[position];
+            keys.push(run.key.clone());
+        }
+    }
+    classes
+}
+
+/// Whether a run could start, and certainly has not.
+pub(super) fn is_movable(catalog: &Catalog, run: &Run) -> bool {
+    let has_valid_inputs = || {
+        catalog.definition_of(run).is_some_and(|definition| {
+            outputs::check_inherited(catalog, &definition.job, run).is_ok()
+        })
+    };
+    let is_unstarted = run.started.is_none() && !run.may_have_tasks();
+    let wants_to_start =
+        run.stop_request.is_none() && run.end.is_none() && !run.is_queued_for_backfill;
+    run.peer_route.is_some()
+        && is_unstarted
+        && wants_to_start
+        && !catalog.tasks.contains_key(&run.key)
+        && !catalog.is_job_removed(run)
+        && matches!(blocker(catalog, run), None | Some(Blocker::Peer))
+        && has_valid_inputs()
+}
+
+pub(super) fn was_just_refused(run: &Run, peer: &str, now: ClusterTime) -> bool {
+    let refused = run.peer_route.as_ref().and_then(|it| it.refusals.get(peer));
+    refused.is_some_and(|time| now.since(*time) < REFUSAL_PAUSE)
+}
+
+/// A digest that is equal for runs of which a peer gives the same answer.
+pub(super) fn class_of(definition: &Definition, run: &Run) -> ClassDigest {
+    let job_digest = definition.peer_class.get_or_init(|| {
+        let spec = &definition.job.run;
+        // The names of the fields count too, since an older peer refuses those that it does not
+        // know.
+        let fields: Vec<String> = json!(spec)
+            .as_object()
+            .into_iter()
+            .flat_map(|it| it.keys().cloned())
+            .collect();
+        xxh3_64(
+            json!([
+                engine::shape(definition).to_string(),
+                spec.clusters,
+                spec.slots(),
+                fields
+            ])
+            .to_string()
+            .as_bytes(),
+        )
+    });
+    xxh3_64_with_seed(run.payer().as_bytes(), *job_digest)
+}

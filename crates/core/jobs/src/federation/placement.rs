@@ -1,0 +1,186 @@
+//! The writes that follow an exchange with a peer cluster, in the *home* cluster of the runs.
+//!
+//! Each run that the peer has room for gets a numbered *placement*, which the next request
+//! delivers. The *outbox* is the home's stored record of one peer: the last placement number, and
+//! the reasons why runs wait for that peer.
+
+use regency_state::DocumentWrite;
+use regency_types::{ClusterTime, DurationMs};
+
+use super::candidates::is_movable;
+use super::dispatch::{Dispatcher, ExchangeError};
+use super::message::{PROBES_MAX, PeerResponse};
+use super::orders::Exchange;
+use super::record::{ClusterPair, Outbox, Placement, PlacementId};
+use super::{give_up, mirror};
+use crate::document::DocumentKey;
+use crate::draft::Draft;
+use crate::engine::would_overlap_after_restore;
+use crate::run::{Run, short_message};
+use crate::{Catalog, Limits};
+
+/// After this long without a response, the runs in a peer are reported as unknown. A failover of
+/// the peer takes less time.
+const ERROR_REPORT_DELAY: DurationMs = DurationMs::from_secs(10);
+/// The least time between two writes that only change the reasons for waiting.
+const OBSTACLE_INTERVAL: DurationMs = DurationMs::from_secs(2);
+
+impl Dispatcher {
+    /// The writes for what [`Self::receive`] has returned. They are refused if another write of
+    /// jobs is committed after `catalog`.
+    #[must_use]
+    pub fn writes(
+        &self,
+        catalog: &Catalog,
+        exchange: &Exchange,
+        result: &Result<PeerResponse, ExchangeError>,
+        limits: Limits,
+        now: ClusterTime,
+    ) -> Vec<DocumentWrite> {
+        let request = &exchange.request;
+        let key = DocumentKey::Outbox(request.peer.clone());
+        // Nothing is written for a request from before a restore, nor over an unreadable outbox.
+        if request.pair.home_epoch != catalog.epoch() || catalog.is_unreadable(&key) {
+            return Vec::new();
+        }
+        let stored = catalog
+            .outboxes
+            .get(&request.peer)
+            .cloned()
+            .unwrap_or_default();
+        let mut outbox = stored.clone();
+        let mut draft = Draft::new(catalog, &catalog.state);
+        match result {
+            Ok(response) => {
+                outbox.request_error = None;
+                outbox.pair = ClusterPair {
+                    peer_epoch: response.epoch,
+                    ..request.pair.clone()
+                };
+                outbox.last_issued_number =
+                    outbox.last_issued_number.max(response.highest_seen_number);
+                // The placed runs count too, in case an operator has removed the outbox document.
+                for (_, placement) in catalog.placed_runs(&request.peer) {
+                    outbox.last_issued_number = outbox.last_issued_number.max(placement.id.number);
+                }
+                // The pairs differ if the request did not name the peer's current epoch, as after a
+                // restore of the peer. It has then ignored the orders.
+                if outbox.pair == request.pair {
+                    mirror::apply_reports(&mut draft, request, response, limits, now);
+                }
+                self.place(&mut draft, &mut outbox, exchange, response, now);
+                self.update_obstacles(&mut outbox, &request.peer, now);
+            }
+            Err(error) => self.record_lasting_error(&mut outbox, &request.peer, error, now),
+        }
+        self.allow_starts_at_home(&mut draft, now);
+        give_up::abandon_runs_of_removed_jobs(&mut draft, &request.peer);
+        if outbox != stored {
+            draft.put(key, &outbox, None);
+        }
+        draft.into_writes()
+    }
+
+    /// Places as many runs in the peer as its response has room for.
+    fn place(
+        &self,
+        draft: &mut Draft<'_>,
+        outbox: &mut Outbox,
+        exchange: &Exchange,
+        response: &PeerResponse,
+        now: ClusterTime,
+    ) {
+        let catalog = draft.catalog;
+        let peer = &exchange.request.peer;
+        for ((_, keys), answer) in exchange.candidates.iter().zip(&response.probe_answers) {
+            let runs = keys.iter().filter_map(|key| catalog.runs.get(key));
+            let ready = runs
+                .filter(|run| is_movable(catalog, run) && self.has_turn(catalog, run, peer, now));
+            for stored in ready.take(answer.count) {
+                if draft.is_full() || would_overlap_after_restore(stored, draft) {
+                    break;
+                }
+                outbox.last_issued_number += 1;
+                let mut run = Run::clone(stored);
+                run.forget_attempts();
+                run.peer_route.get_or_insert_default().placement = Some(Placement {
+                    cluster: peer.clone(),
+                    id: PlacementId {
+                        pair: outbox.pair.clone(),
+                        number: outbox.last_issued_number,
+                    },
+                    since: now,
+                    ..Placement::default()
+                });
+                draft.remove(DocumentKey::Stderr(run.key.clone()));
+                draft.put_run(run);
+            }
+        }
+    }
+
+    /// Lets the runs start at home whose earlier clusters have had their turn.
+    fn allow_starts_at_home(&self, draft: &mut Draft<'_>, now: ClusterTime) {
+        let catalog = draft.catalog;
+        for stored in catalog
+            .runs_naming_peers()
+            .filter(|run| run.is_left_to_peers() && run.peer_placement().is_none())
+        {
+            let home = catalog
+                .definition_of(stored)
+                .and_then(|definition| definition.home.as_deref());
+            let is_turn_of_home =
+                home.is_some_and(|name| self.has_turn(catalog, stored, name, now));
+            if is_turn_of_home
+                && is_movable(catalog, stored)
+                && !draft.is_full()
+                && !draft.is_changed(&DocumentKey::Run(stored.key.clone()))
+            {
+                let mut run = stored.clone();
+                run.peer_route.get_or_insert_default().may_start_at_home = true;
+                draft.put_run(run);
+            }
+        }
+    }
+
+    /// Stores the reasons why runs do not fit in a peer, so that every master can report them.
+    fn update_obstacles(&self, outbox: &mut Outbox, peer: &str, now: ClusterTime) {
+        let probes = self.probe_results(peer);
+        let refused = probes
+            .clone()
+            .filter(|(_, it)| it.is_refusal)
+            .map(|(class, _)| *class)
+            .take(PROBES_MAX)
+            .collect();
+        let obstacles = probes
+            .filter_map(|(class, it)| Some((*class, it.obstacle.clone()?)))
+            .take(PROBES_MAX)
+            .collect();
+        if outbox.obstacles != obstacles
+            && now.since(outbox.reasons_changed_at) >= OBSTACLE_INTERVAL
+        {
+            outbox.obstacles = obstacles;
+            outbox.refused = refused;
+            outbox.reasons_changed_at = now;
+        }
+    }
+
+    /// Stores an error once the requests have failed for some time, and then at a limited rate.
+    fn record_lasting_error(
+        &self,
+        outbox: &mut Outbox,
+        peer: &str,
+        error: &ExchangeError,
+        now: ClusterTime,
+    ) {
+        if !self.is_unanswered_for(peer, ERROR_REPORT_DELAY, now)
+            || now.since(outbox.reasons_changed_at) < ERROR_REPORT_DELAY
+        {
+            return;
+        }
+        let message = Some(short_message(&error.to_string()));
+        if outbox.request_error != message {
+            outbox.request_error = message;
+            outbox.reasons_changed_at = now;
+        }
+    }
+}

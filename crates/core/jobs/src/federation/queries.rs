@@ -1,0 +1,84 @@
+//! Queries about the runs that this cluster exchanges with peer clusters.
+//!
+//! A *guest* is a run that another cluster, its *home*, has placed here. An *inbox* lists the
+//! guests of one home whose end that home has not committed yet; a restore of either cluster begins
+//! a new inbox.
+
+use std::collections::BTreeSet;
+
+use regency_types::{ClusterTime, DurationMs};
+
+use super::record::{Inbox, Placement};
+use crate::Catalog;
+use crate::run::Run;
+
+/// For how long the end of a guest is kept after its home or this cluster was restored.
+const ABANDONED_RETENTION: DurationMs = DurationMs::from_secs(7 * 24 * 3600);
+
+impl Catalog {
+    /// Whether an ended guest is kept for its home.
+    pub(crate) fn is_awaited_by_home(&self, run: &Run, now: ClusterTime) -> bool {
+        let Some(id) = &run.guest_placement else {
+            return false;
+        };
+        let Some(inboxes) = self.inboxes.get(&id.pair.home) else {
+            return false;
+        };
+        let is_open = |inbox: &Inbox| inbox.pair == id.pair && inbox.open.contains(&id.number);
+        let is_recent = run
+            .end
+            .is_none_or(|end| now.since(end.at) < ABANDONED_RETENTION);
+        // The last inbox is the current one. Those from before a restore keep a guest only for a
+        // limited time.
+        inboxes.last().is_some_and(is_open) || (is_recent && inboxes.iter().any(is_open))
+    }
+
+    /// The home of a guest that no longer follows it, because one of the two clusters was restored.
+    pub(crate) fn home_before_restore<'a>(&self, run: &'a Run) -> Option<&'a str> {
+        let pair = &run.guest_placement.as_ref()?.pair;
+        let newest = self.inboxes.get(&pair.home)?.last()?;
+        (pair.peer_epoch != self.epoch() || newest.pair != *pair).then_some(&pair.home)
+    }
+
+    /// The unfinished runs that may go to a peer, or have.
+    pub(super) fn runs_naming_peers(&self) -> impl Iterator<Item = &Run> {
+        self.runs_naming_peers
+            .iter()
+            .filter_map(|key| Some(&**self.runs.get(key)?))
+    }
+
+    /// The unfinished runs that are placed in one peer.
+    pub(super) fn placed_runs<'a>(
+        &'a self,
+        peer: &'a str,
+    ) -> impl Iterator<Item = (&'a Run, &'a Placement)> {
+        self.runs_naming_peers().filter_map(move |run| {
+            Some((run, run.peer_placement().filter(|it| it.cluster == peer)?))
+        })
+    }
+
+    /// The peers that unfinished runs name.
+    #[must_use]
+    pub fn wanted_peers(&self) -> BTreeSet<&str> {
+        let definitions = self
+            .runs_naming_peers()
+            .filter_map(|run| self.definition_of(run));
+        definitions
+            .flat_map(|it| it.job.run.clusters.iter().filter(|name| !it.is_home(name)))
+            .map(String::as_str)
+            .collect()
+    }
+
+    /// The number of unfinished runs that are placed in a peer.
+    #[must_use]
+    pub fn n_placed(&self, peer: &str) -> usize {
+        self.placed_runs(peer).count()
+    }
+
+    /// Each home with the number of its guests whose end it has not committed.
+    pub fn guest_counts(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.inboxes
+            .iter()
+            .filter_map(|(home, inboxes)| Some((home.as_str(), inboxes.last()?.open.len())))
+    }
+}

@@ -1,0 +1,122 @@
+//! The bids of waiting runs in pools with a price, as the planner queries them.
+//!
+//! Each task needs a *deposit* from the balance of the run's payer. A *claim* keeps room on agents
+//! for one run; an *assured* claim waits only for killed tasks to end.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use regency_planner::{Bidder, Tender, Terms};
+use regency_resources::Milli;
+use regency_types::ClusterTime;
+
+use super::{Claimant, Inputs};
+use crate::Catalog;
+use crate::market::{Bid, Credits, WAIT_UNTIL_FIRST_IN_LINE};
+use crate::run::Run;
+use crate::spec::RunSpec;
+
+/// The balance of each principal, less the deposits of the claims so far.
+pub(super) type Balances<'a> = Rc<RefCell<BTreeMap<&'a str, Credits>>>;
+
+/// The balances that bids can count on. The deposit for an assured claim is paid only at the
+/// launch, but is deducted here already.
+pub(super) fn balances<'a>(inputs: Inputs<'a>, claimants: &[Claimant<'a>]) -> Balances<'a> {
+    let budgets = inputs.catalog.budgets.iter();
+    let mut balances: BTreeMap<&str, Credits> = budgets
+        .map(|(principal, it)| (principal.as_str(), it.refilled_until(inputs.now).balance))
+        .collect();
+    for Claimant { claim, run, spec } in claimants.iter().filter(|it| it.claim.is_assured) {
+        if let Some(pricing) = inputs.catalog.state.policy_of(&claim.role).pricing
+            && let Some(award) = run.award
+            && let Some(balance) = balances.get_mut(run.payer())
+        {
+            let cpus: Milli = claim
+                .parts
+                .values()
+                .map(|it| it.resources.scalar("cpus"))
+                .sum();
+            let deposit_per_task = Bid::new(spec, &pricing)
+                .deposit(award.price, inputs.now)
+                .amount;
+            let n_tasks = (cpus.to_f64() / spec.cpus).round() as usize;
+            *balance = balance.less(deposit_per_task.times(n_tasks));
+        }
+    }
+    Rc::new(RefCell::new(balances))
+}
+
+/// The bid and budget of one run, as the planner queries them.
+pub(super) struct RunBidder<'a> {
+    pub(super) inputs: Inputs<'a>,
+    pub(super) run: &'a Run,
+    pub(super) spec: &'a RunSpec,
+    pub(super) balances: Balances<'a>,
+}
+
+impl RunBidder<'_> {
+    fn bid(&self, role: &str) -> Option<Bid> {
+        let pricing = self.inputs.catalog.state.policy_of(role).pricing?;
+        Some(Bid::new(self.spec, &pricing))
+    }
+}
+
+impl Bidder for RunBidder<'_> {
+    fn terms(&self, role: &str, required: usize, wanted: usize) -> Terms {
+        let Some(bid) = self.bid(role) else {
+            return Terms::Free;
+        };
+        let balance = self
+            .balances
+            .borrow()
+            .get(self.run.payer())
+            .copied()
+            .unwrap_or_default();
+        let Some(rate) = bid.effective_rate(balance, required, wanted) else {
+            return Terms::Unaffordable;
+        };
+        let since = waiting_since(self.inputs.catalog, self.run);
+        // A run that has waited for `WAIT_UNTIL_FIRST_IN_LINE` goes first at the pool's lowest price, but only with
+        // the tasks that it needs to start.
+        Terms::Priced(
+            if self.inputs.now.since(since) >= WAIT_UNTIL_FIRST_IN_LINE {
+                Tender {
+                    rate: bid.floor(),
+                    aged_since: Some(since),
+                    n_tasks: required,
+                }
+            } else {
+                Tender {
+                    rate,
+                    aged_since: None,
+                    n_tasks: wanted.min(bid.n_affordable(rate, balance)),
+                }
+            },
+        )
+    }
+
+    fn pay(&self, role: &str, rate: Milli, n_tasks: usize) {
+        if let Some(bid) = self.bid(role)
+            && let Some(balance) = self.balances.borrow_mut().get_mut(self.run.payer())
+        {
+            *balance = balance.less(bid.deposit(rate, self.inputs.now).amount.times(n_tasks));
+        }
+    }
+}
+
+/// The time since which a run has waited only for its turn. For an array (a run of many indexed tasks) it restarts with
+/// each launch; otherwise one wait of `WAIT_UNTIL_FIRST_IN_LINE` would get all its tasks the lowest price.
+pub(crate) fn waiting_since(catalog: &Catalog, run: &Run) -> ClusterTime {
+    let parents = run
+        .parents
+        .iter()
+        .filter_map(|parent| catalog.runs.get(&run.key.sibling(&parent.id))?.end);
+    let last_claim = run.last_claim.as_ref().map(|(_, at)| *at);
+    let first_retry = run.retrying.iter().map(|retry| retry.at).min();
+    let parent_ends = parents.map(|end| end.at);
+    parent_ends
+        .chain(last_claim)
+        .chain(first_retry)
+        .fold(run.submitted, ClusterTime::max)
+}

@@ -1,0 +1,135 @@
+//! The checks of job definitions against the cluster, the other jobs and the caller's rights.
+//!
+//! Jobs that dependencies join are a *workflow*, and are checked together.
+
+use std::collections::BTreeSet;
+
+use regency_workload::Error;
+use regency_workload::pattern::PatternBudget;
+
+use super::RequestPlanner;
+use crate::cron::Dialect;
+use crate::spec::{self, JobSpec};
+use crate::workflow::JobGraph;
+
+impl RequestPlanner<'_> {
+    /// Checks the jobs of one request: their patterns, then each job, then their workflows.
+    pub(super) fn check_jobs(
+        &self,
+        jobs: &[JobSpec],
+        locate: impl Fn(usize, Error) -> Error,
+    ) -> Result<(), Error> {
+        let mut patterns = PatternBudget::default();
+        for (n, job) in jobs.iter().enumerate() {
+            patterns
+                .charge(&job.run.placement.rules(), "/run/placement/constraints")
+                .map_err(|error| locate(n, error))?;
+        }
+        let graph = JobGraph::with_changes(self.catalog, jobs);
+        let mut ids = BTreeSet::new();
+        for (n, job) in jobs.iter().enumerate() {
+            if !ids.insert(&job.id) {
+                return Err(locate(
+                    n,
+                    Error::invalid("/id", format!("'{}' is defined twice", job.id)),
+                ));
+            }
+            self.check_job(&graph, job)
+                .map_err(|error| locate(n, error))?;
+        }
+        for (n, job) in jobs.iter().enumerate() {
+            self.check_workflow(&graph, job)
+                .map_err(|error| locate(n, error))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a job is valid here, and that the caller may run both it and its stored version.
+    pub(crate) fn check_job(&self, graph: &JobGraph<'_>, job: &JobSpec) -> Result<(), Error> {
+        let rights = self.cx.rights;
+        let before = self.catalog.definition(&job.id);
+        if let Some(stored) = before {
+            self.authorize(stored)?;
+        }
+        spec::validate(job, before.map(|it| &it.job), self.cx.wall)?;
+        rights.authorize(Some(&job.run.run_as()))?;
+        self.cx.clusters.check(job, self.cx.state.feature_level())?;
+        if self.cx.clusters.includes_home(job) {
+            spec::validate_pools(job, self.cx.state)?;
+        }
+        self.check_feature_levels(job)?;
+        self.check_dependencies(graph, job)
+    }
+
+    /// Checks that the cluster's feature level has everything that a job uses.
+    fn check_feature_levels(&self, job: &JobSpec) -> Result<(), Error> {
+        if !job.run.secrets.is_empty() || job.run.secret_uses().next().is_some() {
+            Error::require_level(
+                "a secret",
+                regency_state::FEATURE_LEVEL_SECRETS,
+                self.cx.state.feature_level(),
+            )?;
+        }
+        if !job.run.files.is_empty() {
+            Error::require_level(
+                "'files'",
+                regency_state::FEATURE_LEVEL_APPLICATIONS,
+                self.cx.state.feature_level(),
+            )?;
+        }
+        if job.run.remove_after_seconds.is_some() {
+            Error::require_level(
+                "'removeAfterSeconds'",
+                regency_state::FEATURE_LEVEL_SHARED_STORE,
+                self.cx.state.feature_level(),
+            )?;
+        }
+        let mut command_parts = job.run.cmd.iter().chain(&job.run.args);
+        if command_parts.any(|part| part.contains("REGENCY_OUTPUT")) {
+            self.require_pipelines_level("$REGENCY_OUTPUT")?;
+        }
+        if job
+            .schedules
+            .iter()
+            .any(|schedule| schedule.dialect != Dialect::Cron)
+        {
+            self.require_pipelines_level("a schedule with Metronome's meaning")?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the dependencies exist. One that the caller may not see counts as missing.
+    fn check_dependencies(&self, graph: &JobGraph<'_>, job: &JobSpec) -> Result<(), Error> {
+        let rights = self.cx.rights;
+        for (n, parent) in job.dependencies.iter().enumerate() {
+            let parent_job = graph.job(&parent.id);
+            let is_visible = parent_job.is_some_and(|job| rights.may_view(Some(&job.run.run_as())));
+            if !is_visible {
+                let message = format!(
+                    "job '{}' does not exist; create it first, or in the same request",
+                    parent.id
+                );
+                return Err(Error::invalid(format!("/dependencies({n})/id"), message));
+            }
+        }
+        Ok(())
+    }
+
+    /// A change of one job changes when the others of its workflow run, so it needs the rights for all of them.
+    fn check_workflow<'g>(&self, graph: &JobGraph<'g>, job: &'g JobSpec) -> Result<(), Error> {
+        let workflow = graph.workflow(&job.id);
+        for other in workflow.iter().filter_map(|id| graph.job(id)) {
+            let denied = |why| {
+                Error::Forbidden(format!(
+                    "'{}' is joined with a job that you may not run: {why}",
+                    job.id
+                ))
+            };
+            self.cx
+                .rights
+                .authorize(Some(&other.run.run_as()))
+                .map_err(denied)?;
+        }
+        graph.validate(job, &workflow)
+    }
+}
