@@ -67,7 +67,7 @@ use crate::store::work_dir::WorkDirectory;
 
 /// The longest interval between an executor's attempts to resubscribe. With a longer one, executors that would return
 /// in time would be considered dead (Mesos).
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const RESUBSCRIBE_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Capacity of each channel into the driver; senders wait when it is full.
 pub(crate) const EVENTS_MAX: usize = 1024;
@@ -115,14 +115,18 @@ pub async fn run_until(
     // The masters mark the tasks of an earlier agent as gone as soon as this one registers. So a new agent attaches
     // only after their Docker containers are removed.
     let is_new_agent = durable.agent_id.is_none();
-    let awaited_docker = context.docker.clone().filter(|_| is_new_agent);
+    let awaited_docker = if is_new_agent {
+        context.docker.clone()
+    } else {
+        None
+    };
     let fetcher = fetcher(&flags, &context)?;
     let containers = recover_containers(&flags.operator, &context, &fetcher).await?;
     let containers_guard = operator_containers::ContainersGuard(Arc::clone(&containers));
 
     let (senders, inbox) = channels();
     // By this channel the driver asks the `attach` task to leave its stream to a master.
-    let (leaves, leaves_rx) = mpsc::channel(EVENTS_MAX);
+    let (leave_requests, leave_requests_rx) = mpsc::channel(EVENTS_MAX);
     let host = local_host(&context, &description, fetcher, &senders.tasks, alive)?;
     let constants = constants(&flags, &context, &description, &security);
     let guard = Guard::new(&security, &context, &durable);
@@ -135,7 +139,7 @@ pub async fn run_until(
         host,
         constants,
         history,
-        leaves,
+        leave_requests,
     );
     driver.recover(recovered_processes).await?;
     ::metrics::gauge!(metrics::RECOVERY_SECONDS).set(begun.elapsed().as_secs_f64());
@@ -160,9 +164,9 @@ pub async fn run_until(
         &security,
         is_new_agent,
         senders.streams,
-        leaves_rx,
+        leave_requests_rx,
     );
-    jobs.spawn_endless("attach", after_predecessors(awaited_docker, attaching));
+    jobs.spawn_endless("attach", after_docker_cleanup(awaited_docker, attaching));
     regency_telemetry::systemd::notify_ready();
     let ended = tokio::select! {
         result = driver.run(inbox) => result,
@@ -199,21 +203,20 @@ impl Startup {
         log_if_not_traversable(flags, &directory);
         let listener = listen(flags).await?;
         let bound = listener.local_addr()?;
-        // The facts about this host that earlier starts stored in the work directory.
-        let remembered = directory.remembered();
-        let description = AgentDescription::new(flags, bound, directory.root(), &remembered)?;
+        let host_facts = directory.host_fact_files();
+        let description = AgentDescription::new(flags, bound, directory.root(), &host_facts)?;
         let offered_gpus = description.resources.scalar("gpus");
         let gpus = flags
             .nvidia_gpu_devices
             .clone()
             .map(|devices| GpuAllocator::new(devices, offered_gpus, directory.paths()))
             .transpose()?;
-        let choice = isolation::IsolatorSelection::new(&flags.isolation, &remembered)?;
+        let isolators = isolation::IsolatorSelection::new(&flags.isolation, &host_facts)?;
         let (log, epoch, mut durable) = open_checkpoints(&directory)?;
         let boot = process::boot_id().context("the kernel does not tell its boot id")?;
         clock::correct_starts(&mut durable, boot, ClockReading::read());
         let cpus = description.resources.scalar("cpus");
-        let isolation = Isolation::new(choice, &flags.isolation, epoch, cpus)
+        let isolation = Isolation::new(isolators, &flags.isolation, epoch, cpus)
             .context("cannot make control groups (--isolation)")?;
         let context = Arc::new(LaunchContext {
             fork_server: ForkServer::new(flags.fork_server_timeout),
@@ -230,7 +233,9 @@ impl Startup {
             environment: flags.executor_environment_variables.list(),
             shutdown_grace: flags.executor_shutdown_grace_period,
             recovery_timeout: flags.recovery_timeout,
-            backoff_max: flags.executor_reregistration_timeout.min(BACKOFF_MAX),
+            backoff_max: flags
+                .executor_reregistration_timeout
+                .min(RESUBSCRIBE_BACKOFF_MAX),
             token_key,
             requires_tokens: flags.security.authenticate_http_executors,
             docker,
@@ -308,13 +313,13 @@ async fn recover_tasks(
     let found = tokio::task::spawn_blocking({
         let context = Arc::clone(context);
         let durable = durable.clone();
-        let rules = gc_rules(flags);
+        let rules = gc_policy(flags);
         move || {
             kill_strays(&context);
-            let found = tasks::find(&context, &durable)
+            let (processes, alive) = tasks::find(&context, &durable)
                 .context("cannot look for the tasks that ran before")?;
             if let Some(gpus) = &context.gpus {
-                gpus.recover(&durable, &tasks::running_containers(&durable, &found.0))?;
+                gpus.recover(&durable, &tasks::running_containers(&durable, &processes))?;
             }
             tasks::clean(&context, &durable);
             // Registers the resources of the recovered containers with the isolation.
@@ -327,7 +332,7 @@ async fn recover_tasks(
                 tracing::warn!(%error, "cannot count dropped output");
             }
             volumes::remove(&volumes::leftovers(context.paths.root()));
-            anyhow::Ok(found)
+            anyhow::Ok((processes, alive))
         }
     });
     let (recovered_processes, alive) = found.await??;
@@ -453,7 +458,7 @@ fn spawn_disk_watchers(
 ) {
     let full = Arc::clone(&context.full);
     let views = senders.view_requests.clone();
-    let collecting = gc::run(context.paths.clone(), gc_rules(flags), views, full);
+    let collecting = gc::run(context.paths.clone(), gc_policy(flags), views, full);
     jobs.spawn_endless("gc", collecting);
     let disk_watch = DiskWatch {
         paths: context.paths.clone(),
@@ -514,30 +519,30 @@ fn keep_attached(
     security: &Security,
     is_new_agent: bool,
     events: mpsc::Sender<attach::Event>,
-    leaves: mpsc::Receiver<attach::Leave>,
+    leave_requests: mpsc::Receiver<attach::Leave>,
 ) -> impl Future<Output = ()> + use<> {
     let dial = attach::dial(security.tls.connector(Expected::Master));
     attach::keep_attached(
-        attach::MasterList::stored(flags.master.clone(), directory.members(), is_new_agent),
+        attach::MasterList::stored(flags.master.clone(), directory.members_file(), is_new_agent),
         // Attachments and watches of the leader connect in the same way.
         dial.clone(),
         dial,
         flags.registration_backoff_factor,
         is_new_agent,
         events,
-        leaves,
+        leave_requests,
     )
 }
 
 /// Runs `work`; with `docker`, not before the containers of earlier agents are removed.
-async fn after_predecessors(docker: Option<Arc<Docker>>, work: impl Future<Output = ()>) {
+async fn after_docker_cleanup(docker: Option<Arc<Docker>>, work: impl Future<Output = ()>) {
     if let Some(docker) = docker {
         docker.without_predecessors.wait().await;
     }
     work.await;
 }
 
-fn gc_rules(flags: &AgentFlags) -> gc::GcPolicy {
+fn gc_policy(flags: &AgentFlags) -> gc::GcPolicy {
     gc::GcPolicy {
         delay: flags.gc_delay,
         headroom: flags.gc_disk_headroom,

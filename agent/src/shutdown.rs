@@ -39,14 +39,14 @@ pub struct RunningTask {
 /// # Errors
 /// When the directory cannot be read.
 pub fn running_tasks(work_dir: &Path) -> anyhow::Result<Vec<RunningTask>> {
-    let sandboxes = sandboxes::find(work_dir).with_context(|| unreadable(work_dir))?;
+    let sandboxes = sandboxes::find(work_dir).with_context(|| unreadable_message(work_dir))?;
     // …/executors/EXECUTOR/runs/CONTAINER
     let executors = sandboxes.into_iter().filter_map(|sandbox| {
         let executor = sandbox.path.ancestors().nth(2)?.file_name()?;
         Some((sandbox.container, executor.to_string_lossy().into_owned()))
     });
     let executors: BTreeMap<String, String> = executors.collect();
-    let tasks = shims(work_dir)?
+    let tasks = find_shims(work_dir)?
         .into_iter()
         .map(|(pid, container)| RunningTask {
             pid,
@@ -83,30 +83,30 @@ fn signal_and_wait(
     timeout: Duration,
 ) -> anyhow::Result<BTreeMap<i32, String>> {
     let begun = Instant::now();
-    let mut remaining = shims(work_dir)?;
+    let mut remaining = find_shims(work_dir)?;
     for pid in remaining.keys() {
         // A shim that cannot be signalled is reported as remaining.
         let _ = kill(Pid::from_raw(*pid), signal);
     }
     while !remaining.is_empty() && begun.elapsed() < timeout {
         std::thread::sleep(POLL_INTERVAL);
-        remaining = shims(work_dir)?;
+        remaining = find_shims(work_dir)?;
     }
     Ok(remaining)
 }
 
 /// The container id of each shim, by pid.
-fn shims(work_dir: &Path) -> anyhow::Result<BTreeMap<i32, String>> {
+fn find_shims(work_dir: &Path) -> anyhow::Result<BTreeMap<i32, String>> {
     if !work_dir
         .try_exists()
-        .with_context(|| unreadable(work_dir))?
+        .with_context(|| unreadable_message(work_dir))?
     {
         return Ok(BTreeMap::new());
     }
     let root = work_dir
         .canonicalize()
-        .with_context(|| unreadable(work_dir))?;
-    let work_dir_id = mountinfo::location(&root).with_context(|| unreadable(work_dir))?;
+        .with_context(|| unreadable_message(work_dir))?;
+    let work_dir_id = mountinfo::location(&root).with_context(|| unreadable_message(work_dir))?;
     let shims = all_pids().into_iter().filter_map(|pid| {
         let environment = Environment::read(pid)?;
         environment.get(SHIM_MARK)?;
@@ -124,6 +124,6 @@ fn shims(work_dir: &Path) -> anyhow::Result<BTreeMap<i32, String>> {
     Ok(shims.collect())
 }
 
-fn unreadable(work_dir: &Path) -> String {
+fn unreadable_message(work_dir: &Path) -> String {
     format!("cannot read --work-dir {}", work_dir.display())
 }

@@ -40,7 +40,7 @@ use crate::store::checkpoint::{Log, RecoveredLog};
 use crate::store::work_dir::WorkDirectory;
 
 /// The time until a process is ready.
-const PREPARING: Duration = Duration::from_millis(20);
+const PREPARATION_TIME: Duration = Duration::from_millis(20);
 /// SIGKILL and SIGTERM.
 const KILLED: Exit = Exit::Signaled(9);
 const TERMINATED: Exit = Exit::Signaled(15);
@@ -64,12 +64,12 @@ struct ProcessTable {
 #[derive(Debug, Clone)]
 struct Process {
     task: TaskInfo,
-    state: State,
+    state: ProcessState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    /// It is prepared, and waits for the agent's order to run (`Host::go`). It exits if its agent dies.
+enum ProcessState {
+    /// It is prepared, and waits for the agent's order to run (`Host::run_command`). It exits if its agent dies.
     AwaitingGo,
     RunsUntil(Instant),
     Ended(Exit),
@@ -95,18 +95,18 @@ impl SimulatedMachine {
     }
 
     /// Returns what a starting agent recovers of its earlier tasks, and the tasks that still run.
-    fn find(
+    fn recover_processes(
         &self,
         durable: &DurableState,
     ) -> (BTreeMap<LaunchId, RecoveredProcess>, Vec<LaunchId>) {
         let mut table = self.table();
         // Processes that still waited for `go` exited with their agent.
         for process in table.processes.values_mut() {
-            if process.state == State::AwaitingGo {
-                process.state = State::Ended(Exit::NotStarted);
+            if process.state == ProcessState::AwaitingGo {
+                process.state = ProcessState::Ended(Exit::NotStarted);
             }
         }
-        let mut facts = BTreeMap::new();
+        let mut recovered_processes = BTreeMap::new();
         let mut alive = Vec::new();
         for (id, task) in &durable.tasks {
             if !matches!(task.phase, TaskPhase::Started(_)) {
@@ -114,19 +114,19 @@ impl SimulatedMachine {
             }
             let process = table.processes.get(&task.launch.container);
             // The two `None`s of `Ended`: no resource limit killed the process, and the time of its end is unknown.
-            let fact = match process.map(|process| process.state) {
-                Some(State::RunsUntil(_)) => {
+            let recovered = match process.map(|process| process.state) {
+                Some(ProcessState::RunsUntil(_)) => {
                     alive.push(id.clone());
                     RecoveredProcess::Alive
                 }
-                Some(State::Ended(exit)) => RecoveredProcess::Ended(exit, None, None),
-                Some(State::AwaitingGo) | None => {
+                Some(ProcessState::Ended(exit)) => RecoveredProcess::Ended(exit, None, None),
+                Some(ProcessState::AwaitingGo) | None => {
                     RecoveredProcess::Ended(Exit::NotStarted, None, None)
                 }
             };
-            facts.insert(id.clone(), fact);
+            recovered_processes.insert(id.clone(), recovered);
         }
-        (facts, alive)
+        (recovered_processes, alive)
     }
 }
 
@@ -172,7 +172,7 @@ impl SimulatedHost {
                 .await;
             loop {
                 let state = machine.table().processes.get(&container).map(|it| it.state);
-                let Some(State::RunsUntil(end)) = state else {
+                let Some(ProcessState::RunsUntil(end)) = state else {
                     // The process was ended elsewhere, and that was already reported.
                     return;
                 };
@@ -182,7 +182,8 @@ impl SimulatedHost {
                 }
                 tokio::time::sleep(remaining).await;
             }
-            if end(&machine, container, Exit::Exited(0)) {
+            let was_running = end_if_running(&machine, container, Exit::Exited(0));
+            if was_running {
                 let ended = Input::Ended(id, Exit::Exited(0), None);
                 let _ = events.send(TaskEvent::Input(ended)).await;
             }
@@ -190,22 +191,24 @@ impl SimulatedHost {
     }
 
     fn signal(&mut self, id: &LaunchId, exit: Exit) {
-        if let Some(container) = self.containers.get(id)
-            && end(&self.machine, *container, exit)
-        {
+        let Some(container) = self.containers.get(id) else {
+            return;
+        };
+        let was_running = end_if_running(&self.machine, *container, exit);
+        if was_running {
             self.send_input(Input::Ended(id.clone(), exit, None));
         }
     }
 }
 
 /// Ends a process. `false` when it does not run.
-fn end(machine: &SimulatedMachine, container: ContainerId, exit: Exit) -> bool {
+fn end_if_running(machine: &SimulatedMachine, container: ContainerId, exit: Exit) -> bool {
     let mut table = machine.table();
     let process = table.processes.get_mut(&container);
-    let Some(process) = process.filter(|it| matches!(it.state, State::RunsUntil(_))) else {
+    let Some(process) = process.filter(|it| matches!(it.state, ProcessState::RunsUntil(_))) else {
         return false;
     };
-    process.state = State::Ended(exit);
+    process.state = ProcessState::Ended(exit);
     true
 }
 
@@ -225,7 +228,7 @@ impl Host for SimulatedHost {
         let preparing = Arc::clone(&self.preparing);
         let boot = self.boot;
         self.background.spawn(async move {
-            tokio::time::sleep(PREPARING).await;
+            tokio::time::sleep(PREPARATION_TIME).await;
             let is_still_preparing = {
                 let preparing = preparing.lock().unwrap_or_else(PoisonError::into_inner);
                 preparing.contains(&id)
@@ -238,7 +241,7 @@ impl Host for SimulatedHost {
             let process = {
                 let mut table = machine.table();
                 table.last_pid += 1;
-                let state = State::AwaitingGo;
+                let state = ProcessState::AwaitingGo;
                 table.processes.insert(container, Process { task, state });
                 ProcessRef {
                     pid: table.last_pid,
@@ -278,23 +281,24 @@ impl Host for SimulatedHost {
         None
     }
 
-    fn keep(&mut self, id: LaunchId, container: ContainerId) {
+    fn register_prepared(&mut self, id: LaunchId, container: ContainerId) {
         self.preparing().remove(&id);
         self.containers.insert(id, container);
     }
 
-    fn go(&mut self, id: &LaunchId) {
+    fn run_command(&mut self, id: &LaunchId) {
         let Some(container) = self.containers.get(id).copied() else {
             return;
         };
         {
             let mut table = self.machine.table();
             let process = table.processes.get_mut(&container);
-            let Some(process) = process.filter(|process| process.state == State::AwaitingGo) else {
+            let Some(process) = process.filter(|process| process.state == ProcessState::AwaitingGo)
+            else {
                 return;
             };
             let run_time = (self.machine.on_task_start)(&process.task);
-            process.state = State::RunsUntil(Instant::now() + run_time);
+            process.state = ProcessState::RunsUntil(Instant::now() + run_time);
         }
         self.watch(id.clone(), container);
     }
@@ -306,13 +310,13 @@ impl Host for SimulatedHost {
         };
         let mut table = self.machine.table();
         if let Some(process) = table.processes.get_mut(container)
-            && process.state == State::AwaitingGo
+            && process.state == ProcessState::AwaitingGo
         {
-            process.state = State::Ended(Exit::NotStarted);
+            process.state = ProcessState::Ended(Exit::NotStarted);
         }
     }
 
-    fn check(&mut self, _: AgentId, _: Launch, _: Bytes, _: Duration) {}
+    fn start_checks(&mut self, _: AgentId, _: Launch, _: Bytes, _: Duration) {}
 
     fn terminate(&mut self, id: &LaunchId) {
         self.signal(id, TERMINATED);
@@ -322,7 +326,7 @@ impl Host for SimulatedHost {
         self.signal(id, KILLED);
     }
 
-    fn ended(&mut self, id: &LaunchId, _: bool) {
+    fn clean_up_after_exit(&mut self, id: &LaunchId, _: bool) {
         self.preparing().remove(id);
         self.containers.remove(id);
         while self.background.try_join_next().is_some() {}
@@ -333,11 +337,11 @@ impl Host for SimulatedHost {
         self.machine.table().processes.remove(&container);
     }
 
-    fn destroy_volume(&mut self, _volume: &[u8], _mark: u128) -> Result<(), VolumeError> {
+    fn destroy_volume(&mut self, _volume: &[u8], _unique_suffix: u128) -> Result<(), VolumeError> {
         Ok(())
     }
 
-    fn free_disk(&mut self, _needed: BTreeSet<String>) {}
+    fn free_disk(&mut self, _containers_in_use: BTreeSet<String>) {}
 }
 
 /// Runs an agent on a simulated machine until it fails. Dropping the future is a crash: the machine's tasks keep
@@ -348,7 +352,7 @@ impl Host for SimulatedHost {
 pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result<()> {
     let directory = WorkDirectory::open(&flags.work_dir)?;
     let listen_address = SocketAddr::new(flags.ip, flags.port);
-    let stored = directory.remembered();
+    let stored = directory.host_fact_files();
     let description = AgentDescription::new(&flags, listen_address, directory.root(), &stored)?;
     let RecoveredLog {
         log,
@@ -374,13 +378,13 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         },
         waiting_status_bytes_max: flags.updates.max_waiting_status_bytes,
     };
-    let (facts, alive) = machine.find(&durable);
+    let (recovered_processes, alive) = machine.recover_processes(&durable);
     let (task_events, tasks) = mpsc::channel(EVENTS_MAX);
     let (stream_events, streams) = mpsc::channel(EVENTS_MAX);
     let (_view_sender, view_requests) = mpsc::channel(1);
     let (_calls, calls) = mpsc::channel(1);
     // The driver's requests to leave the current master.
-    let (leaves, leaves_rx) = mpsc::channel(EVENTS_MAX);
+    let (leave_requests, leave_requests_rx) = mpsc::channel(EVENTS_MAX);
     let mut host = SimulatedHost {
         machine,
         events: task_events,
@@ -405,9 +409,9 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         host,
         constants,
         history,
-        leaves,
+        leave_requests,
     );
-    driver.recover(facts).await?;
+    driver.recover(recovered_processes).await?;
     let mut background = TaskSet::new();
     background.spawn_endless(
         "attach",
@@ -419,7 +423,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
             flags.registration_backoff_factor,
             is_new_agent,
             stream_events,
-            leaves_rx,
+            leave_requests_rx,
         ),
     );
     let inbox = Inbox {

@@ -11,52 +11,52 @@ use regency_wire::content::{ContentTypeError, NotAcceptable};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HttpError {
     pub(crate) code: StatusCode,
-    pub(crate) words: String,
+    pub(crate) message: String,
 }
 
 impl HttpError {
-    pub(crate) fn new(code: StatusCode, words: impl ToString) -> Self {
-        let words = words.to_string();
-        Self { code, words }
+    pub(crate) fn new(code: StatusCode, message: impl ToString) -> Self {
+        let message = message.to_string();
+        Self { code, message }
     }
 
-    pub(crate) fn bad_request(words: impl ToString) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, words)
+    pub(crate) fn bad_request(message: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
     }
 
-    pub(crate) fn not_found(words: impl ToString) -> Self {
-        Self::new(StatusCode::NOT_FOUND, words)
+    pub(crate) fn not_found(message: impl ToString) -> Self {
+        Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    pub(crate) fn conflict(words: impl ToString) -> Self {
-        Self::new(StatusCode::CONFLICT, words)
+    pub(crate) fn conflict(message: impl ToString) -> Self {
+        Self::new(StatusCode::CONFLICT, message)
     }
 
-    pub(crate) fn not_implemented(words: impl ToString) -> Self {
-        Self::new(StatusCode::NOT_IMPLEMENTED, words)
+    pub(crate) fn not_implemented(message: impl ToString) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, message)
     }
 
     /// Returns a 500 error, for an operation that failed on this host.
-    pub(crate) fn failed(words: impl ToString) -> Self {
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, words)
+    pub(crate) fn internal(message: impl ToString) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
     /// Returns a 503 error, as for a configured limit that is reached.
-    pub(crate) fn full(words: impl ToString) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, words)
+    pub(crate) fn unavailable(message: impl ToString) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
     /// Returns the 503 error for an agent that is shutting down, or whose disk is stalled.
-    pub(crate) fn busy() -> Self {
-        Self::full("the agent does not answer; try again")
+    pub(crate) fn agent_unresponsive() -> Self {
+        Self::unavailable("the agent does not answer; try again")
     }
 
     /// Returns the 405 error of a route that accepts only POST.
     pub(crate) fn not_post(method: &Method) -> Self {
-        let words = format!(
+        let message = format!(
             "405 Method Not Allowed. Expecting one of {{ 'POST' }}, but received '{method}'."
         );
-        Self::new(StatusCode::METHOD_NOT_ALLOWED, words)
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, message)
     }
 }
 
@@ -85,10 +85,10 @@ impl From<NotAcceptable> for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response<Body> {
-        let mut response = (self.code, self.words).into_response();
+        let mut response = (self.code, self.message).into_response();
         if self.code == StatusCode::METHOD_NOT_ALLOWED {
-            let only = HeaderValue::from_static("POST");
-            response.headers_mut().insert(ALLOW, only);
+            let allowed_method = HeaderValue::from_static("POST");
+            response.headers_mut().insert(ALLOW, allowed_method);
         }
         // Operators get their challenge from `AccessDenied`.
         if self.code == StatusCode::UNAUTHORIZED {

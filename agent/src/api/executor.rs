@@ -21,25 +21,25 @@ use super::error::HttpError;
 use super::url::PREFIXES;
 use crate::flags::UpdateFlags;
 use crate::metrics::counters;
-use crate::session::executors::{AllowedInstances, CallError, ExecutorCall, Request};
+use crate::session::executors::{AllowedInstances, CallError, ExecutorCall, ExecutorRequest};
 use crate::session::executors::{event, status};
 
 /// Interval of heartbeats on an event stream (Mesos).
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Events that are encoded ahead of what the executor reads.
-const AHEAD_MAX: usize = 16;
+const ENCODED_EVENTS_MAX: usize = 16;
 
 impl From<CallError> for HttpError {
     fn from(error: CallError) -> Self {
         let code = match error {
-            CallError::Framework | CallError::Executor => StatusCode::BAD_REQUEST,
+            CallError::FrameworkUnknown | CallError::ExecutorUnknown => StatusCode::BAD_REQUEST,
             CallError::NotSubscribed => StatusCode::FORBIDDEN,
             CallError::NoToken => {
-                counters::refusal("executor_unauthenticated");
+                counters::count_refused_request("executor_unauthenticated");
                 StatusCode::UNAUTHORIZED
             }
             CallError::OtherToken => {
-                counters::refusal("executor_unauthorized");
+                counters::count_refused_request("executor_unauthorized");
                 StatusCode::FORBIDDEN
             }
             CallError::TooManyUpdates | CallError::TooManyBytes { .. } => {
@@ -118,25 +118,25 @@ async fn handle_call(
             let updates = subscribe.unacknowledged_updates.into_iter();
             let updates: Vec<_> = updates.map(|update| update.status).collect();
             for update in &updates {
-                check(update, status_bytes_max)?;
+                validate_status(update, status_bytes_max)?;
             }
             let events = call_driver(&calls, |answer| {
-                call_with(Request::Subscribe {
+                call_with(ExecutorRequest::Subscribe {
                     tasks,
                     updates,
                     answer,
                 })
             });
-            Ok(stream(events.await?, accepts))
+            Ok(event_stream_response(events.await?, accepts))
         }
         Type::Update => {
             let Some(update) = call.update else {
                 return Err(HttpError::bad_request("'update' is missing"));
             };
-            check(&update.status, status_bytes_max)?;
+            validate_status(&update.status, status_bytes_max)?;
             let status = Box::new(update.status);
             call_driver(&calls, |answer| {
-                call_with(Request::Update { status, answer })
+                call_with(ExecutorRequest::Update { status, answer })
             })
             .await?;
             Ok(accepted())
@@ -144,7 +144,7 @@ async fn handle_call(
         Type::Message => {
             let data = call.message.unwrap_or_default().data;
             call_driver(&calls, |answer| {
-                call_with(Request::Message { data, answer })
+                call_with(ExecutorRequest::Message { data, answer })
             })
             .await?;
             Ok(accepted())
@@ -152,11 +152,10 @@ async fn handle_call(
     }
 }
 
-fn check(status: &TaskStatus, bytes_max: u64) -> Result<(), HttpError> {
+fn validate_status(status: &TaskStatus, bytes_max: u64) -> Result<(), HttpError> {
     let checked = status::check(status, bytes_max);
     if checked.is_err() {
-        let is_taken = false;
-        counters::update(is_taken);
+        counters::count_refused_update();
     }
     checked.map_err(HttpError::bad_request)
 }
@@ -173,14 +172,20 @@ async fn call_driver<T>(
 ) -> Result<T, HttpError> {
     let (answer, answered) = oneshot::channel();
     let result = calls.send(call(answer)).await;
-    result.map_err(|_| HttpError::busy())?;
-    let answer = answered.await.map_err(|_| HttpError::busy())?;
+    result.map_err(|_| HttpError::agent_unresponsive())?;
+    let answer = answered
+        .await
+        .map_err(|_| HttpError::agent_unresponsive())?;
     Ok(answer?)
 }
 
 /// Returns a response that streams the events and heartbeats as RecordIO, until either side ends.
-fn stream(mut events: mpsc::Receiver<Event>, content: ContentType) -> Response<Body> {
-    let (records, body) = mpsc::channel::<Result<Bytes, std::convert::Infallible>>(AHEAD_MAX);
+fn event_stream_response(
+    mut events: mpsc::Receiver<Event>,
+    content: ContentType,
+) -> Response<Body> {
+    let (records, body) =
+        mpsc::channel::<Result<Bytes, std::convert::Infallible>>(ENCODED_EVENTS_MAX);
     regency_runtime::spawn(async move {
         let begin = tokio::time::Instant::now() + HEARTBEAT_INTERVAL;
         let mut heartbeat = tokio::time::interval_at(begin, HEARTBEAT_INTERVAL);

@@ -12,7 +12,7 @@ use regency_http::server::{ConnectionTimeouts, Listener, serve as serve_http};
 use super::admission::body::{self, BodyLimits};
 use super::admission::guard::{self, Guard};
 use super::error::HttpError;
-use super::url::plain_path;
+use super::url::normalize_path;
 
 /// Serves for ever.
 pub(crate) async fn serve(
@@ -28,7 +28,7 @@ pub(crate) async fn serve(
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(bodies, body::read))
         .layer(from_fn_with_state(Arc::new(guard), guard::check))
-        .layer(map_request(plain_path));
+        .layer(map_request(normalize_path));
     let never = std::future::pending;
     serve_http(listener, routes, limits, never, never()).await;
 }

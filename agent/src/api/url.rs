@@ -7,7 +7,7 @@ use regency_wire::path;
 pub(crate) const PREFIXES: [&str; 3] = ["", "/slave(1)", "/slave%281%29"];
 
 /// Normalizes the request's path as Mesos does.
-pub(crate) async fn plain_path(mut request: Request) -> Request {
+pub(crate) async fn normalize_path(mut request: Request) -> Request {
     let target = request.uri().path_and_query();
     let plain = target.and_then(|target| path::normalize_target(target.as_str()));
     if let Some(uri) = plain.and_then(|plain| plain.parse().ok()) {

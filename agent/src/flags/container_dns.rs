@@ -66,9 +66,10 @@ impl ContainerDns {
                  {{\"nameservers\": [\"10.0.0.2\"]}}}}]}}"
             )
         })?;
-        match mesos.is_empty() {
-            true => Ok(Self { text, docker }),
-            false => bail!("'mesos' is for networks that this release does not have; leave it out"),
+        if mesos.is_empty() {
+            Ok(Self { text, docker })
+        } else {
+            bail!("'mesos' is for networks that this release does not have; leave it out")
         }
     }
 }

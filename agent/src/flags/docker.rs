@@ -126,10 +126,11 @@ pub struct DockerConfig(pub Value);
 
 impl DockerConfig {
     fn read(value: &str) -> anyhow::Result<Self> {
-        let json = match value.starts_with('/') {
-            true => text::read_file(Path::new(value)),
-            false => text::value_or_file(value),
-        }?;
+        let json = if value.starts_with('/') {
+            text::read_file(Path::new(value))?
+        } else {
+            text::value_or_file(value)?
+        };
         match serde_json::from_str(&json) {
             Ok(config @ Value::Object(_)) => Ok(Self(normalize_docker_config(config))),
             Ok(_) => bail!("it is no JSON object"),
@@ -153,15 +154,17 @@ impl fmt::Display for DockerConfig {
 /// Converts a legacy `.dockercfg`, which Docker 23 no longer reads, to a `config.json`: it becomes the field `auths`.
 /// Any other configuration is returned unchanged.
 pub(crate) fn normalize_docker_config(config: Value) -> Value {
-    let is_login = |it: &Value| {
-        it.get("auth")
-            .or(it.get("username"))
+    let is_login = |entry: &Value| {
+        entry
+            .get("auth")
+            .or(entry.get("username"))
             .is_some_and(Value::is_string)
     };
     let entries = config.as_object().filter(|entries| !entries.is_empty());
-    match entries.is_some_and(|entries| entries.values().all(is_login)) {
-        true => json!({ "auths": config }),
-        false => config,
+    if entries.is_some_and(|entries| entries.values().all(is_login)) {
+        json!({ "auths": config })
+    } else {
+        config
     }
 }
 
@@ -178,11 +181,12 @@ impl FromStr for AllowedParameters {
             let (key, value) = item
                 .split_once('=')
                 .map_or((item, None), |(key, value)| (key, Some(value)));
-            match is_parameter_name(key) {
-                true => Ok((key.to_owned(), value.map(str::to_owned))),
-                false => Err(anyhow!(
+            if is_parameter_name(key) {
+                Ok((key.to_owned(), value.map(str::to_owned)))
+            } else {
+                Err(anyhow!(
                     "'{item}' is not KEY or KEY=VALUE; write keys without dashes, as in env,label"
-                )),
+                ))
             }
         });
         parameters.collect::<Result<_, _>>().map(Self)
@@ -212,31 +216,32 @@ fn containerizers(text: &str) -> anyhow::Result<String> {
             "there is no containerizer '{name}'; give mesos, or docker,mesos"
         ));
     }
-    match names.contains(&"mesos") {
-        true => Ok(names.join(",")),
-        false => {
-            bail!("without 'mesos' neither executors nor commands would run; give docker,mesos")
-        }
+    if names.contains(&"mesos") {
+        Ok(names.join(","))
+    } else {
+        bail!("without 'mesos' neither executors nor commands would run; give docker,mesos")
     }
 }
 
 fn cgroup_parent(text: &str) -> anyhow::Result<String> {
     // To systemd a dash in the name of a slice means a level of the tree (systemd.slice(5)).
     let name = text.trim();
-    match name
+    if name
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     {
-        true => Ok(name.to_owned()),
-        false => bail!("give letters, digits and '_' only, as in regency_docker"),
+        Ok(name.to_owned())
+    } else {
+        bail!("give letters, digits and '_' only, as in regency_docker")
     }
 }
 
 fn socket(text: &str) -> anyhow::Result<PathBuf> {
     let path = PathBuf::from(text.strip_prefix("unix://").unwrap_or(text));
-    match path.is_absolute() {
-        true => Ok(path),
-        false => bail!("give the absolute path of a socket, as in /var/run/docker.sock"),
+    if path.is_absolute() {
+        Ok(path)
+    } else {
+        bail!("give the absolute path of a socket, as in /var/run/docker.sock")
     }
 }
 

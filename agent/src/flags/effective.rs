@@ -22,7 +22,7 @@ impl FromArgMatches for EffectiveFlags {
         let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
         let values = flags.filter_map(|flag| {
             let name = flag.get_id().as_str();
-            Some((name.to_owned(), text(matches, name)?))
+            Some((name.to_owned(), format_value(matches, name)?))
         });
         Ok(Self(values.collect()))
     }
@@ -44,25 +44,25 @@ impl clap::Args for EffectiveFlags {
 }
 
 /// The value of a flag, written as its type is in Mesos.
-fn text(matches: &ArgMatches, name: &str) -> Option<String> {
-    None.or_else(|| typed(matches, name, |text: &String| text.clone()))
-        .or_else(|| typed(matches, name, |path: &PathBuf| path.display().to_string()))
+fn format_value(matches: &ArgMatches, name: &str) -> Option<String> {
+    format_if_type(matches, name, |text: &String| text.clone())
+        .or_else(|| format_if_type(matches, name, |path: &PathBuf| path.display().to_string()))
         .or_else(|| {
-            typed(matches, name, |duration: &Duration| {
+            format_if_type(matches, name, |duration: &Duration| {
                 humantime::format_duration(*duration).to_string()
             })
         })
         // Numbers of this type are bytes.
-        .or_else(|| typed(matches, name, |bytes: &u64| format!("{bytes}B")))
-        .or_else(|| typed(matches, name, usize::to_string))
-        .or_else(|| typed(matches, name, u16::to_string))
-        .or_else(|| typed(matches, name, f64::to_string))
-        .or_else(|| typed(matches, name, bool::to_string))
-        .or_else(|| typed(matches, name, IpAddr::to_string))
-        .or_else(|| typed(matches, name, Variables::to_string))
-        .or_else(|| typed(matches, name, DockerConfig::to_string))
-        .or_else(|| typed(matches, name, ContainerDns::to_string))
-        // As it was given. A flag whose value is a secret needs a type above that hides it.
+        .or_else(|| format_if_type(matches, name, |bytes: &u64| format!("{bytes}B")))
+        .or_else(|| format_if_type(matches, name, usize::to_string))
+        .or_else(|| format_if_type(matches, name, u16::to_string))
+        .or_else(|| format_if_type(matches, name, f64::to_string))
+        .or_else(|| format_if_type(matches, name, bool::to_string))
+        .or_else(|| format_if_type(matches, name, IpAddr::to_string))
+        .or_else(|| format_if_type(matches, name, Variables::to_string))
+        .or_else(|| format_if_type(matches, name, DockerConfig::to_string))
+        .or_else(|| format_if_type(matches, name, ContainerDns::to_string))
+        // Any other value is shown as it was given. A flag whose value is a secret needs a type above that hides it.
         .or_else(|| {
             Some(
                 matches
@@ -75,7 +75,7 @@ fn text(matches: &ArgMatches, name: &str) -> Option<String> {
 }
 
 /// `None` when the flag has no value, or one of another type.
-fn typed<T: Clone + Send + Sync + 'static>(
+fn format_if_type<T: Clone + Send + Sync + 'static>(
     matches: &ArgMatches,
     name: &str,
     write: impl Fn(&T) -> String,

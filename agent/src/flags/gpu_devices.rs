@@ -18,7 +18,8 @@ impl FromStr for GpuDevices {
                     "'{word}' is no index of a GPU; give those that 'nvidia-smi -L' lists, as in 0,1"
                 );
             };
-            anyhow::ensure!(devices.insert(index), "the GPU {index} is listed twice");
+            let is_new = devices.insert(index);
+            anyhow::ensure!(is_new, "the GPU {index} is listed twice");
         }
         Ok(Self(devices))
     }

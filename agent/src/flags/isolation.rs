@@ -69,8 +69,9 @@ impl FromStr for AllowedCapabilities {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
-        let mut names = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-        let bits = names.try_fold(0, |bits, name| {
+        let names = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let mut bits = 0_u64;
+        for name in names {
             let mask = match name.to_uppercase().trim_start_matches("CAP_") {
                 "ALL" => Some(u64::MAX),
                 name => Capability::from_str_name(name).and_then(bit),
@@ -80,17 +81,18 @@ impl FromStr for AllowedCapabilities {
                     "'{name}' is no capability; give names such as NET_RAW,NET_BIND_SERVICE, or ALL"
                 )
             };
-            Ok(bits | mask.with_context(unknown)?)
-        });
-        bits.map(Self)
+            bits |= mask.with_context(unknown)?;
+        }
+        Ok(Self(bits))
     }
 }
 
 /// Parses the name of a cgroup, which must be a single path component.
 fn group_name(text: &str) -> anyhow::Result<String> {
     let name = text.trim();
-    match name.is_empty() || name.starts_with('.') || name.contains('/') {
-        true => bail!("not the name of a control group; give one word, as in regency"),
-        false => Ok(name.to_owned()),
+    if name.is_empty() || name.starts_with('.') || name.contains('/') {
+        bail!("not the name of a control group; give one word, as in regency")
+    } else {
+        Ok(name.to_owned())
     }
 }

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Counts a message from the master. `is_open` is true for executors that have an event stream.
-pub(crate) fn message(
+pub(crate) fn count_master_message(
     message: &MasterMessage,
     executors: &BTreeMap<InstanceId, Executor>,
     is_open: impl Fn(&InstanceId) -> bool,
@@ -37,32 +37,30 @@ pub(crate) fn message(
                 id.key.framework == *framework && id.key.task.as_str() == executor.as_str()
             };
             let is_passed_on = executors.keys().any(|id| is_recipient(id) && is_open(id));
-            framework_message(is_passed_on);
+            count_framework_message(is_passed_on);
         }
         _ => {}
     }
 }
 
 /// Counts a message between a framework and its executor, in either direction.
-pub(crate) fn framework_message(is_passed_on: bool) {
+pub(crate) fn count_framework_message(is_passed_on: bool) {
     let result = if is_passed_on { "succeeded" } else { "failed" };
     counter!(FRAMEWORK_MESSAGES_TOTAL, RESULT => result).increment(1);
 }
 
-/// Counts a status update of an executor, if it was refused.
-pub(crate) fn update(is_taken: bool) {
-    if !is_taken {
-        counter!(UPDATES_REFUSED_TOTAL).increment(1);
-    }
+/// Counts a status update of an executor that was refused.
+pub(crate) fn count_refused_update() {
+    counter!(UPDATES_REFUSED_TOTAL).increment(1);
 }
 
 /// Counts a process that could not be started.
-pub(crate) fn launch_failed() {
+pub(crate) fn count_launch_failure() {
     counter!(LAUNCH_FAILURES_TOTAL).increment(1);
 }
 
 /// Returns the label of the exceeded limit; `None` if `reason` is not about a limit.
-fn exceeded(reason: Reason) -> Option<&'static str> {
+fn exceeded_limit_label(reason: Reason) -> Option<&'static str> {
     match reason {
         Reason::ContainerLimitationMemory => Some("memory"),
         Reason::ContainerLimitationDisk => Some("disk"),
@@ -72,7 +70,7 @@ fn exceeded(reason: Reason) -> Option<&'static str> {
 }
 
 /// Counts the records of a step; `durable` is the state after them.
-pub(crate) fn records(records: &[Record], durable: &DurableState) {
+pub(crate) fn count_records(records: &[Record], durable: &DurableState) {
     for record in records {
         match record {
             Record::Adopted {
@@ -84,7 +82,7 @@ pub(crate) fn records(records: &[Record], durable: &DurableState) {
             ),
             Record::Updated { id, update, .. } => {
                 counter!(UPDATES_TOTAL, STATE => update.state.name()).increment(1);
-                if let Some(limit) = update.reason.and_then(exceeded) {
+                if let Some(limit) = update.reason.and_then(exceeded_limit_label) {
                     counter!(LIMITS_EXCEEDED_TOTAL, LIMIT => limit).increment(1);
                 }
                 // A command task counts as its own executor, so its end is also the end of an executor.
@@ -103,6 +101,6 @@ pub(crate) fn records(records: &[Record], durable: &DurableState) {
 }
 
 /// Counts a request that was refused by one of the checks that only agents make.
-pub(crate) fn refusal(reason: &'static str) {
+pub(crate) fn count_refused_request(reason: &'static str) {
     counter!(REQUESTS_REFUSED_TOTAL, REASON => reason).increment(1);
 }

@@ -36,7 +36,7 @@ pub(crate) const FAULT_NAMES: [&str; 4] = [
 /// The kinds of notices about `regency discovery`; each is the name of a runbook.
 pub(crate) const DISCOVERY_NOTICE_KINDS: [&str; 3] =
     ["discovery-missing", "discovery-stale", "discovery-ports"];
-const DONE_OR_NOT: [&str; 2] = ["succeeded", "failed"];
+const RESULT_VALUES: [&str; 2] = ["succeeded", "failed"];
 const STATES: [&str; TaskState::ALL.len()] = {
     let mut names = [""; TaskState::ALL.len()];
     let mut i = 0;
@@ -77,9 +77,9 @@ regency_telemetry::catalogue! {
     /// Updates of executors that were refused.
     UPDATES_REFUSED_TOTAL = "regency_agent_updates_refused_total", Counter, Process;
     /// Messages between frameworks and executors, by result.
-    FRAMEWORK_MESSAGES_TOTAL = "regency_agent_framework_messages_total", Counter, Process, [RESULT => DONE_OR_NOT];
+    FRAMEWORK_MESSAGES_TOTAL = "regency_agent_framework_messages_total", Counter, Process, [RESULT => RESULT_VALUES];
     /// Removals of old sandboxes, by result.
-    SANDBOX_REMOVALS_TOTAL = "regency_agent_sandbox_removals_total", Counter, Process, [RESULT => DONE_OR_NOT];
+    SANDBOX_REMOVALS_TOTAL = "regency_agent_sandbox_removals_total", Counter, Process, [RESULT => RESULT_VALUES];
     /// Sandboxes of ended tasks and executors that are still kept.
     SANDBOXES_KEPT = "regency_agent_sandboxes_kept", FromZero, Process;
     /// Age at which sandboxes are removed, as full as the disk is now.
@@ -115,9 +115,9 @@ regency_telemetry::catalogue! {
     DOCKER_REMOVED_TOTAL = "regency_agent_docker_removed_total", Counter, Process;
 
     /// Files fetched for tasks, by result.
-    FETCHES_TOTAL = "regency_agent_fetches_total", Counter, Process, [RESULT => DONE_OR_NOT];
+    FETCHES_TOTAL = "regency_agent_fetches_total", Counter, Process, [RESULT => RESULT_VALUES];
     /// Sandboxes for which all files were fetched, or not.
-    SANDBOX_FETCHES_TOTAL = "regency_agent_sandbox_fetches_total", Counter, Process, [RESULT => DONE_OR_NOT];
+    SANDBOX_FETCHES_TOTAL = "regency_agent_sandbox_fetches_total", Counter, Process, [RESULT => RESULT_VALUES];
     /// Bytes fetched for tasks, from web servers and from files.
     FETCHED_BYTES_TOTAL = "regency_agent_fetched_bytes_total", Counter, Process;
     /// Size of all cached files.
@@ -128,7 +128,7 @@ regency_telemetry::catalogue! {
     /// Running containers that operators and executors launched.
     LAUNCHED_CONTAINERS = "regency_agent_launched_containers", FromZero, Process;
     /// Launches of containers by operators and executors, by result.
-    CONTAINER_LAUNCHES_TOTAL = "regency_agent_container_launches_total", Counter, Process, [RESULT => DONE_OR_NOT];
+    CONTAINER_LAUNCHES_TOTAL = "regency_agent_container_launches_total", Counter, Process, [RESULT => RESULT_VALUES];
     /// Connections to the input and output of containers, sessions included.
     CONTAINER_ATTACHMENTS = "regency_agent_container_attachments", FromZero, Process;
     /// Connections to the output of containers that were closed because the client did not read.

@@ -1,4 +1,4 @@
-//! The agent's certificate from the masters: the first for a join token, and each later one for its predecessor.
+//! The agent's certificate from the masters: joining with a token, and renewal.
 //!
 //! To *join*, the agent sends a signing request with the token of `--join-token-file`. To *renew*, it sends one over a
 //! connection that its current certificate authenticates.
@@ -54,7 +54,7 @@ impl Enrollment {
             return Ok(None);
         }
         let directory = WorkDirectory::open(&flags.work_dir)?;
-        let default = directory.certificate();
+        let default_cert_file = directory.certificate_file();
         let on_http_port = |master: &String| {
             format!(
                 "{}:5050",
@@ -67,7 +67,9 @@ impl Enrollment {
             let name = text::non_blank(flags.hostname.as_deref()).map(str::to_owned);
             hosts.extend(name.or_else(|| sysinfo::System::host_name().ok()));
             let ip = flags.advertise_ip.unwrap_or(flags.ip);
-            hosts.extend((!ip.is_unspecified()).then(|| ip.to_string()));
+            if !ip.is_unspecified() {
+                hosts.push(ip.to_string());
+            }
         }
         let enrollment = Self {
             hosts,
@@ -76,17 +78,22 @@ impl Enrollment {
                 key: security
                     .tls
                     .tls_key
-                    .get_or_insert(default.with_extension("key"))
+                    .get_or_insert(default_cert_file.with_extension("key"))
                     .clone(),
-                cert: security.tls.tls_cert.get_or_insert(default).clone(),
+                cert: security
+                    .tls
+                    .tls_cert
+                    .get_or_insert(default_cert_file)
+                    .clone(),
             },
             ca: security.tls.tls_ca.clone().context(
                 "an agent must verify the masters that sign its certificate; add --tls-ca",
             )?,
             token_file: security.join_token_file.clone(),
-            masters: match security.master_http.is_empty() {
-                true => flags.master.iter().map(on_http_port).collect(),
-                false => security.master_http.clone(),
+            masters: if security.master_http.is_empty() {
+                flags.master.iter().map(on_http_port).collect()
+            } else {
+                security.master_http.clone()
             },
         };
         if !enrollment.key_files.cert.exists() {
@@ -106,11 +113,11 @@ impl Enrollment {
         let mut backoff = Backoff::new(RETRY_FIRST, JOIN_RETRY_MAX);
         let http = self.client(None)?;
         let request = CertificateRequest {
-            token: Some(self.token()?),
+            token: Some(self.read_join_token()?),
             csr: self.key_files.signing_request(&self.hosts)?,
         };
         loop {
-            match self.request(&http, &request).await {
+            match self.request_and_store_certificate(&http, &request).await {
                 Err(error) if !error.is::<CertificateRefused>() => {
                     tracing::warn!(error = format!("{error:#}"), "cannot join; retrying")
                 }
@@ -166,13 +173,17 @@ impl Enrollment {
             token: None,
         };
         let by_certificate = async {
-            self.request(&self.client(Some(self.key_files.clone()))?, &request)
-                .await
+            self.request_and_store_certificate(
+                &self.client(Some(self.key_files.clone()))?,
+                &request,
+            )
+            .await
         };
         match by_certificate.await {
             Err(error) if reason.is_invalid() => {
-                request.token = Some(self.token().context(error)?);
-                self.request(&self.client(None)?, &request).await?;
+                request.token = Some(self.read_join_token().context(error)?);
+                self.request_and_store_certificate(&self.client(None)?, &request)
+                    .await?;
             }
             result => result?,
         }
@@ -197,7 +208,7 @@ impl Enrollment {
         Ok([certificate.hosts, missing].concat())
     }
 
-    fn token(&self) -> anyhow::Result<String> {
+    fn read_join_token(&self) -> anyhow::Result<String> {
         let path = self.token_file.as_ref().with_context(|| {
             format!(
                 "{} is missing or no longer valid; add --join-token-file",
@@ -226,7 +237,11 @@ impl Enrollment {
     }
 
     /// Asks the masters in turn, and stores the first certificate that one issues. A 403 or 422 is final.
-    async fn request(&self, http: &Http, request: &CertificateRequest) -> anyhow::Result<()> {
+    async fn request_and_store_certificate(
+        &self,
+        http: &Http,
+        request: &CertificateRequest,
+    ) -> anyhow::Result<()> {
         let mut failures = Vec::new();
         for master in &self.masters {
             match http

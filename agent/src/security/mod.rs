@@ -76,10 +76,11 @@ impl Security {
             || flags.access.authenticate_http_readwrite
             || flags.access.acls.is_some()
             || self.tls.mode() != Mode::Off;
-        let path = directory.token_key();
-        let key = is_needed
-            .then(|| TokenKey::read_or_create(&path))
-            .transpose();
+        if !is_needed {
+            return Ok(None);
+        }
+        let path = directory.token_key_file();
+        let key = TokenKey::read_or_create(&path).map(Some);
         key.with_context(|| format!("cannot use the key of executor tokens {}", path.display()))
     }
 }

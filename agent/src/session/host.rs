@@ -20,10 +20,10 @@ use crate::containerizer::volumes::VolumeError;
 /// A host that runs processes. Results of its operations arrive later, each as a
 /// [`TaskEvent`](crate::containerizer::tasks::TaskEvent).
 pub(crate) trait Host: Send {
-    /// A prepared process that waits for [`Self::go`].
+    /// A prepared process that waits for [`Self::run_command`].
     type Prepared: fmt::Debug + Send;
 
-    /// Prepares everything that a task needs, and a process that waits for [`Self::go`].
+    /// Prepares everything that a task needs, and a process that waits for [`Self::run_command`].
     fn prepare(&mut self, agent_id: AgentId, launch: Launch, framework_info: Bytes);
 
     /// As [`Self::prepare`], for the member `id` of a launch.
@@ -67,16 +67,22 @@ pub(crate) trait Host: Send {
     fn grant_resources(&mut self, durable: &DurableState, launch: &Launch) -> anyhow::Result<()>;
 
     /// Stores a prepared process under `id`, by which later calls name it.
-    fn keep(&mut self, id: LaunchId, process: Self::Prepared);
+    fn register_prepared(&mut self, id: LaunchId, process: Self::Prepared);
 
     /// Lets a prepared process run its command.
-    fn go(&mut self, id: &LaunchId);
+    fn run_command(&mut self, id: &LaunchId);
 
-    /// Ends a process that has not got [`Self::go`].
+    /// Ends a process that still waits for [`Self::run_command`].
     fn abort(&mut self, id: &LaunchId);
 
     /// Starts the checks of a task that has run for `age`.
-    fn check(&mut self, agent_id: AgentId, launch: Launch, framework_info: Bytes, age: Duration);
+    fn start_checks(
+        &mut self,
+        agent_id: AgentId,
+        launch: Launch,
+        framework_info: Bytes,
+        age: Duration,
+    );
 
     /// Asks a process to terminate.
     fn terminate(&mut self, id: &LaunchId);
@@ -93,19 +99,19 @@ pub(crate) trait Host: Send {
 
     /// Cleans up after a process that has exited, or never started. With `are_secrets_in_use`, its secret files stay
     /// until `forget`.
-    fn ended(&mut self, id: &LaunchId, are_secrets_in_use: bool);
+    fn clean_up_after_exit(&mut self, id: &LaunchId, are_secrets_in_use: bool);
 
     /// Removes the files that the agent kept for a launch, other than its sandbox.
     fn forget(&mut self, id: &LaunchId, container: ContainerId, agent: Option<&AgentId>);
 
-    /// Removes the data of a persistent volume. `mark` makes its temporary name unique.
+    /// Removes the data of a persistent volume. `unique_suffix` is for the directory's temporary name.
     ///
     /// # Errors
     /// If the data may still be in place.
-    fn destroy_volume(&mut self, volume: &[u8], mark: u128) -> Result<(), VolumeError>;
+    fn destroy_volume(&mut self, volume: &[u8], unique_suffix: u128) -> Result<(), VolumeError>;
 
     /// The disk is full: removes all sandboxes but those of the containers named.
-    fn free_disk(&mut self, needed: BTreeSet<String>);
+    fn free_disk(&mut self, containers_in_use: BTreeSet<String>);
 }
 
 /// The host that this program runs on.
@@ -168,11 +174,11 @@ impl Host for LocalHost {
         self.tasks.visible_gpus(container)
     }
 
-    fn keep(&mut self, id: LaunchId, process: PreparedShim) {
+    fn register_prepared(&mut self, id: LaunchId, process: PreparedShim) {
         self.tasks.keep(id, process);
     }
 
-    fn go(&mut self, id: &LaunchId) {
+    fn run_command(&mut self, id: &LaunchId) {
         self.tasks.go(id);
     }
 
@@ -180,7 +186,13 @@ impl Host for LocalHost {
         self.tasks.abort(id);
     }
 
-    fn check(&mut self, agent_id: AgentId, launch: Launch, framework_info: Bytes, age: Duration) {
+    fn start_checks(
+        &mut self,
+        agent_id: AgentId,
+        launch: Launch,
+        framework_info: Bytes,
+        age: Duration,
+    ) {
         self.checks.begin(agent_id, launch, framework_info, age);
     }
 
@@ -201,7 +213,7 @@ impl Host for LocalHost {
         self.tasks.read_output(agent, launch)
     }
 
-    fn ended(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
+    fn clean_up_after_exit(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
         self.tasks.ended(id, are_secrets_in_use);
         self.checks.end(id);
     }
@@ -210,11 +222,11 @@ impl Host for LocalHost {
         self.tasks.forget(id, container, agent);
     }
 
-    fn destroy_volume(&mut self, volume: &[u8], mark: u128) -> Result<(), VolumeError> {
-        self.tasks.destroy_volume(volume, mark)
+    fn destroy_volume(&mut self, volume: &[u8], unique_suffix: u128) -> Result<(), VolumeError> {
+        self.tasks.destroy_volume(volume, unique_suffix)
     }
 
-    fn free_disk(&mut self, needed: BTreeSet<String>) {
-        self.tasks.free_disk(needed);
+    fn free_disk(&mut self, containers_in_use: BTreeSet<String>) {
+        self.tasks.free_disk(containers_in_use);
     }
 }

@@ -12,7 +12,7 @@ const PART_MAX: BatchLimit = BatchLimit {
 };
 
 /// The message, or its parts when it is a Resync that is too large for one.
-pub(crate) fn in_parts(message: rpc::AgentMessage) -> Vec<rpc::AgentMessage> {
+pub(crate) fn split_if_too_large(message: rpc::AgentMessage) -> Vec<rpc::AgentMessage> {
     let Some(Message::Resync(resync)) = message.message else {
         return vec![message];
     };
@@ -38,9 +38,9 @@ pub(crate) fn in_parts(message: rpc::AgentMessage) -> Vec<rpc::AgentMessage> {
     };
     let mut parts: Vec<rpc::Resync> = Vec::new();
     let executors = split_into_batches(executors, PART_MAX, rpc::ReportedExecutor::encoded_len);
-    parts.extend(executors.into_iter().map(|some| part(Vec::new(), some)));
+    parts.extend(executors.into_iter().map(|batch| part(Vec::new(), batch)));
     let tasks = split_into_batches(tasks, PART_MAX, rpc::Report::encoded_len);
-    parts.extend(tasks.into_iter().map(|some| part(some, Vec::new())));
+    parts.extend(tasks.into_iter().map(|batch| part(batch, Vec::new())));
     if parts.is_empty() {
         parts.push(part(Vec::new(), Vec::new()));
     }
@@ -75,10 +75,10 @@ mod tests {
                 ..rpc::Resync::default()
             })),
         };
-        assert_eq!(in_parts(whole(0)), [whole(0)]);
-        assert_eq!(in_parts(whole(1)), [whole(1)]);
+        assert_eq!(split_if_too_large(whole(0)), [whole(0)]);
+        assert_eq!(split_if_too_large(whole(1)), [whole(1)]);
         let mut named = Vec::new();
-        let parts = in_parts(whole(7));
+        let parts = split_if_too_large(whole(7));
         for (nth, part) in parts.iter().enumerate() {
             assert!(part.encoded_len() < regency_rpc::MESSAGE_BYTES_MAX / 2);
             let Some(Message::Resync(part)) = &part.message else {

@@ -16,9 +16,9 @@ use nix::unistd::Pid;
 use regency_agent_core::{Exit, Limitation, LimitationKind};
 
 use super::descendants;
-use super::enter::{enter, namespace_of, program_command};
-use super::exec_spec::{Destination, ExecChannel, ExecReplies, ExecReply};
-use super::mount_points::path_of;
+use super::enter::{enter, open_namespace, program_command};
+use super::exec_spec::{ExecChannel, ExecReplies, ExecReply, ExecTarget};
+use super::mount_points::proc_fd_path;
 use super::protocol::confinement::Confinement;
 use super::protocol::constants::{ENTER_FLAG, INIT_FLAG};
 use super::protocol::limit_file::limitation;
@@ -32,18 +32,18 @@ pub(super) const CANNOT_START_STATUS: i32 = 1;
 /// A command that is ready to get its standard streams and be spawned.
 pub(super) struct PreparedCommand {
     command: Command,
-    entry: Entry,
+    entry: EntryMethod,
 }
 
 /// The way into a command's container.
-enum Entry {
+enum EntryMethod {
     /// There is nothing to enter but the working directory, which is kept open until the spawn.
     Direct { _directory: OwnedFd },
-    /// The child enters it between fork and exec.
-    Forked(Box<Destination>),
-    /// The child executes this program again, which enters it. That is needed if the shim has threads, and in another
-    /// pid namespace, whose processes must not see the shim's memory and descriptors.
-    Executed(ExecChannel, PidNamespace),
+    /// The child enters the container between fork and exec.
+    Forked(Box<ExecTarget>),
+    /// The child executes this program again to enter the container. That is needed if the shim has threads, or if the
+    /// command runs in another pid namespace, whose processes must not see the shim's memory and descriptors.
+    SecondStage(ExecChannel, PidNamespace),
 }
 
 /// The pid namespace of a command.
@@ -52,13 +52,13 @@ enum PidNamespace {
     Shared,
     New,
     /// The namespace of a running container.
-    Of(File),
+    Joined(File),
 }
 
 /// A spawned command.
 pub(super) struct RunningCommand {
-    /// Its first process.
-    pub(super) command: Pid,
+    /// The command's first process.
+    pub(super) pid: Pid,
     /// The child that the shim waits for: the command itself, or process 1 of its new pid namespace.
     child: Pid,
     /// The replies in which that child reports the command's exit.
@@ -98,16 +98,16 @@ impl PreparedCommand {
         if confinement.is_empty() {
             let directory = directory.open()?.into();
             let mut command = program_command(program, environment)?;
-            command.current_dir(path_of(&directory));
+            command.current_dir(proc_fd_path(&directory));
             if let Some(owner) = owner {
                 run_as(&mut command, owner)?;
             }
-            let entry = Entry::Direct {
+            let entry = EntryMethod::Direct {
                 _directory: directory,
             };
             return Ok(Self { command, entry });
         }
-        let destination = Destination {
+        let destination = ExecTarget {
             directory: directory.clone(),
             owner,
             confinement: confinement.clone(),
@@ -115,8 +115,8 @@ impl PreparedCommand {
         let namespace = match &confinement.joins {
             // The command joins a running container, whose shim has this folder.
             Some(folder) => {
-                let namespace_file = namespace_of(folder, "pid");
-                PidNamespace::Of(
+                let namespace_file = open_namespace(folder, "pid");
+                PidNamespace::Joined(
                     namespace_file.map_err(|error| StartError::NotEntered(format!("{error:#}")))?,
                 )
             }
@@ -124,7 +124,7 @@ impl PreparedCommand {
             None if is_single_threaded() => {
                 return Ok(Self {
                     command: program_command(program, environment)?,
-                    entry: Entry::Forked(Box::new(destination)),
+                    entry: EntryMethod::Forked(Box::new(destination)),
                 });
             }
             None => PidNamespace::Shared,
@@ -132,11 +132,11 @@ impl PreparedCommand {
         let channel = ExecChannel::new(program, environment, destination)?;
         let flag = match namespace {
             PidNamespace::New => INIT_FLAG,
-            PidNamespace::Shared | PidNamespace::Of(_) => ENTER_FLAG,
+            PidNamespace::Shared | PidNamespace::Joined(_) => ENTER_FLAG,
         };
         Ok(Self {
             command: channel.command(flag),
-            entry: Entry::Executed(channel, namespace),
+            entry: EntryMethod::SecondStage(channel, namespace),
         })
     }
 
@@ -168,15 +168,15 @@ impl PreparedCommand {
     ) -> Result<RunningCommand, StartError> {
         connect(&mut self.command);
         let child = match self.entry {
-            Entry::Direct { .. } => self.command.spawn()?,
-            Entry::Forked(destination) => fork_into(self.command, destination)?,
-            Entry::Executed(channel, namespace) => {
+            EntryMethod::Direct { .. } => self.command.spawn()?,
+            EntryMethod::Forked(destination) => fork_into(self.command, destination)?,
+            EntryMethod::SecondStage(channel, namespace) => {
                 return Self::start_second_stage(self.command, channel, &namespace);
             }
         };
         let command = pid_of(&child)?;
         let running = RunningCommand {
-            command,
+            pid: command,
             child: command,
             replies: None,
         };
@@ -188,13 +188,13 @@ impl PreparedCommand {
         channel: ExecChannel,
         namespace: &PidNamespace,
     ) -> Result<RunningCommand, StartError> {
-        let mut child = spawn_in(&mut command, namespace)?;
+        let mut child = spawn_in_pid_namespace(&mut command, namespace)?;
         let child_pid = pid_of(&child)?;
         let mut replies = channel.into_replies();
-        let command = match replies.first()? {
+        let command = match replies.wait_for_entry()? {
             Some(ExecReply::Entered(command)) => Pid::from_raw(command),
             Some(ExecReply::Refused(message)) => {
-                // It ends now, and so does the first process of its namespace.
+                // The second stage ends now, and so does the first process of its namespace.
                 child.wait()?;
                 return Err(StartError::NotEntered(message));
             }
@@ -202,14 +202,14 @@ impl PreparedCommand {
             None => child_pid,
         };
         let running = RunningCommand {
-            command,
+            pid: command,
             child: child_pid,
             replies: matches!(namespace, PidNamespace::New).then_some(replies),
         };
         Ok(running)
     }
 
-    /// Starts it without input, as the leader of its own process group.
+    /// Starts the command without input, as the leader of its own process group.
     ///
     /// # Errors
     /// As [`Self::start`].
@@ -238,13 +238,16 @@ impl RunningCommand {
         let Some(exit) = descendants::reap(self.child)? else {
             return Ok(None);
         };
-        let reported_exit = self.replies.as_mut().and_then(ExecReplies::last);
+        let reported_exit = self
+            .replies
+            .as_mut()
+            .and_then(ExecReplies::read_command_exit);
         Ok(Some(reported_exit.unwrap_or(exit)))
     }
 }
 
 /// Starts a child that enters its container before it executes the command.
-fn fork_into(command: Command, destination: Box<Destination>) -> Result<Child, StartError> {
+fn fork_into(command: Command, destination: Box<ExecTarget>) -> Result<Child, StartError> {
     // `spawn` reports only an errno, so the child writes its message to a memfd.
     let mut reason =
         File::from(memfd_create(c"reason", MFdFlags::MFD_CLOEXEC).map_err(io::Error::from)?);
@@ -264,13 +267,16 @@ fn fork_into(command: Command, destination: Box<Destination>) -> Result<Child, S
 }
 
 /// Starts a child in a pid namespace. This process stays in its own, and so do its later children.
-fn spawn_in(command: &mut Command, namespace: &PidNamespace) -> Result<Child, StartError> {
+fn spawn_in_pid_namespace(
+    command: &mut Command,
+    namespace: &PidNamespace,
+) -> Result<Child, StartError> {
     let own_namespace = match namespace {
         PidNamespace::Shared => return Ok(command.spawn()?),
-        PidNamespace::New | PidNamespace::Of(_) => File::open("/proc/self/ns/pid")?,
+        PidNamespace::New | PidNamespace::Joined(_) => File::open("/proc/self/ns/pid")?,
     };
     let switch = match namespace {
-        PidNamespace::Of(other) => setns(other, CloneFlags::CLONE_NEWPID),
+        PidNamespace::Joined(other) => setns(other, CloneFlags::CLONE_NEWPID),
         PidNamespace::New | PidNamespace::Shared => unshare(CloneFlags::CLONE_NEWPID),
     };
     switch

@@ -26,14 +26,14 @@ use tokio::task::JoinSet;
 use super::command::{CANNOT_START_STATUS, PreparedCommand, RunningCommand, StartError};
 use super::descendants;
 use super::handshake::{self, Signals, close_stdin};
-use super::oom::{OomWatcher, exceeded};
+use super::oom::{OomWatcher, wait_for_oom_kill};
 use super::output::{self, Outputs, PipeCopiers};
 use super::protocol::constants::{RUNNING, STARTED_FILE};
 use super::protocol::exit_file;
 use super::protocol::frame::{FrameKind, StdioFrame};
 use super::protocol::spec::{ContainerSpec, Io};
 use super::status_files::{write_command_pid, write_oom_limitation};
-use super::streams::{FRAMES_AHEAD, listen, start_with_agent, write_frames};
+use super::streams::{FRAMES_AHEAD, read_agent_frames, start_attached, write_frames};
 use crate::os::files;
 use crate::os::process::PidFd;
 
@@ -44,14 +44,15 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
     let Some((mut socket, spec)) = handshake::read_spec::<ContainerSpec>()? else {
         return Ok(());
     };
-    // Kills nothing yet: it sets the cgroup through which later kills go.
-    descendants::kill_by(spec.confinement.kill.clone());
+    descendants::set_kill_cgroup(spec.confinement.kill.clone());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen()?;
-        if !handshake::may_run(folder, &mut socket, &mut signals).await? {
+        let may_run =
+            handshake::report_ready_and_wait_for_go(folder, &mut socket, &mut signals).await?;
+        if !may_run {
             return Ok(());
         }
         let parent = match spec.parent {
@@ -91,18 +92,18 @@ async fn run_detached(
     signals: &mut Signals,
     parent: Option<&PidFd>,
 ) -> anyhow::Result<()> {
-    let mut memory = OomWatcher::watch(spec.confinement.memory.as_deref());
+    let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
     let exit = match start(spec) {
         Ok((command, copiers)) => {
-            write_command_pid(folder, command.command);
+            write_command_pid(folder, command.pid);
             // The agent may be gone by now; the command does not depend on it.
             let _ = socket.write_all(RUNNING.as_bytes());
             drop(socket);
             close_stdin();
-            let exit = watch(command, signals, &mut memory, parent, None).await?;
+            let exit = wait_for_exit(command, signals, &mut oom_watcher, parent, None).await?;
             descendants::kill_all();
             copiers.finish();
-            write_oom_limitation(folder, &mut memory);
+            write_oom_limitation(folder, &mut oom_watcher);
             exit
         }
         Err(error) => {
@@ -127,10 +128,10 @@ async fn run_attached(
     signals: &mut Signals,
     parent: Option<&PidFd>,
 ) -> anyhow::Result<()> {
-    let mut memory = OomWatcher::watch(spec.confinement.memory.as_deref());
-    let start_result = start_with_agent(spec);
+    let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
+    let start_result = start_attached(spec);
     if let Ok((command, _)) = &start_result {
-        write_command_pid(folder, command.command);
+        write_command_pid(folder, command.pid);
     }
     // If the agent is gone, the container ends: `run` kills its processes.
     if socket.write_all(RUNNING.as_bytes()).is_err() {
@@ -149,10 +150,21 @@ async fn run_attached(
             // These tasks end with the command, or when the agent stops sending.
             let mut input_tasks = JoinSet::new();
             let input = streams.start_relay(&mut output_tasks, &mut input_tasks, &frames);
-            input_tasks.spawn(listen(from_agent, input, Arc::clone(&disconnect)));
-            let exit = watch(command, signals, &mut memory, parent, Some(&disconnect)).await?;
+            input_tasks.spawn(read_agent_frames(
+                from_agent,
+                input,
+                Arc::clone(&disconnect),
+            ));
+            let exit = wait_for_exit(
+                command,
+                signals,
+                &mut oom_watcher,
+                parent,
+                Some(&disconnect),
+            )
+            .await?;
             descendants::kill_all();
-            write_oom_limitation(folder, &mut memory);
+            write_oom_limitation(folder, &mut oom_watcher);
             (exit, output_tasks)
         }
         Err(error) => {
@@ -175,32 +187,14 @@ async fn run_attached(
 }
 
 /// Waits for the exit of the command's first process. Kills the container if its parent exits or the agent disconnects.
-async fn watch(
+async fn wait_for_exit(
     mut command: RunningCommand,
     signals: &mut Signals,
-    memory: &mut Option<OomWatcher>,
+    oom_watcher: &mut Option<OomWatcher>,
     parent: Option<&PidFd>,
     disconnect: Option<&Notify>,
 ) -> anyhow::Result<Exit> {
-    let orphaning = async {
-        let parent = async {
-            match parent {
-                // An error counts as an exit: the container must not outlive its parent unnoticed.
-                Some(parent) => drop(parent.ended().await),
-                None => std::future::pending().await,
-            }
-        };
-        let disconnect = async {
-            match disconnect {
-                Some(disconnect) => disconnect.notified().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            () = parent => {}
-            () = disconnect => {}
-        }
-    };
+    let orphaning = wait_until_orphaned(parent, disconnect);
     tokio::pin!(orphaning);
     let mut is_orphaned = false;
     loop {
@@ -211,14 +205,35 @@ async fn watch(
             _ = signals.child.recv() => {}
             _ = signals.terminate.recv() => {
                 // If it has exited already, the next round reaps it.
-                let _ = kill(command.command, Signal::SIGTERM);
+                let _ = kill(command.pid, Signal::SIGTERM);
             }
             _ = signals.destroy.recv() => descendants::signal_all(Signal::SIGKILL),
-            () = exceeded(memory) => descendants::signal_all(Signal::SIGKILL),
+            () = wait_for_oom_kill(oom_watcher) => descendants::signal_all(Signal::SIGKILL),
             () = &mut orphaning, if !is_orphaned => {
                 is_orphaned = true;
                 descendants::signal_all(Signal::SIGKILL);
             }
         }
+    }
+}
+
+/// Completes when the parent container exits or the agent disconnects.
+async fn wait_until_orphaned(parent: Option<&PidFd>, disconnect: Option<&Notify>) {
+    let parent = async {
+        match parent {
+            // An error counts as an exit: the container must not outlive its parent unnoticed.
+            Some(parent) => drop(parent.ended().await),
+            None => std::future::pending().await,
+        }
+    };
+    let disconnect = async {
+        match disconnect {
+            Some(disconnect) => disconnect.notified().await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        () = parent => {}
+        () = disconnect => {}
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn reap(command: Pid) -> rustix::io::Result<Option<Exit>> {
     loop {
         match wait(WaitOptions::NOHANG) {
             Ok(Some((pid, status))) if pid.as_raw_nonzero().get() == command.as_raw() => {
-                if let Some(exit) = exit(status) {
+                if let Some(exit) = exit_from_status(status) {
                     return Ok(Some(exit));
                 }
             }
@@ -36,25 +36,25 @@ pub(super) fn reap(command: Pid) -> rustix::io::Result<Option<Exit>> {
 
 /// Returns how a process ended; `None` when it has not. Signals are numbers here: real-time signals have no name in
 /// `nix`, whose `waitpid` fails when one of them killed a process.
-fn exit(status: WaitStatus) -> Option<Exit> {
+fn exit_from_status(status: WaitStatus) -> Option<Exit> {
     let normal_exit = status.exit_status().map(Exit::Exited);
     normal_exit.or_else(|| status.terminating_signal().map(Exit::Signaled))
 }
 
 /// The container's cgroup. It holds only this shim's descendants, and commands that joined them.
-static GROUP: OnceLock<PathBuf> = OnceLock::new();
+static KILL_CGROUP: OnceLock<PathBuf> = OnceLock::new();
 
 /// Sets the cgroup through which descendants are killed, if they have one.
-pub(super) fn kill_by(group: Option<PathBuf>) {
+pub(super) fn set_kill_cgroup(group: Option<PathBuf>) {
     if let Some(group) = group {
-        GROUP.get_or_init(|| group);
+        KILL_CGROUP.get_or_init(|| group);
     }
 }
 
 /// Signals all descendants as they are now.
 pub(super) fn signal_all(signal: Signal) {
     if signal == Signal::SIGKILL
-        && let Some(group) = GROUP.get()
+        && let Some(group) = KILL_CGROUP.get()
     {
         // This also catches processes that fork faster than the scan below finds them.
         kill_group(group);
@@ -70,7 +70,7 @@ pub(super) fn signal_all(signal: Signal) {
 pub(super) fn kill_all() {
     while has_children() {
         signal_all(Signal::SIGKILL);
-        // Waits for one of them. An error means that there is none any more.
+        // Waits for any child to exit. An error means that no child is left.
         let _ = wait(WaitOptions::empty());
     }
 }
@@ -81,7 +81,7 @@ pub(super) fn has_children() -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {
             Ok(None) => return true,
-            // One that had ended already, or an interruption.
+            // An exited child was reaped, or the call was interrupted.
             Ok(Some(_)) | Err(Errno::INTR) => {}
             Err(_) => return false,
         }

@@ -21,7 +21,7 @@ use rustix::thread::{
     set_keep_capabilities, set_no_new_privs,
 };
 
-use super::exec_spec::{Destination, ExecReply, ExecSpec, InheritedSpec, own_pid};
+use super::exec_spec::{ExecReply, ExecSpec, ExecTarget, InheritedSpec, own_pid};
 use super::protocol::command_file;
 use super::protocol::confinement::{Capabilities, Rlimit};
 use super::protocol::spec::Program;
@@ -101,27 +101,27 @@ pub(super) fn program_command(
 ///
 /// # Errors
 /// When a step fails; the command must not run then.
-pub(super) fn enter(destination: &Destination) -> anyhow::Result<()> {
-    let Destination {
+pub(super) fn enter(destination: &ExecTarget) -> anyhow::Result<()> {
+    let ExecTarget {
         confinement,
         directory,
         owner,
     } = destination;
     let identity = owner.map(Identity::look_up).transpose()?;
     for group in &confinement.groups {
-        enter_group(group)
+        enter_cgroup(group)
             .with_context(|| format!("cannot enter the control group {}", group.display()))?;
     }
     // The agent's own OOM protection must not be inherited: at -1000 the kernel never OOM-kills a process (proc(5)).
     raise_oom_score(confinement.oom_score.unwrap_or(0)).context("cannot set oom_score_adj")?;
     if let Some(folder) = &confinement.joins {
-        join(folder).context("cannot enter the namespaces of its container")?;
+        join_namespaces(folder).context("cannot enter the namespaces of its container")?;
     }
     if confinement.ipc_namespace {
         unshare(CloneFlags::CLONE_NEWIPC).context("cannot make an ipc namespace")?;
     }
     if confinement.has_mounts() {
-        mounts::make(confinement, &directory.base, identity.as_ref())?;
+        mounts::set_up_namespace(confinement, &directory.base, identity.as_ref())?;
     }
     (directory.open().and_then(|dir| Ok(fchdir(dir)?)))
         .with_context(|| format!("cannot use the directory {}", directory.joined().display()))?;
@@ -161,7 +161,7 @@ fn raise_oom_score(score: u64) -> std::io::Result<()> {
     }
 }
 
-fn enter_group(group: &Path) -> std::io::Result<()> {
+fn enter_cgroup(group: &Path) -> std::io::Result<()> {
     let open = |name| File::options().write(true).open(group.join(name));
     // `tasks` exists only in cgroups v1, and moves one thread, which is all that this process has. It is preferred
     // because a thread that moves itself takes no machine-wide lock: `cgroup_procs_write_start` in Linux'
@@ -175,7 +175,7 @@ fn enter_group(group: &Path) -> std::io::Result<()> {
 ///
 /// # Errors
 /// When it has ended.
-pub(super) fn namespace_of(folder: &Path, kind: &str) -> anyhow::Result<File> {
+pub(super) fn open_namespace(folder: &Path, kind: &str) -> anyhow::Result<File> {
     let (pid, start) = command_file::read(folder).context("it does not run")?;
     let path: PathBuf = format!("/proc/{pid}/ns/{kind}").into();
     let namespace = File::open(path)?;
@@ -184,10 +184,10 @@ pub(super) fn namespace_of(folder: &Path, kind: &str) -> anyhow::Result<File> {
     Ok(namespace)
 }
 
-fn join(folder: &Path) -> anyhow::Result<()> {
-    let ipc = namespace_of(folder, "ipc")?;
+fn join_namespaces(folder: &Path) -> anyhow::Result<()> {
+    let ipc = open_namespace(folder, "ipc")?;
     // Both are opened first, since the other mount namespace may have another `/proc`.
-    let mounts = namespace_of(folder, "mnt")?;
+    let mounts = open_namespace(folder, "mnt")?;
     setns(ipc, CloneFlags::CLONE_NEWIPC)?;
     setns(mounts, CloneFlags::CLONE_NEWNS)?;
     Ok(())
@@ -221,7 +221,7 @@ fn capabilities_in(sets: u64) -> impl Iterator<Item = CapabilitySet> {
 /// Takes everything out of the bounding set that is not in `bounding`.
 fn restrict_bounding_set(bounding: u64) -> rustix::io::Result<()> {
     for capability in capabilities_in(!bounding) {
-        // Those that the kernel does not know are in no set.
+        // The query fails for a capability that the kernel does not know.
         if capability_is_in_bounding_set(capability).unwrap_or(false) {
             remove_capability_from_bounding_set(capability)?;
         }

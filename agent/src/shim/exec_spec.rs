@@ -31,7 +31,7 @@ pub(super) struct ExecSpec {
     /// All of the command's environment.
     pub(super) environment: Vec<(String, String)>,
     #[serde(flatten)]
-    pub(super) destination: Destination,
+    pub(super) destination: ExecTarget,
     /// The descriptor for the replies.
     #[serde(rename = "answers")]
     replies: RawFd,
@@ -39,7 +39,7 @@ pub(super) struct ExecSpec {
 
 /// Where and as whom a confined command runs.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Destination {
+pub(super) struct ExecTarget {
     pub(super) directory: SandboxPath,
     /// User and group; absent: those of the agent.
     pub(super) owner: Option<(u32, u32)>,
@@ -71,7 +71,7 @@ impl ExecChannel {
     pub(super) fn new(
         program: &Program,
         environment: &[(String, String)],
-        destination: Destination,
+        destination: ExecTarget,
     ) -> io::Result<Self> {
         let (reply_reader, reply_writer) = io::pipe()?;
         // Without close-on-exec, the child inherits the descriptor.
@@ -108,18 +108,19 @@ impl ExecReplies {
     ///
     /// # Errors
     /// When it cannot be read.
-    pub(super) fn first(&mut self) -> io::Result<Option<ExecReply>> {
+    pub(super) fn wait_for_entry(&mut self) -> io::Result<Option<ExecReply>> {
         let mut line = String::new();
         self.0.read_line(&mut line)?;
-        match line.is_empty() {
-            true => Ok(None),
-            false => Ok(Some(serde_json::from_str(&line)?)),
+        if line.is_empty() {
+            Ok(None)
+        } else {
+            Ok(Some(serde_json::from_str(&line)?))
         }
     }
 
     /// Returns how the command ended, if process 1 of its namespace reported that. Call only after that process has
     /// exited.
-    pub(super) fn last(&mut self) -> Option<Exit> {
+    pub(super) fn read_command_exit(&mut self) -> Option<Exit> {
         let mut text = String::new();
         // An unreadable reply counts as none.
         self.0.read_to_string(&mut text).ok()?;
@@ -153,8 +154,10 @@ impl InheritedSpec {
         let descriptor: RawFd = descriptor.parse()?;
         // Reopened through `/proc`, which gives owned descriptors that close on exec.
         let spec: ExecSpec =
-            serde_json::from_reader(BufReader::new(File::open(path(descriptor))?))?;
-        let replies = File::options().write(true).open(path(spec.replies))?;
+            serde_json::from_reader(BufReader::new(File::open(proc_fd_path(descriptor))?))?;
+        let replies = File::options()
+            .write(true)
+            .open(proc_fd_path(spec.replies))?;
         Ok(Self {
             spec,
             descriptor,
@@ -163,7 +166,7 @@ impl InheritedSpec {
     }
 
     /// The command that passes the same spec on to a child.
-    pub(super) fn command(&self, flag: &str) -> Command {
+    pub(super) fn child_command(&self, flag: &str) -> Command {
         second_stage(flag, self.descriptor)
     }
 
@@ -188,12 +191,12 @@ impl InheritedSpec {
     ///
     /// # Errors
     /// When the shim is gone.
-    pub(super) fn ended(&mut self, exit: Exit) -> io::Result<()> {
+    pub(super) fn report_exit(&mut self, exit: Exit) -> io::Result<()> {
         self.replies.write_all(exit_file::text(exit).as_bytes())
     }
 }
 
-fn path(descriptor: RawFd) -> PathBuf {
+fn proc_fd_path(descriptor: RawFd) -> PathBuf {
     format!("/proc/self/fd/{descriptor}").into()
 }
 

@@ -16,24 +16,31 @@ use super::output::log_line;
 use super::protocol::fork_request::{self, ForkRequest};
 use crate::os::process::{ProcessTitle, fork_detached, start_ticks};
 
-/// Serves requests. Returns `true` in each new shim, which then has the arguments, variables and standard streams that
-/// it would have been started with, and `false` in the server when the agent has ended.
+/// The process in which [`run`] returns.
+pub(super) enum ReturnedIn {
+    /// A forked shim. It has the arguments, variables and standard streams that it would have been started with.
+    NewShim,
+    /// The server, after the agent has ended.
+    Server,
+}
+
+/// Serves requests. Like fork(2), it also returns in each new process.
 ///
 /// # Errors
 /// Any I/O error.
-pub(super) fn run() -> anyhow::Result<bool> {
+pub(super) fn run() -> anyhow::Result<ReturnedIn> {
     let title = ProcessTitle::own().context("cannot fork shims")?;
     while let Some(request) = fork_request::receive(io::stdin(), title.size())? {
         match fork_detached() {
             // This process is the child.
-            Ok(true) => return become_shim(&title, request).map(|()| true),
+            Ok(true) => return become_shim(&title, request).map(|()| ReturnedIn::NewShim),
             // This process is still the server.
             Ok(false) => {}
             // The agent sees the request's socket close.
             Err(error) => log_line(&format!("cannot fork a shim: {error}")),
         }
     }
-    Ok(false)
+    Ok(ReturnedIn::Server)
 }
 
 fn become_shim(title: &ProcessTitle, request: ForkRequest) -> anyhow::Result<()> {

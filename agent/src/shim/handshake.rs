@@ -43,9 +43,10 @@ pub(super) fn read_spec<T: DeserializeOwned>() -> anyhow::Result<Option<(UnixStr
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut line = String::new();
     BufReader::new(&socket).read_line(&mut line)?;
-    match line.is_empty() {
-        true => Ok(None),
-        false => Ok(Some((socket, serde_json::from_str(&line)?))),
+    if line.is_empty() {
+        Ok(None)
+    } else {
+        Ok(Some((socket, serde_json::from_str(&line)?)))
     }
 }
 
@@ -54,7 +55,7 @@ pub(super) fn read_spec<T: DeserializeOwned>() -> anyhow::Result<Option<(UnixStr
 ///
 /// # Errors
 /// Any I/O error.
-pub(super) async fn may_run(
+pub(super) async fn report_ready_and_wait_for_go(
     folder: &Path,
     socket: &mut UnixStream,
     signals: &mut Signals,
@@ -81,8 +82,8 @@ async fn wait_for_go(socket: &UnixStream, signals: &mut Signals) -> io::Result<b
     }
 }
 
-/// Standard input is the socket to the agent; held open it would look like a shim that never
-/// started its command.
+/// Closes standard input, a descriptor of the socket to the agent. While that socket is open, the shim looks as
+/// if it had not started its command.
 pub(super) fn close_stdin() {
     if let Ok(null) = File::open("/dev/null") {
         let _ = nix::unistd::dup2_stdin(&null);

@@ -10,7 +10,7 @@ use super::command::pid_of;
 use super::descendants;
 use super::exec_spec::InheritedSpec;
 use super::protocol::constants::ENTER_FLAG;
-use super::task::REST_GRACE;
+use super::task::DESCENDANTS_GRACE;
 
 /// Runs the spec at the descriptor of that number in a child, and reports how the child ended.
 pub(super) fn run(descriptor: &str) -> anyhow::Result<()> {
@@ -21,7 +21,7 @@ pub(super) fn run(descriptor: &str) -> anyhow::Result<()> {
     runtime.block_on(async {
         let mut children = signal(SignalKind::child())?;
         let mut terminate = signal(SignalKind::terminate())?;
-        let command = pid_of(&inherited.command(ENTER_FLAG).spawn()?)?;
+        let command = pid_of(&inherited.child_command(ENTER_FLAG).spawn()?)?;
         inherited.close_descriptors()?;
         // The standard streams belong to the command. If this process kept them, their pipes would not close at its
         // exit.
@@ -46,9 +46,9 @@ pub(super) fn run(descriptor: &str) -> anyhow::Result<()> {
                 }
             };
             // The kernel kills the processes that do not exit in time.
-            let _ = tokio::time::timeout(REST_GRACE, children_exit).await;
+            let _ = tokio::time::timeout(DESCENDANTS_GRACE, children_exit).await;
         }
-        inherited.ended(exit)?;
+        inherited.report_exit(exit)?;
         Ok(())
     })
 }

@@ -75,10 +75,10 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let format = std::env::var(LOG_FORMAT).unwrap_or_default();
     regency_telemetry::set_log_format(format.parse().unwrap_or_default());
     let mut args = args.into_iter();
-    let (Some(folder), path, None) = (args.next(), args.next(), args.next()) else {
+    let (Some(flag_or_folder), operand, None) = (args.next(), args.next(), args.next()) else {
         return usage();
     };
-    let result = match (folder.to_str(), path) {
+    let result = match (flag_or_folder.to_str(), operand) {
         (Some(CHECK_FLAG), None) => check::run(),
         (Some(flag @ (COPY_FLAG | READ_FLAG)), Some(path)) => {
             let prints_attributes = flag == COPY_FLAG;
@@ -88,20 +88,20 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         (Some(DOCKER_FLAG), Some(folder)) => docker::run(Path::new(&folder)),
         (Some(INIT_FLAG), Some(descriptor)) => init::run(&descriptor.to_string_lossy()),
         (Some(ENTER_FLAG), Some(descriptor)) => {
-            return exit(enter::run(&descriptor.to_string_lossy()));
+            return exit_code_or_log_error(enter::run(&descriptor.to_string_lossy()));
         }
         (Some(flag), None) if flag.trim_end() == FORK_SERVER_FLAG => match fork_server::run() {
             // This is a forked shim, whose arguments were replaced by its own.
-            Ok(true) => return main(std::env::args_os().skip(2)),
+            Ok(fork_server::ReturnedIn::NewShim) => return main(std::env::args_os().skip(2)),
             outcome => outcome.map(drop),
         },
-        (_, None) => task::run(Path::new(&folder)),
+        (_, None) => task::run(Path::new(&flag_or_folder)),
         _ => return usage(),
     };
-    exit(result.map(|()| ExitCode::SUCCESS))
+    exit_code_or_log_error(result.map(|()| ExitCode::SUCCESS))
 }
 
-fn exit(result: anyhow::Result<ExitCode>) -> ExitCode {
+fn exit_code_or_log_error(result: anyhow::Result<ExitCode>) -> ExitCode {
     result.unwrap_or_else(|error| {
         log_line(&format!("{error:#}"));
         ExitCode::FAILURE

@@ -25,7 +25,7 @@ impl MountPoints {
         sandbox: &Path,
         user: Option<&Identity>,
     ) -> anyhow::Result<Self> {
-        let Some((user, base)) = user.zip(mount.checked_below.as_ref()) else {
+        let (Some(user), Some(base)) = (user, &mount.checked_below) else {
             // No user's rights apply to this mount.
             let open = |path| open(CWD, path, ResolveFlags::empty());
             return Ok(Self {
@@ -53,7 +53,7 @@ impl MountPoints {
 }
 
 /// The path by which mount(2) and chdir(2) take a descriptor.
-pub(super) fn path_of(descriptor: &OwnedFd) -> PathBuf {
+pub(super) fn proc_fd_path(descriptor: &OwnedFd) -> PathBuf {
     format!("/proc/self/fd/{}", descriptor.as_raw_fd()).into()
 }
 
@@ -71,17 +71,17 @@ fn open(from: impl AsFd, path: &Path, resolve: ResolveFlags) -> rustix::io::Resu
 /// rename(2). A mount over any other path could deceive programs with more rights, which trust such paths.
 fn open_replaceable(path: &Path) -> anyhow::Result<OwnedFd> {
     let path = path.canonicalize()?;
-    let (above, name) = path
+    let (parent, name) = path
         .parent()
         .zip(path.file_name())
         .context("it is the root directory")?;
-    let directory = open(CWD, above, ResolveFlags::NO_SYMLINKS)?;
+    let directory = open(CWD, parent, ResolveFlags::NO_SYMLINKS)?;
     let target = open(&directory, Path::new(name), ResolveFlags::NO_SYMLINKS)?;
     let user = geteuid().as_raw();
-    let of_directory = fstat(&directory)?;
-    let is_sticky = Mode::from_raw_mode(of_directory.st_mode).contains(Mode::SVTX);
+    let directory_stat = fstat(&directory)?;
+    let is_sticky = Mode::from_raw_mode(directory_stat.st_mode).contains(Mode::SVTX);
     let may_write = accessat(&directory, ".", Access::WRITE_OK, AtFlags::EACCESS).is_ok();
-    let owns_target_or_directory = [fstat(&target)?.st_uid, of_directory.st_uid].contains(&user);
+    let owns_target_or_directory = [fstat(&target)?.st_uid, directory_stat.st_uid].contains(&user);
     let may_rename = may_write && !is_sticky;
     ensure!(
         owns_target_or_directory || may_rename,

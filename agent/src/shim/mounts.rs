@@ -10,7 +10,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
-use super::mount_points::{MountPoints, path_of};
+use super::mount_points::{MountPoints, proc_fd_path};
 use super::protocol::confinement::{Confinement, Mount, Shm};
 use crate::os::mountinfo;
 use crate::os::process::Identity;
@@ -18,7 +18,7 @@ use crate::os::process::Identity;
 const NONE: Option<&str> = None;
 
 /// Makes the namespace, and mounts everything in it.
-pub(super) fn make(
+pub(super) fn set_up_namespace(
     confinement: &Confinement,
     sandbox: &Path,
     user: Option<&Identity>,
@@ -55,8 +55,8 @@ pub(super) fn make(
 
 fn bind_mount(volume: &Mount, sandbox: &Path, user: Option<&Identity>) -> anyhow::Result<()> {
     let points = MountPoints::open(volume, sandbox, user)?;
-    let source = path_of(&points.source);
-    let target = path_of(&points.target);
+    let source = proc_fd_path(&points.source);
+    let target = proc_fd_path(&points.target);
     let bind = MsFlags::MS_BIND | MsFlags::MS_REC;
     mount(Some(&source), &target, NONE, bind, NONE)?;
     if volume.read_only {
@@ -80,12 +80,11 @@ fn remount_read_only(mount_point: &Path) -> anyhow::Result<()> {
         (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
         (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
     ];
-    let preserved_flags = preserved_flags
-        .iter()
-        .filter(|(flag, _)| current_flags.contains(*flag));
-    let flags = preserved_flags.fold(
-        MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY,
-        |mask, (_, flag)| mask | *flag,
-    );
+    let mut flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
+    for (statvfs_flag, mount_flag) in preserved_flags {
+        if current_flags.contains(statvfs_flag) {
+            flags |= mount_flag;
+        }
+    }
     Ok(mount(NONE, mount_point, NONE, flags, NONE)?)
 }

@@ -34,7 +34,7 @@ const FALLBACK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The names of the memory controller's files in one cgroup version.
 struct MemoryFiles {
     /// Whether these are the files of cgroups v2.
-    unified: bool,
+    is_v2: bool,
     /// The file with the counter `oom_kill`.
     events: &'static str,
     limit: &'static str,
@@ -43,7 +43,7 @@ struct MemoryFiles {
 
 /// See the kernel's `admin-guide/cgroup-v1/memory.rst`.
 const V1: MemoryFiles = MemoryFiles {
-    unified: false,
+    is_v2: false,
     events: "memory.oom_control",
     limit: "memory.limit_in_bytes",
     peak: "memory.max_usage_in_bytes",
@@ -51,7 +51,7 @@ const V1: MemoryFiles = MemoryFiles {
 
 /// See the kernel's `admin-guide/cgroup-v2.rst`.
 const V2: MemoryFiles = MemoryFiles {
-    unified: true,
+    is_v2: true,
     events: "memory.events",
     limit: "memory.max",
     peak: "memory.peak",
@@ -85,12 +85,14 @@ impl OomWatcher {
     /// Starts watching a cgroup, if there is one. Call it before anything runs in the cgroup.
     pub(super) fn watch(group: Option<&Path>) -> Option<Self> {
         let group = group?.to_owned();
-        let files = match group.join(V2.events).exists() {
-            true => V2,
-            false => V1,
+        let files = if group.join(V2.events).exists() {
+            V2
+        } else {
+            V1
         };
         let interest = Interest::READABLE | Interest::PRIORITY;
-        let notifications = notifications(&group, &files).and_then(|fd| register(fd, interest));
+        let notifications =
+            open_notifications(&group, &files).and_then(|fd| register(fd, interest));
         let notifications = notifications.inspect_err(|error| {
             let group = group.display();
             log_line(&format!(
@@ -98,7 +100,7 @@ impl OomWatcher {
             ));
         });
         Some(Self {
-            baseline: counts(&group, &files),
+            baseline: read_counts(&group, &files),
             notifications: notifications.ok(),
             notified_at: None,
             group,
@@ -108,10 +110,10 @@ impl OomWatcher {
     }
 
     /// Completes when a process was killed for the limit; later calls never complete. Cancel safe.
-    async fn exceeded(&mut self) {
+    async fn wait_for_oom_kill(&mut self) {
         while self.limitation.is_none() {
             // cgroups v1 notifies before it kills, so poll for the kill.
-            let kills_soon = |at: Instant| !self.files.unified && at.elapsed() < KILL_TIMEOUT;
+            let kills_soon = |at: Instant| !self.files.is_v2 && at.elapsed() < KILL_TIMEOUT;
             if self.notified_at.is_some_and(kills_soon) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             } else if let Some(notifications) = &self.notifications {
@@ -123,7 +125,7 @@ impl OomWatcher {
             } else {
                 tokio::time::sleep(FALLBACK_POLL_INTERVAL).await;
             }
-            if self.limitation().is_some() {
+            if self.detect_limitation().is_some() {
                 return;
             }
         }
@@ -133,18 +135,13 @@ impl OomWatcher {
     /// Whether a process was killed for this cgroup's limit. A kill because the host or a parent cgroup is out of
     /// memory does not count: other containers may have caused it.
     fn is_exceeded(&mut self) -> bool {
-        let mut buffer = [0; 4096];
-        while let Some(notifications) = &self.notifications
-            && let Ok(n) = rustix::io::read(notifications.get_ref(), &mut buffer)
-            && n > 0
-        {
-            self.notified_at = Some(Instant::now());
-        }
-        let current = counts(&self.group, &self.files);
-        let is_out_of_memory = match self.files.unified {
-            true => current.ooms > self.baseline.ooms,
+        self.drain_notifications();
+        let current = read_counts(&self.group, &self.files);
+        let is_out_of_memory = if self.files.is_v2 {
+            current.ooms > self.baseline.ooms
+        } else {
             // Without notifications, the kill counter alone decides.
-            false => self.notified_at.is_some() || self.notifications.is_none(),
+            self.notified_at.is_some() || self.notifications.is_none()
         };
         // The cgroup of the killed task may already be gone, along with its counter.
         let is_recent = self
@@ -154,8 +151,18 @@ impl OomWatcher {
         is_out_of_memory && (current.kills > self.baseline.kills || has_lost_child)
     }
 
+    fn drain_notifications(&mut self) {
+        let mut buffer = [0; 4096];
+        while let Some(notifications) = &self.notifications
+            && let Ok(n) = rustix::io::read(notifications.get_ref(), &mut buffer)
+            && n > 0
+        {
+            self.notified_at = Some(Instant::now());
+        }
+    }
+
     /// Checks for an OOM kill, and returns its limitation. The first one is kept for all later calls.
-    pub(super) fn limitation(&mut self) -> Option<Limitation> {
+    pub(super) fn detect_limitation(&mut self) -> Option<Limitation> {
         if self.limitation.is_none() && self.is_exceeded() {
             // Before the rest is killed: afterwards all statistics are zero.
             self.limitation = Some(self.describe());
@@ -193,29 +200,33 @@ impl OomWatcher {
     }
 }
 
-/// [`OomWatcher::exceeded`]; never completes without a watcher.
-pub(super) async fn exceeded(memory: &mut Option<OomWatcher>) {
+/// [`OomWatcher::wait_for_oom_kill`]; never completes without a watcher.
+pub(super) async fn wait_for_oom_kill(memory: &mut Option<OomWatcher>) {
     match memory {
-        Some(memory) => memory.exceeded().await,
+        Some(memory) => memory.wait_for_oom_kill().await,
         None => std::future::pending().await,
     }
 }
 
 /// The nearest cgroup with a memory limit, among `group` and its ancestors, and that limit.
 fn nearest_limit<'a>(group: &'a Path, files: &MemoryFiles) -> Option<(&'a Path, u64)> {
-    let mut limits = group.ancestors().map_while(|group| {
-        let text = std::fs::read_to_string(group.join(files.limit)).ok()?;
-        // Without a limit the file has `max` (v2), or a number near 2^63 (v1).
-        let limit = text.trim().parse().ok();
-        Some((group, limit.filter(|bytes: &u64| *bytes < 1 << 62)))
-    });
-    limits.find_map(|(group, limit)| Some((group, limit?)))
+    /// Without a limit the file has `max` (v2), or a number near 2^63 (v1).
+    const UNLIMITED_BYTES_MIN: u64 = 1 << 62;
+    for ancestor in group.ancestors() {
+        let text = std::fs::read_to_string(ancestor.join(files.limit)).ok()?;
+        if let Ok(limit) = text.trim().parse::<u64>()
+            && limit < UNLIMITED_BYTES_MIN
+        {
+            return Some((ancestor, limit));
+        }
+    }
+    None
 }
 
 /// A descriptor that becomes readable when something is killed, and maybe at other times.
-fn notifications(group: &Path, files: &MemoryFiles) -> io::Result<OwnedFd> {
+fn open_notifications(group: &Path, files: &MemoryFiles) -> io::Result<OwnedFd> {
     let source = group.join(files.events);
-    if files.unified {
+    if files.is_v2 {
         // A change of the file wakes poll(2) ("Core Interface Files" in `cgroup-v2.rst`). inotify would use one of the
         // few instances that a user may have.
         return Ok(File::open(source)?.into());
@@ -230,7 +241,7 @@ fn notifications(group: &Path, files: &MemoryFiles) -> io::Result<OwnedFd> {
     Ok(notifications)
 }
 
-fn counts(group: &Path, files: &MemoryFiles) -> OomCounts {
+fn read_counts(group: &Path, files: &MemoryFiles) -> OomCounts {
     let events = std::fs::read_to_string(group.join(files.events)).unwrap_or_default();
     let event = |name: &str| -> u64 {
         let mut lines = events.lines();
@@ -245,11 +256,13 @@ fn counts(group: &Path, files: &MemoryFiles) -> OomCounts {
         kills: event("oom_kill"),
         groups: 0,
     };
-    // The counters of v2 already include the descendants.
+    if files.is_v2 {
+        // The counters of v2 already include the descendants.
+        return total;
+    }
     let children = std::fs::read_dir(group).into_iter().flatten().flatten();
-    let children = children.filter(|_| !files.unified);
     for entry in children.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
-        let child_counts = counts(&entry.path(), files);
+        let child_counts = read_counts(&entry.path(), files);
         total.kills += child_counts.kills;
         total.groups += 1 + child_counts.groups;
     }
@@ -295,15 +308,19 @@ mod tests {
             ("memory.stat", "anon 1\nfile 2\n"),
         ]);
         let mut memory = OomWatcher::watch(Some(folder.path())).expect("a group");
-        assert_eq!(memory.limitation(), None, "that was before");
+        assert_eq!(memory.detect_limitation(), None, "that was before");
         let events = folder.path().join("memory.events");
         let elsewhere = before.replace("oom_kill 1", "oom_kill 2");
         std::fs::write(&events, &elsewhere).expect("a writable disk");
-        assert_eq!(memory.limitation(), None, "the machine had no memory left");
+        assert_eq!(
+            memory.detect_limitation(),
+            None,
+            "the machine had no memory left"
+        );
         let here = elsewhere.replace("oom 1", "oom 2");
         std::fs::write(&events, here).expect("a writable disk");
-        memory.exceeded().await;
-        let found = memory.limitation().expect("a limit");
+        memory.wait_for_oom_kill().await;
+        let found = memory.detect_limitation().expect("a limit");
         assert_eq!(found.kind, LimitationKind::Memory);
         let expect = "Memory limit exceeded: Requested: 32MB Maximum Used: 32764KB\n\n\
                       MEMORY STATISTICS: \nanon 1\nfile 2\n\n";
@@ -326,14 +343,14 @@ mod tests {
         write("memory.oom_control", "oom_kill_disable 0\noom_kill 0\n");
         // No kernel gives notice here, so it is found by the count.
         let mut memory = OomWatcher::watch(Some(&inner)).expect("a group");
-        assert_eq!(memory.limitation(), None);
+        assert_eq!(memory.detect_limitation(), None);
         // It counts for the whole pod.
         std::fs::create_dir(inner.join("task")).expect("a folder");
         write(
             "task/memory.oom_control",
             "oom_kill_disable 0\noom_kill 1\n",
         );
-        let found = memory.limitation().expect("a limit").message;
+        let found = memory.detect_limitation().expect("a limit").message;
         let expect = "Memory limit exceeded: Requested: 1GB Maximum Used: 1073741825B\n";
         assert_eq!(found, expect);
     }

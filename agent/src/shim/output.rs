@@ -50,7 +50,7 @@ impl PipeCopiers {
     ///
     /// # Errors
     /// When a thread cannot be created.
-    pub(super) fn begin(&mut self) -> io::Result<()> {
+    pub(super) fn start_threads(&mut self) -> io::Result<()> {
         for (reader, file) in self.waiting.drain(..) {
             self.running.push(PipeCopier::begin(reader, file)?);
         }
@@ -92,7 +92,7 @@ impl Outputs {
             spec.owner,
             spec.output,
         )?
-        .copying()
+        .with_copiers_started()
     }
 
     /// Opens the outputs of a nested or standalone container.
@@ -100,11 +100,11 @@ impl Outputs {
     /// # Errors
     /// As [`open_in_container`].
     pub(super) fn for_container(spec: &ContainerSpec) -> io::Result<Self> {
-        Self::open(&directory(spec)?, spec.owner, spec.output)?.copying()
+        Self::open(&container_directory(spec)?, spec.owner, spec.output)?.with_copiers_started()
     }
 
-    fn copying(mut self) -> io::Result<Self> {
-        self.copiers.begin()?;
+    fn with_copiers_started(mut self) -> io::Result<Self> {
+        self.copiers.start_threads()?;
         Ok(self)
     }
 
@@ -112,12 +112,12 @@ impl Outputs {
         let mut copiers = PipeCopiers::default();
         let mut open = |name: &str| {
             let Some(limit) = RotationLimit::for_output(limits, name) else {
-                return append(dir, name, owner);
+                return open_for_append(dir, name, owner);
             };
             let file = RotatedFile::open(dir, name, owner, limit)?;
             let (reader, writer) = io::pipe()?;
             let writer = File::from(OwnedFd::from(writer));
-            // Its user may open it again, as /dev/stdout.
+            // The command's user must own the pipe to reopen it as /dev/stdout.
             if let Some((user, group)) = owner {
                 fchown(&writer, Some(user), Some(group))?;
             }
@@ -137,7 +137,7 @@ impl Outputs {
 /// Opens `stderr` of a task for one of its checks.
 ///
 /// # Errors
-/// As [`append`], and when there is no such directory.
+/// As [`open_for_append`], and when there is no such directory.
 pub(super) fn open_for_check(spec: &CommandSpec) -> io::Result<File> {
     open_stderr(&spec.sandbox, spec.owner, spec.output)
 }
@@ -145,7 +145,7 @@ pub(super) fn open_for_check(spec: &CommandSpec) -> io::Result<File> {
 /// Opens `stderr` of a sandbox for a caller that writes little.
 ///
 /// # Errors
-/// As [`append`], and when there is no such directory.
+/// As [`open_for_append`], and when there is no such directory.
 pub(crate) fn open_stderr(
     sandbox: &Path,
     owner: Option<(u32, u32)>,
@@ -154,7 +154,7 @@ pub(crate) fn open_stderr(
     let dir = File::open(sandbox)?;
     match RotationLimit::for_output(limits, "stderr") {
         Some(limit) => RotatedFile::open(dir, "stderr", owner, limit)?.into_file(),
-        None => append(dir, "stderr", owner),
+        None => open_for_append(dir, "stderr", owner),
     }
 }
 
@@ -163,31 +163,31 @@ pub(crate) fn open_stderr(
 /// # Errors
 /// As [`open_in_container`].
 pub(super) fn open_terminal_log(spec: &ContainerSpec) -> io::Result<Box<dyn Write + Send>> {
-    let dir = directory(spec)?;
+    let dir = container_directory(spec)?;
     Ok(match RotationLimit::for_output(spec.output, "stdout") {
         Some(limit) => Box::new(RotatedFile::open(dir, "stdout", spec.owner, limit)?),
-        None => Box::new(append(dir, "stdout", spec.owner)?),
+        None => Box::new(open_for_append(dir, "stdout", spec.owner)?),
     })
 }
 
 /// Opens a file in a task's sandbox, a directory that only the agent can have put in place.
 ///
 /// # Errors
-/// As [`append`], and when there is no such directory.
+/// As [`open_for_append`], and when there is no such directory.
 pub(super) fn open_in_task(spec: &CommandSpec, name: &str) -> io::Result<File> {
-    append(
+    open_for_append(
         task_directory(&spec.sandbox, spec.output_directory.as_deref())?,
         name,
         spec.owner,
     )
 }
 
-/// Opens a file of a container, without following a link out of what the agent made.
+/// Opens a file of a container, without following a link out of the trusted directory `spec.base`.
 ///
 /// # Errors
-/// As [`append`], and when there is no such directory.
+/// As [`open_for_append`], and when there is no such directory.
 pub(super) fn open_in_container(spec: &ContainerSpec, name: &str) -> io::Result<File> {
-    append(directory(spec)?, name, spec.owner)
+    open_for_append(container_directory(spec)?, name, spec.owner)
 }
 
 /// Counts output that is gone, for the agent's metrics.
@@ -210,7 +210,7 @@ fn task_directory(sandbox: &Path, within: Option<&Path>) -> io::Result<Dir> {
     }
 }
 
-fn directory(spec: &ContainerSpec) -> io::Result<Dir> {
+fn container_directory(spec: &ContainerSpec) -> io::Result<Dir> {
     Dir::open_ambient_dir(&spec.base, ambient_authority())?.open_dir(&spec.within)
 }
 
@@ -218,7 +218,11 @@ fn directory(spec: &ContainerSpec) -> io::Result<Dir> {
 ///
 /// # Errors
 /// Any I/O error, or when the existing entry is not a file of the owner.
-pub(super) fn append(dir: impl AsFd, name: &str, owner: Option<(u32, u32)>) -> io::Result<File> {
+pub(super) fn open_for_append(
+    dir: impl AsFd,
+    name: &str,
+    owner: Option<(u32, u32)>,
+) -> io::Result<File> {
     let flags = OFlag::O_WRONLY | OFlag::O_APPEND | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let create_flags = flags | OFlag::O_CREAT | OFlag::O_EXCL;
     match openat(&dir, name, create_flags, MODE) {
@@ -281,7 +285,7 @@ mod tests {
 
     fn written(folder: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
         let dir = File::open(folder)?;
-        writeln!(append(&dir, "stderr", owner)?, "more")
+        writeln!(open_for_append(&dir, "stderr", owner)?, "more")
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl<W: Write> CopyLoop<W> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && !is_finishing => {
                     // After the finish signal the pipe is drained once more.
-                    is_finishing = self.wait(&pipe);
+                    is_finishing = self.wait_for_data_or_finish(&pipe);
                 }
                 Err(error) => {
                     if error.kind() != io::ErrorKind::WouldBlock {
@@ -127,7 +127,7 @@ impl<W: Write> CopyLoop<W> {
     }
 
     /// Waits for data or for the finish signal; returns whether the signal has come.
-    fn wait(&self, pipe: &impl AsFd) -> bool {
+    fn wait_for_data_or_finish(&self, pipe: &impl AsFd) -> bool {
         let mut descriptors = [
             PollFd::new(pipe, PollFlags::IN),
             PollFd::new(&self.finish_reader, PollFlags::IN),

@@ -17,7 +17,7 @@ use nix::sys::stat::Mode;
 use rustix::fs::{AtFlags, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
-use super::output::{append, count_dropped};
+use super::output::{count_dropped, open_for_append};
 use super::protocol::dropped_file::DropCause;
 use super::protocol::offsets::Offsets;
 use super::protocol::spec::OutputLimits;
@@ -63,7 +63,7 @@ impl RotatedFile {
     /// Opens the output `name` of the directory `dir`, to write at its end. It is made for `owner`.
     ///
     /// # Errors
-    /// As [`append`].
+    /// As [`open_for_append`].
     pub(super) fn open(
         dir: impl AsFd,
         name: &str,
@@ -71,7 +71,7 @@ impl RotatedFile {
         limit: RotationLimit,
     ) -> io::Result<Self> {
         let dir = dir.as_fd().try_clone_to_owned()?;
-        let file = append(&dir, name, owner)?;
+        let file = open_for_append(&dir, name, owner)?;
         Ok(Self {
             dir,
             name: name.to_owned(),
@@ -89,7 +89,7 @@ impl RotatedFile {
     pub(super) fn into_file(mut self) -> io::Result<File> {
         let size = self.reopen_if_replaced()?;
         if size >= self.limit.bytes {
-            self.begin_next(size)?;
+            self.rotate_or_truncate(size)?;
         }
         Ok(self.file)
     }
@@ -97,7 +97,7 @@ impl RotatedFile {
     /// Reopens the output if the task has removed or replaced it, and returns its size.
     fn reopen_if_replaced(&mut self) -> io::Result<u64> {
         if !self.is_in_place() {
-            match append(&self.dir, &self.name, self.owner) {
+            match open_for_append(&self.dir, &self.name, self.owner) {
                 Ok(file) => {
                     self.inode = file.metadata()?.ino();
                     self.file = file;
@@ -116,15 +116,16 @@ impl RotatedFile {
     }
 
     /// Begins a new file after `size` bytes.
-    fn begin_next(&mut self, size: u64) -> io::Result<()> {
-        let rotated = match self.is_in_place() {
-            true => self.rotate(size),
-            false => Err(io::ErrorKind::NotFound.into()),
+    fn rotate_or_truncate(&mut self, size: u64) -> io::Result<()> {
+        let rotated = if self.is_in_place() {
+            self.rotate(size)
+        } else {
+            Err(io::ErrorKind::NotFound.into())
         };
         match rotated {
             // The task has blocked the rotation. The limit must hold, so the file is truncated.
             Err(error) if !files::is_disk_full(&error) => {
-                self.remove(&Offsets::file(&self.name))?;
+                self.remove(&Offsets::index_file_name(&self.name))?;
                 self.file.set_len(0)?;
                 count_dropped(DropCause::Rotated, size);
                 Ok(())
@@ -134,14 +135,14 @@ impl RotatedFile {
     }
 
     fn rotate(&mut self, size: u64) -> io::Result<()> {
-        let name = |n| Offsets::rotated(&self.name, n);
+        let name = |n| Offsets::rotated_file_name(&self.name, n);
         let n_kept = self.limit.rotated;
         if n_kept > 0
             && let Ok(oldest) = statat(&self.dir, name(n_kept), AtFlags::SYMLINK_NOFOLLOW)
         {
             // The oldest file is removed first, since the next steps may need its space.
             self.remove(&name(n_kept))?;
-            // Its user may have put a file of any size there.
+            // The count is capped, because the task's user may have put a file of any size there.
             count_dropped(
                 DropCause::Rotated,
                 oldest.st_size.unsigned_abs().min(self.limit.bytes),
@@ -172,7 +173,7 @@ impl RotatedFile {
     fn offsets(&self) -> Offsets {
         let read = || -> Option<Offsets> {
             let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-            let file = Offsets::file(&self.name);
+            let file = Offsets::index_file_name(&self.name);
             let file = openat(&self.dir, file.as_str(), flags, Mode::empty()).ok()?;
             let mut text = String::new();
             let mut part = File::from(file).take(OFFSETS_BYTES_MAX);
@@ -185,7 +186,7 @@ impl RotatedFile {
     }
 
     fn write_offsets(&self, offsets: &Offsets) -> io::Result<()> {
-        let file = Offsets::file(&self.name);
+        let file = Offsets::index_file_name(&self.name);
         let temporary_name = format!("{file}.new");
         self.create(&temporary_name)?
             .write_all(offsets.text().as_bytes())?;
@@ -195,7 +196,7 @@ impl RotatedFile {
     /// Creates an empty file, replacing any other of that name.
     fn create(&self, name: &str) -> io::Result<File> {
         self.remove(name)?;
-        append(&self.dir, name, self.owner)
+        open_for_append(&self.dir, name, self.owner)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -211,12 +212,12 @@ impl Write for RotatedFile {
         let size = self.reopen_if_replaced()?;
         let mut n = fitting_length(bytes, self.limit.bytes.saturating_sub(size));
         if n == 0 && size > 0 && !bytes.is_empty() {
-            self.begin_next(size)?;
+            self.rotate_or_truncate(size)?;
             n = fitting_length(bytes, self.limit.bytes);
         }
         if n == 0 {
             // A line that is longer than a file.
-            n = bytes.len().min(length(self.limit.bytes));
+            n = bytes.len().min(saturating_usize(self.limit.bytes));
         }
         self.file.write(&bytes[..n])
     }
@@ -228,7 +229,7 @@ impl Write for RotatedFile {
 
 /// Returns how many of `bytes` to write to a file with this much room: whole lines, if not all fit.
 fn fitting_length(bytes: &[u8], free_bytes: u64) -> usize {
-    let free_bytes = length(free_bytes);
+    let free_bytes = saturating_usize(free_bytes);
     if bytes.len() <= free_bytes {
         return bytes.len();
     }
@@ -236,7 +237,7 @@ fn fitting_length(bytes: &[u8], free_bytes: u64) -> usize {
     last.map_or(0, |last| last + 1)
 }
 
-fn length(bytes: u64) -> usize {
+fn saturating_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 

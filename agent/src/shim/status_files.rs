@@ -40,8 +40,8 @@ pub(super) fn mark_terminated(folder: &Path) {
 }
 
 /// Records the memory limit, if the container was killed for it. Must precede the exit file.
-pub(super) fn write_oom_limitation(folder: &Path, memory: &mut Option<OomWatcher>) {
-    if let Some(limitation) = memory.as_mut().and_then(OomWatcher::limitation) {
+pub(super) fn write_oom_limitation(folder: &Path, oom_watcher: &mut Option<OomWatcher>) {
+    if let Some(limitation) = oom_watcher.as_mut().and_then(OomWatcher::detect_limitation) {
         write_limitation(folder, &limitation);
     }
 }

@@ -37,18 +37,19 @@ pub(super) enum CommandStreams {
     },
 }
 
-/// Starts the command of a container whose input and output are the agent's.
+/// Starts the command of a container whose input and output are relayed to the agent.
 ///
 /// # Errors
 /// Any I/O error.
-pub(super) fn start_with_agent(
+pub(super) fn start_attached(
     spec: &ContainerSpec,
 ) -> Result<(RunningCommand, CommandStreams), StartError> {
     match spec.io {
         Io::Terminal { rows, columns, log } => {
-            let log = match log {
-                true => Some(output::open_terminal_log(spec)?),
-                false => None,
+            let log = if log {
+                Some(output::open_terminal_log(spec)?)
+            } else {
+                None
             };
             let (terminal, slave) = Terminal::open(rows, columns)?;
             if let Some((user, group)) = spec.owner {
@@ -92,7 +93,7 @@ pub(super) fn start_with_agent(
 }
 
 /// The destination of the agent's input frames.
-pub(super) struct Input {
+pub(super) struct CommandInput {
     /// Input for the command; an empty chunk means end of file. The agent waits for a `Taken` frame before it sends
     /// more, so the channel is never full.
     bytes: mpsc::Sender<Vec<u8>>,
@@ -106,7 +107,7 @@ impl CommandStreams {
         output_tasks: &mut JoinSet<()>,
         input_tasks: &mut JoinSet<()>,
         frames: &mpsc::Sender<StdioFrame>,
-    ) -> Input {
+    ) -> CommandInput {
         let (bytes, input) = mpsc::channel(FRAMES_AHEAD);
         match self {
             Self::Pipes {
@@ -117,15 +118,15 @@ impl CommandStreams {
                 input_tasks.spawn(write_pipe(stdin, input, frames.clone()));
                 output_tasks.spawn(read_pipe(stdout, FrameKind::Stdout, frames.clone()));
                 output_tasks.spawn(read_pipe(stderr, FrameKind::Stderr, frames.clone()));
-                Input {
+                CommandInput {
                     bytes,
                     terminal: None,
                 }
             }
             Self::Terminal { terminal, log } => {
-                input_tasks.spawn(terminal.clone().write(input, frames.clone()));
-                output_tasks.spawn(terminal.clone().read(log, frames.clone()));
-                Input {
+                input_tasks.spawn(terminal.clone().relay_input(input, frames.clone()));
+                output_tasks.spawn(terminal.clone().relay_output(log, frames.clone()));
+                CommandInput {
                     bytes,
                     terminal: Some(terminal),
                 }
@@ -170,7 +171,11 @@ async fn write_pipe(
 }
 
 /// Reads the agent's frames until the agent disconnects.
-pub(super) async fn listen(mut socket: OwnedReadHalf, input: Input, disconnect: Arc<Notify>) {
+pub(super) async fn read_agent_frames(
+    mut socket: OwnedReadHalf,
+    input: CommandInput,
+    disconnect: Arc<Notify>,
+) {
     // A frame that is invalid, or that the agent would not send, ends the connection.
     while let Ok(Some(frame)) = frame::read(&mut socket).await {
         match frame.kind {

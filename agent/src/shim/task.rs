@@ -16,7 +16,7 @@ use regency_agent_core::Exit;
 use super::command::{CANNOT_START_STATUS, RunningCommand, StartError, start};
 use super::descendants;
 use super::handshake::{self, Signals, close_stdin};
-use super::oom::{OomWatcher, exceeded};
+use super::oom::{OomWatcher, wait_for_oom_kill};
 use super::output::{self, Outputs, PipeCopiers};
 use super::protocol::constants::{RUNNING, STARTED_FILE};
 use super::protocol::exit_file;
@@ -28,7 +28,7 @@ use crate::os::files;
 
 /// Time that the remaining processes of a terminated command get after its first process has ended, which is often a
 /// shell that does not wait for them.
-pub(super) const REST_GRACE: Duration = Duration::from_secs(2);
+pub(super) const DESCENDANTS_GRACE: Duration = Duration::from_secs(2);
 /// A command that ends within this time needs no threads for its output, which waits in the pipes.
 const COPY_DELAY: Duration = Duration::from_millis(50);
 
@@ -36,21 +36,21 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
     let Some((mut socket, spec)) = handshake::read_spec::<CommandSpec>()? else {
         return Ok(());
     };
-    descendants::kill_by(spec.confinement.kill.clone());
+    descendants::set_kill_cgroup(spec.confinement.kill.clone());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
-        if !handshake::may_run(folder, &mut socket, &mut signals).await? {
+        let may_run = handshake::report_ready_and_wait_for_go(folder, &mut socket, &mut signals).await?; if !may_run {
             return Ok(());
         }
         files::create_private(&folder.join(STARTED_FILE))?;
-        let mut memory = OomWatcher::watch(spec.confinement.memory.as_deref());
+        let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
         let exit = match start_with_output(&spec) {
             Ok((mut command, mut copiers)) => {
                 if spec.confinement.has_namespaces() {
-                    write_command_pid(folder, command.command);
+                    write_command_pid(folder, command.pid);
                 }
                 // The agent may be gone by now; the command does not depend on it.
                 let _ = socket.write_all(RUNNING.as_bytes());
@@ -58,13 +58,13 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
                 close_stdin();
                 let exit = tokio::select! {
                     biased;
-                    exit = watch(folder, &mut command, &mut signals, &mut memory) => exit?,
-                    never = begin_copies(&spec, &mut copiers) => match never {},
+                    exit = wait_for_exit(folder, &mut command, &mut signals, &mut oom_watcher) => exit?,
+                    never = start_copiers_after_delay(&spec, &mut copiers) => match never {},
                 };
                 descendants::kill_all();
                 copiers.finish();
                 sync_output_file(&spec.sandbox);
-                write_oom_limitation(folder, &mut memory);
+                write_oom_limitation(folder, &mut oom_watcher);
                 exit
             }
             Err(error) => {
@@ -101,9 +101,9 @@ fn start_with_output(spec: &CommandSpec) -> Result<(RunningCommand, PipeCopiers)
 }
 
 /// Starts the threads that copy the output, after [`COPY_DELAY`]. Kills the command if they cannot be started.
-async fn begin_copies(spec: &CommandSpec, copiers: &mut PipeCopiers) -> Infallible {
+async fn start_copiers_after_delay(spec: &CommandSpec, copiers: &mut PipeCopiers) -> Infallible {
     tokio::time::sleep(COPY_DELAY).await;
-    if let Err(error) = copiers.begin() {
+    if let Err(error) = copiers.start_threads() {
         output::report_start_failure(output::open_in_task(spec, "stderr"), &spec.program, &error);
         descendants::signal_all(Signal::SIGKILL);
     }
@@ -112,11 +112,11 @@ async fn begin_copies(spec: &CommandSpec, copiers: &mut PipeCopiers) -> Infallib
 
 /// Waits for the command's first process to exit, and forwards signals until then. Kills all processes when the memory
 /// limit is hit.
-async fn watch(
+async fn wait_for_exit(
     folder: &Path,
     command: &mut RunningCommand,
     signals: &mut Signals,
-    memory: &mut Option<OomWatcher>,
+    oom_watcher: &mut Option<OomWatcher>,
 ) -> anyhow::Result<Exit> {
     let mut is_terminating = false;
     let exit = loop {
@@ -130,14 +130,14 @@ async fn watch(
                 descendants::signal_all(Signal::SIGTERM);
             }
             _ = signals.destroy.recv() => descendants::signal_all(Signal::SIGKILL),
-            () = exceeded(memory) => descendants::signal_all(Signal::SIGKILL),
+            () = wait_for_oom_kill(oom_watcher) => descendants::signal_all(Signal::SIGKILL),
         }
     };
     // A shutdown signals shim and command together, and the end of the command may be seen first.
     is_terminating |= signals.terminate.recv().now_or_never().is_some();
     if is_terminating {
         mark_terminated(folder);
-        let rest = tokio::time::timeout(REST_GRACE, wait_for_descendants(signals));
+        let rest = tokio::time::timeout(DESCENDANTS_GRACE, wait_for_descendants(signals));
         // Processes that do not exit in time are killed.
         let _ = rest.await;
     }

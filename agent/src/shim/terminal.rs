@@ -57,7 +57,7 @@ impl Terminal {
 
     /// Copies the command's output to `log` and, as frames, to the agent, until either side closes. A log that fails is
     /// given up.
-    pub(super) async fn read(
+    pub(super) async fn relay_output(
         self,
         mut log: Option<Box<dyn Write + Send>>,
         frames: mpsc::Sender<StdioFrame>,
@@ -88,7 +88,7 @@ impl Terminal {
 
     /// Passes the agent's input to the command. An empty chunk is the end of input. Each chunk is acknowledged with a
     /// `Taken` frame, for which the agent waits before it sends the next.
-    pub(super) async fn write(
+    pub(super) async fn relay_input(
         self,
         mut input: mpsc::Receiver<Vec<u8>>,
         frames: mpsc::Sender<StdioFrame>,

@@ -28,14 +28,14 @@ pub(crate) struct AgentConstants {
     pub(crate) security: Option<Security>,
     /// Grace of Docker containers that are killed, unless the task or the kill names one.
     pub(crate) docker_stop_timeout: Option<DurationMs>,
-    /// Bytes of status updates that may wait here.
+    /// The limit on the total size of unacknowledged status updates.
     pub(crate) waiting_status_bytes_max: u64,
 }
 
 /// The container features that this agent supports.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ContainerSupport {
-    /// Those that it advertises to the masters.
+    /// The abilities that the agent advertises to the masters.
     pub(crate) abilities: BTreeSet<Ability>,
     pub(crate) assigns_gpus: bool,
 }

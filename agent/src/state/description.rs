@@ -29,7 +29,7 @@ const CPUS_FALLBACK: u64 = 1;
 const MEM_FALLBACK_MB: u64 = 1024;
 const DISK_FALLBACK_MB: u64 = 10 * 1024;
 /// Resources that every agent has, given or detected.
-const DETECTED: [&str; 4] = ["cpus", "mem", "disk", "ports"];
+const DETECTED_RESOURCE_NAMES: [&str; 4] = ["cpus", "mem", "disk", "ports"];
 
 const BYTES_PER_MB: u64 = 1024 * 1024;
 
@@ -163,8 +163,8 @@ fn resources(
     // A resource that the flag sets to zero is not detected either.
     let explicit_names: Vec<String> = entries.iter().map(|(key, _)| key.name.clone()).collect();
     let is_explicit = |name: &str| explicit_names.iter().any(|explicit| explicit == name);
-    if !DETECTED.into_iter().all(is_explicit) {
-        let detected = remembered_or_detected(work_dir, stored)?;
+    if !DETECTED_RESOURCE_NAMES.into_iter().all(is_explicit) {
+        let detected = stored_or_detected_resources(work_dir, stored)?;
         let detected_entries = parse::entries(&detected, default_role).map_err(|source| {
             DescriptionError::Resources {
                 text: detected.clone(),
@@ -206,7 +206,10 @@ fn remembered_error(path: &Path) -> impl Fn(io::Error) -> DescriptionError {
     }
 }
 
-fn remembered_or_detected(work_dir: &Path, stored: &Path) -> Result<String, DescriptionError> {
+fn stored_or_detected_resources(
+    work_dir: &Path,
+    stored: &Path,
+) -> Result<String, DescriptionError> {
     let io_error = remembered_error(stored);
     if let Some(text) = files::read_if_exists(stored).map_err(&io_error)? {
         if parse::entries(&text, role::DEFAULT).is_ok_and(|entries| !entries.is_empty()) {
@@ -214,7 +217,7 @@ fn remembered_or_detected(work_dir: &Path, stored: &Path) -> Result<String, Desc
         }
         tracing::warn!(file = %stored.display(), "remembered resources are damaged; detecting them again");
     }
-    let text = detect(work_dir);
+    let text = detect_resources(work_dir);
     files::write_durably(stored, text.as_bytes()).map_err(io_error)?;
     Ok(text)
 }
@@ -229,7 +232,7 @@ pub(crate) fn memory_bytes() -> u64 {
 }
 
 /// Detects the host's resources, in the format of `--resources`.
-fn detect(work_dir: &Path) -> String {
+fn detect_resources(work_dir: &Path) -> String {
     let cpus = std::thread::available_parallelism().map_or(CPUS_FALLBACK, |n| n.get() as u64);
     let mem = match memory_bytes() / BYTES_PER_MB {
         0 => MEM_FALLBACK_MB,

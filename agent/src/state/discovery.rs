@@ -77,8 +77,8 @@ pub(crate) struct Attachment {
 struct Fields {
     attachment: Attachment,
     report: DiscoveryReport,
-    /// Whether `report.unbound_ports` has changed since the last `take_change`.
-    is_unsent: bool,
+    /// Whether `report.unbound_ports` has changed since the last `take_ports_changed`.
+    have_ports_changed: bool,
 }
 
 /// The latest report and attachment, behind one lock.
@@ -105,14 +105,14 @@ impl DiscoveryStatus {
     pub(crate) fn set_report(&self, report: DiscoveryReport) {
         let mut fields = self.lock();
         if fields.report.unbound_ports != report.unbound_ports {
-            fields.is_unsent = true;
+            fields.have_ports_changed = true;
         }
         fields.report = report;
     }
 
     /// Whether the unbound ports have changed since the last call. The driver then sends them without waiting
     /// for a ping, because the placement of tasks depends on them.
-    pub(crate) fn take_change(&self) -> bool {
-        std::mem::take(&mut self.lock().is_unsent)
+    pub(crate) fn take_ports_changed(&self) -> bool {
+        std::mem::take(&mut self.lock().have_ports_changed)
     }
 }

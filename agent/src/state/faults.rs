@@ -36,12 +36,14 @@ impl Faults {
         ::metrics::gauge!(metrics::FAULTS, metrics::FAULT => name).set(u8::from(cause.is_some()));
         match cause {
             Some(cause) => {
-                if self.lock().insert(fault, cause.clone()).is_none() {
+                let is_new = self.lock().insert(fault, cause.clone()).is_none();
+                if is_new {
                     tracing::error!(fault = name, cause, "agent takes no new tasks");
                 }
             }
             None => {
-                if self.lock().remove(&fault).is_some() {
+                let was_set = self.lock().remove(&fault).is_some();
+                if was_set {
                     tracing::info!(fault = name, "agent fault cleared");
                 }
             }
@@ -56,7 +58,7 @@ impl Faults {
         self.lock().keys().map(|it| it.name().to_owned()).collect()
     }
 
-    /// A line for each; empty without any.
+    /// One line for each fault, with its cause; empty if there is no fault.
     pub(crate) fn describe(&self) -> String {
         let faults = self.lock();
         let lines = faults

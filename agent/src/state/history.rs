@@ -48,8 +48,8 @@ impl History {
         }
     }
 
-    /// Whether [`Self::follow`] would keep anything of these records.
-    pub(crate) fn concerns(records: &[Record]) -> bool {
+    /// Whether [`Self::apply`] would keep anything of these records.
+    pub(crate) fn is_affected_by(records: &[Record]) -> bool {
         let is_relevant = |record: &Record| {
             matches!(
                 record,
@@ -60,7 +60,7 @@ impl History {
     }
 
     /// Applies the records of a step; `durable` is the state after them.
-    pub(crate) fn follow(&mut self, records: &[Record], durable: &DurableState) {
+    pub(crate) fn apply(&mut self, records: &[Record], durable: &DurableState) {
         let framework_info = |id: &LaunchId| {
             let framework_info = durable.frameworks.get(&id.key.framework);
             framework_info.cloned().unwrap_or_default()
@@ -81,7 +81,7 @@ impl History {
                             framework_info: framework_info(id),
                             updates: updates.clone(),
                         };
-                        push(&mut self.tasks, entry, self.ended_max);
+                        push_bounded(&mut self.tasks, entry, self.ended_max);
                     }
                 }
                 Record::ExecutorEnded { id, .. } => {
@@ -91,7 +91,7 @@ impl History {
                             executor: executor.clone(),
                             framework_info: framework_info(id),
                         };
-                        push(&mut self.executors, entry, self.ended_max);
+                        push_bounded(&mut self.executors, entry, self.ended_max);
                     }
                 }
                 _ => {}
@@ -125,7 +125,7 @@ impl History {
     }
 }
 
-fn push<T>(ring: &mut VecDeque<T>, entry: T, max: usize) {
+fn push_bounded<T>(ring: &mut VecDeque<T>, entry: T, max: usize) {
     ring.push_back(entry);
     while ring.len() > max {
         ring.pop_front();
@@ -198,7 +198,7 @@ mod tests {
             for record in records {
                 durable.apply(record);
             }
-            history.follow(records, &durable);
+            history.apply(records, &durable);
         };
         for task in ["a", "b", "c"] {
             step(&[launched(task)]);
@@ -228,7 +228,7 @@ mod tests {
         let mut history = History::new(2);
         for record in [launched("a"), updated("a", TaskState::Finished)] {
             durable.apply(&record);
-            history.follow(&[record], &durable);
+            history.apply(&[record], &durable);
         }
         assert_eq!(history.tasks(&durable).count(), 0);
         assert_eq!(history.updates(&id("a")).len(), 1);

@@ -16,7 +16,7 @@ use crate::os::files;
 ///
 /// # Errors
 /// When the file cannot be used.
-pub(crate) fn find(ip: IpAddr, stored_file: &Path, is_new: bool) -> io::Result<String> {
+pub(crate) fn find(ip: IpAddr, stored_file: &Path, is_new_work_dir: bool) -> io::Result<String> {
     if ip.is_loopback() {
         return Ok("localhost".to_owned());
     }
@@ -25,9 +25,10 @@ pub(crate) fn find(ip: IpAddr, stored_file: &Path, is_new: bool) -> io::Result<S
     if let Some((_, name)) = entry.filter(|(stored_ip, _)| *stored_ip == ip.to_string()) {
         return Ok(name.to_owned());
     }
-    let name = match is_new {
-        true => resolve(ip),
-        false => own_name(ip),
+    let name = if is_new_work_dir {
+        resolve(ip)
+    } else {
+        kernel_hostname(ip)
     };
     files::write_durably(stored_file, format!("{ip} {name}\n").as_bytes())?;
     Ok(name)
@@ -39,7 +40,7 @@ fn resolve(ip: IpAddr) -> String {
         Ok((name, _)) => name,
         Err(error) => {
             let error = io::Error::from(error);
-            let name = own_name(ip);
+            let name = kernel_hostname(ip);
             tracing::warn!(
                 %ip,
                 %error,
@@ -53,7 +54,7 @@ fn resolve(ip: IpAddr) -> String {
 }
 
 /// Returns the host's own hostname.
-fn own_name(ip: IpAddr) -> String {
+fn kernel_hostname(ip: IpAddr) -> String {
     let hostname = nix::unistd::gethostname()
         .ok()
         .and_then(|name| name.into_string().ok());
@@ -75,7 +76,7 @@ mod tests {
         assert!(!stored_file.exists());
         std::fs::write(&stored_file, "192.0.2.1 a7.example\n").expect("a writable disk");
         assert_eq!(find("192.0.2.1").expect("a name"), "a7.example");
-        let hostname = own_name(IpAddr::from([192, 0, 2, 2]));
+        let hostname = kernel_hostname(IpAddr::from([192, 0, 2, 2]));
         assert_eq!(find("192.0.2.2").expect("a name"), hostname);
         let text = std::fs::read_to_string(&stored_file).expect("a file");
         assert_eq!(text, format!("192.0.2.2 {hostname}\n"));

@@ -27,9 +27,9 @@ use crate::store::work_dir::Paths;
 #[derive(Debug, Default)]
 pub(crate) struct Framework {
     pub(crate) info: v1::FrameworkInfo,
-    /// It has executors that are not gone, whether or not a caller may see them.
+    /// Whether the framework has current executors, whether or not a caller may see them.
     pub(crate) is_active: bool,
-    /// Running, or with an end the masters do not know yet.
+    /// Executors that run, or whose end the masters do not know yet.
     pub(crate) executors: Vec<Executor>,
     /// Ended executors, from the history.
     pub(crate) completed: Vec<Executor>,
@@ -51,7 +51,7 @@ pub(crate) struct Executor {
     pub(crate) members: Vec<Member>,
     pub(crate) queued: Vec<v1::Task>,
     pub(crate) launched: Vec<v1::Task>,
-    /// Ended, with updates that wait for their acknowledgement.
+    /// Ended tasks whose updates wait for their acknowledgement.
     pub(crate) terminated: Vec<v1::Task>,
     pub(crate) completed: Vec<v1::Task>,
 }
@@ -105,10 +105,16 @@ impl Executor {
 
 /// Returns the user to check ACLs for: the named one, else the framework's, else the agent's own, as for a launch.
 pub(crate) fn user_or_default(command_user: Option<&str>, framework: &v1::FrameworkInfo) -> String {
-    let mut users = command_user.into_iter().chain([framework.user.as_str()]);
-    users
-        .find(|user| !user.is_empty())
-        .map_or_else(|| user_name(None), str::to_owned)
+    if let Some(user) = command_user
+        && !user.is_empty()
+    {
+        return user.to_owned();
+    }
+    if framework.user.is_empty() {
+        user_name(None)
+    } else {
+        framework.user.clone()
+    }
 }
 
 /// Sums resources. They were validated at their launch; invalid ones would count as none.
@@ -148,7 +154,7 @@ enum TaskList {
 }
 
 impl ModelBuilder<'_> {
-    fn framework(&mut self, id: &FrameworkId, info: Option<&Bytes>) -> &mut Framework {
+    fn framework_entry(&mut self, id: &FrameworkId, info: Option<&Bytes>) -> &mut Framework {
         self.frameworks.entry(id.clone()).or_insert_with(|| {
             let info = info.and_then(|info| v1::FrameworkInfo::decode(&info[..]).ok());
             Framework {
@@ -166,13 +172,14 @@ impl ModelBuilder<'_> {
         for (id, executor) in &view.durable.executors {
             let model = self.executor(id, executor);
             let info = view.durable.frameworks.get(&id.key.framework);
-            let framework = self.framework(&id.key.framework, info);
+            let framework = self.framework_entry(&id.key.framework, info);
             framework.executors.push(model);
         }
         for entry in view.history.executors(&view.durable) {
             let mut model = self.executor(&entry.id, &entry.executor);
             model.process = None;
-            let framework = self.framework(&entry.id.key.framework, Some(&entry.framework_info));
+            let framework =
+                self.framework_entry(&entry.id.key.framework, Some(&entry.framework_info));
             framework.completed.push(model);
         }
     }
@@ -252,7 +259,7 @@ impl ModelBuilder<'_> {
         let instance = task.launch.executor.clone().unwrap_or_else(|| id.clone());
         let own_executor = is_own_executor.then(|| self.build_command_executor(task, &info));
         let model = self.build_task(task, info, updates);
-        let framework = self.framework(&id.key.framework, framework_info);
+        let framework = self.framework_entry(&id.key.framework, framework_info);
         let is_instance = |executor: &&mut Executor| executor.id == instance;
         let owner = match own_executor {
             Some(executor) => {

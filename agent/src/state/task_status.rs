@@ -24,18 +24,19 @@ pub(crate) fn wait_status(exit: Exit) -> Option<i32> {
 }
 
 /// The encoded status of an update that is reported.
-pub(crate) fn encoded(
+pub(crate) fn encode_for_master(
     head: &Update,
     report: &Report,
     constants: &AgentConstants,
     agent_id: Option<&AgentId>,
 ) -> Bytes {
-    match head.status.is_empty() {
-        true => status(head, report, constants, agent_id)
+    if head.status.is_empty() {
+        build_status(head, report, constants, agent_id)
             .encode_to_vec()
-            .into(),
+            .into()
+    } else {
         // A custom executor wrote this status.
-        false => executor_status(head),
+        executor_status(head)
     }
 }
 
@@ -47,7 +48,7 @@ fn executor_status(head: &Update) -> Bytes {
     match v1::TaskStatus::decode(head.status.clone()) {
         Ok(status) => v1::TaskStatus {
             state: head.state.number(),
-            reason: Some(reason_of(reason) as i32),
+            reason: Some(reason_to_wire(reason) as i32),
             ..status
         }
         .encode_to_vec()
@@ -59,7 +60,7 @@ fn executor_status(head: &Update) -> Bytes {
 
 /// An update as frameworks see it; which fields are set follows what a command task of Mesos
 /// sends.
-fn status(
+fn build_status(
     update: &Update,
     report: &Report,
     constants: &AgentConstants,
@@ -73,11 +74,12 @@ fn status(
     };
     let is_running = update.state == TaskState::Running;
     let is_finished = update.state == TaskState::Finished;
-    let description = Some(&report.description)
-        .filter(|description| (is_running || is_finished) && !description.is_empty());
-    // This agent encoded the description, so it decodes.
-    let description =
-        description.and_then(|description| v1::TaskStatus::decode(description.clone()).ok());
+    let description = if (is_running || is_finished) && !report.description.is_empty() {
+        // This agent encoded the description, so it decodes.
+        v1::TaskStatus::decode(report.description.clone()).ok()
+    } else {
+        None
+    };
     let task_id = report.id.key.task.to_string();
     let executor_id = match &report.executor {
         Some(executor) => Some(executor.key.task.to_string()),
@@ -89,7 +91,7 @@ fn status(
         state: update.state.number(),
         message: update.message.clone(),
         source: Some(source as i32),
-        reason: update.reason.map(|reason| reason_of(reason) as i32),
+        reason: update.reason.map(|reason| reason_to_wire(reason) as i32),
         agent_id: agent_id.map(|id| v1::AgentId {
             value: id.to_string(),
         }),
@@ -103,19 +105,23 @@ fn status(
                 description.as_ref().filter(|_| is_running),
             )
         }),
-        // The output of `docker inspect` comes only with the first TASK_RUNNING, as in Mesos (docker/executor.cpp);
-        // later ones have a reason. The output file comes only with TASK_FINISHED.
-        data: description
-            .filter(|_| update.reason.is_none())
-            .filter(|description| {
-                let holds_output_file = description.state == TaskState::Finished.number();
-                holds_output_file == is_finished
-            })
-            .and_then(|description| description.data),
+        data: description.and_then(|description| status_data(update, description)),
         healthy: update.healthy,
         check_status: update.check_status.map(check_status),
-        limitation: limitation(&update.limitation),
+        limitation: decode_limitation(&update.limitation),
         ..v1::TaskStatus::default()
+    }
+}
+
+/// The `data` of a status. The output of `docker inspect` comes only with the first TASK_RUNNING, as in Mesos
+/// (docker/executor.cpp); later updates have a reason. The output file comes only with TASK_FINISHED.
+fn status_data(update: &Update, description: v1::TaskStatus) -> Option<Bytes> {
+    let is_finished = update.state == TaskState::Finished;
+    let holds_output_file = description.state == TaskState::Finished.number();
+    if update.reason.is_none() && holds_output_file == is_finished {
+        description.data
+    } else {
+        None
     }
 }
 
@@ -136,7 +142,7 @@ pub(crate) fn with_output(description: &Bytes, output: Bytes) -> Bytes {
 }
 
 /// The resources that were exceeded, when there are any.
-pub(crate) fn limitation(encoded: &Bytes) -> Option<v1::TaskResourceLimitation> {
+pub(crate) fn decode_limitation(encoded: &Bytes) -> Option<v1::TaskResourceLimitation> {
     if encoded.is_empty() {
         return None;
     }
@@ -216,9 +222,11 @@ pub(crate) fn for_operator(
         latest_state: task.latest_state,
         task_info: Bytes::new(),
     };
-    let mut status = status(update, &report, constants, agent_id);
+    let mut status = build_status(update, &report, constants, agent_id);
     // The right to view a task does not cover a file of its sandbox.
-    status.data.take_if(|_| update.state == TaskState::Finished);
+    if update.state == TaskState::Finished {
+        status.data = None;
+    }
     status
 }
 
@@ -233,7 +241,7 @@ pub(crate) fn last_acknowledged(
     status.uuid = None;
     status.timestamp = task.started.map(|started| started.as_secs_f64());
     if !task.launch.has_command() {
-        // It runs in the container of its executor.
+        // The task runs in the container of its executor.
         let executor = durable.executors.get(task.launch.executor.as_ref()?)?;
         status.container_status.get_or_insert_default().container_id = Some(v1::ContainerId {
             value: container_name(executor.container),
@@ -261,7 +269,7 @@ pub(crate) fn network_info(ip: std::net::IpAddr) -> v1::NetworkInfo {
 }
 
 /// Converts a reason to the enum of Mesos.
-pub(crate) fn reason_of(reason: Reason) -> v1::task_status::Reason {
+pub(crate) fn reason_to_wire(reason: Reason) -> v1::task_status::Reason {
     use v1::task_status::Reason as Wire;
     match reason {
         Reason::AgentDraining => Wire::AgentDraining,

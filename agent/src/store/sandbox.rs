@@ -70,7 +70,7 @@ pub(crate) fn make(
     owner: Option<(u32, u32)>,
     mode: SandboxMode,
 ) -> io::Result<()> {
-    let base = open(base, within)?;
+    let base = open_base_and_create_parents(base, within)?;
     mode.create(&base, within)?;
     set_owner(&base, within, owner).or_else(|error| {
         remove_within(&base, within)?;
@@ -88,7 +88,7 @@ pub(crate) fn make_again(
     owner: Option<(u32, u32)>,
     mode: SandboxMode,
 ) -> io::Result<()> {
-    let base = open(base, within)?;
+    let base = open_base_and_create_parents(base, within)?;
     mode.create_if_missing(&base, within)?;
     set_owner(&base, within, owner)
 }
@@ -117,7 +117,7 @@ pub(crate) fn open_to_container(runs: &Path, sandbox: &Path, mode: SandboxMode) 
 /// # Errors
 /// Any I/O error.
 pub(crate) fn close_earlier_runs(runs: &Path) -> io::Result<()> {
-    // Garbage collection may remove any of them during this.
+    // Garbage collection may remove any of these directories concurrently.
     let unless_missing = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -125,12 +125,13 @@ pub(crate) fn close_earlier_runs(runs: &Path) -> io::Result<()> {
     let close = |entry: io::Result<fs::DirEntry>| {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        match metadata.is_dir() {
-            true => fs::set_permissions(
+        if metadata.is_dir() {
+            fs::set_permissions(
                 entry.path(),
                 Permissions::from_mode(metadata.mode() & !OTHERS_READ),
-            ),
-            false => Ok(()),
+            )
+        } else {
+            Ok(())
         }
     };
     let result = runs.metadata().and_then(|metadata| {
@@ -168,7 +169,7 @@ fn remove_within(base: &Dir, within: &Path) -> io::Result<()> {
 }
 
 /// Opens `base`, and creates the parents of `within` in it.
-fn open(base: &Path, within: &Path) -> io::Result<Dir> {
+fn open_base_and_create_parents(base: &Path, within: &Path) -> io::Result<Dir> {
     let base = Dir::open_ambient_dir(base, ambient_authority())?;
     if let Some(parent) = within.parent() {
         files::create_passable_in(&base, parent)?;

@@ -104,19 +104,19 @@ impl WorkDirectory {
         self.root.join("meta/agent/checkpoint.log")
     }
 
-    pub(crate) fn members(&self) -> PathBuf {
+    pub(crate) fn members_file(&self) -> PathBuf {
         self.root.join("meta/agent/members.json")
     }
 
-    pub(crate) fn certificate(&self) -> PathBuf {
+    pub(crate) fn certificate_file(&self) -> PathBuf {
         self.root.join("meta/agent/tls.pem")
     }
 
-    pub(crate) fn token_key(&self) -> PathBuf {
+    pub(crate) fn token_key_file(&self) -> PathBuf {
         self.root.join("meta/agent/token-key")
     }
 
-    pub(crate) fn remembered(&self) -> HostFactFiles {
+    pub(crate) fn host_fact_files(&self) -> HostFactFiles {
         let agent = self.root.join("meta/agent");
         HostFactFiles {
             resources: agent.join("resources"),
@@ -136,9 +136,9 @@ impl WorkDirectory {
 /// The files that store what was detected about this host.
 #[derive(Debug)]
 pub(crate) struct HostFactFiles {
-    /// Its resources.
+    /// The file with the detected resources.
     pub(crate) resources: PathBuf,
-    /// Its name.
+    /// The file with the IP address and its hostname.
     pub(crate) hostname: PathBuf,
     /// The file with the default isolation of containers; absent where containers are not limited by default.
     pub(crate) isolation: PathBuf,
@@ -244,7 +244,7 @@ impl Paths {
         id: &LaunchId,
         container: ContainerId,
     ) -> PathBuf {
-        // An executor without a name of its own has that of its task.
+        // `key.task` is the id of the executor, or of a command task, which is its own executor.
         self.root
             .join("slaves")
             .join(agent.as_str())

@@ -17,7 +17,7 @@ use crate::session::executors::AllowedInstances;
 /// Size limit of a call of `/api/v1`.
 const CALL_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// ACL actions of the calls that carry a command.
-const LAUNCHES: &[Action] = &[
+const LAUNCH_ACTIONS: &[Action] = &[
     Action::LaunchNestedContainersAsUser,
     Action::LaunchNestedContainerSessionsAsUser,
     Action::LaunchStandaloneContainers,
@@ -53,8 +53,10 @@ pub(crate) async fn read(
     let is_stream = content_type.is_some_and(|it| it == APPLICATION_RECORDIO);
     let (bytes_max, limited_by, layout) = match RoutePolicy::for_path(head.uri.path()) {
         // A stream is passed on unread; its records have limits of their own.
-        RoutePolicy::Calls if is_stream => return next.run(Request::from_parts(head, body)).await,
-        RoutePolicy::Calls => (CALL_BYTES_MAX, "the limit of calls", agent::Call::LAYOUT),
+        RoutePolicy::AgentApi if is_stream => {
+            return next.run(Request::from_parts(head, body)).await;
+        }
+        RoutePolicy::AgentApi => (CALL_BYTES_MAX, "the limit of calls", agent::Call::LAYOUT),
         RoutePolicy::ExecutorApi => (
             limits.executor_call_bytes_max,
             "twice --max-waiting-status-bytes",
@@ -68,7 +70,7 @@ pub(crate) async fn read(
         limited_by,
         layout: Some(layout),
         sender: container.as_deref().or_else(|| operator?.principal()),
-        rights: operator.map(|caller| (caller, LAUNCHES)),
+        rights: operator.map(|caller| (caller, LAUNCH_ACTIONS)),
     };
     limits.access.run_with_body(rule, head, body, next).await
 }

@@ -29,6 +29,20 @@ use crate::security::Security;
 use crate::security::tokens::{Claims, TokenKey};
 use crate::session::executors::{AllowedInstances, CallError};
 
+/// The middleware: admits a request, or responds with the refusal.
+pub(crate) async fn check(
+    State(guard): State<Arc<Guard>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let (mut head, body) = request.into_parts();
+    match guard.admit(&mut head).await {
+        Ok(()) => next.run(Request::from_parts(head, body)).await,
+        Err(AdmissionError::Denied(denial)) => denial.into_response(),
+        Err(AdmissionError::Http(error)) => error.into_response(),
+    }
+}
+
 /// The authenticated sender of a call of `/api/v1`.
 #[derive(Debug, Clone)]
 pub(crate) enum Client {
@@ -71,18 +85,19 @@ impl Guard {
 
     async fn admit(&self, head: &mut Parts) -> Result<(), AdmissionError> {
         let route = RoutePolicy::for_path(head.uri.path());
-        let token = self.claims(head);
-        let is_executor =
-            route == RoutePolicy::ExecutorApi || (route == RoutePolicy::Calls && token.is_some());
+        let token = self.verify_executor_token(head);
+        let is_executor = route == RoutePolicy::ExecutorApi
+            || (route == RoutePolicy::AgentApi && token.is_some());
         self.check_transport(head, is_executor)?;
         let caller = match route {
             RoutePolicy::ExecutorApi => {
-                let instances = self.instances(head, token).map_err(HttpError::from)?;
+                let instances = self
+                    .allowed_instances(head, token)
+                    .map_err(HttpError::from)?;
                 head.extensions.insert(instances);
                 return Ok(());
             }
-            // `/api/v1`, which both operators and executors call.
-            RoutePolicy::Calls => {
+            RoutePolicy::AgentApi => {
                 let client = match token {
                     Some(claims) => Client::Executor(claims),
                     None => Client::Operator(self.access.admit(head, Realm::ReadWrite).await?),
@@ -92,10 +107,10 @@ impl Guard {
             }
             RoutePolicy::Endpoint(realm) => self.access.admit(head, realm).await?,
             // The leader reads the statistics to scale apps. It knows all tasks anyway.
-            RoutePolicy::Authorizable(_, "/monitor/statistics") if is_master(head) => {
+            RoutePolicy::EndpointWithAcl(_, "/monitor/statistics") if is_master(head) => {
                 Caller::default()
             }
-            RoutePolicy::Authorizable(realm, path) => {
+            RoutePolicy::EndpointWithAcl(realm, path) => {
                 let caller = self.access.admit(head, realm).await?;
                 caller.authorize(Action::GetEndpoints, Some(path))?;
                 caller
@@ -117,7 +132,7 @@ impl Guard {
             return Ok(());
         }
         if self.tls.mode() == Mode::Require {
-            counters::refusal("plain");
+            counters::count_refused_request("plain");
             return Err(HttpError::bad_request(TLS_REQUIRED));
         }
         if let Some(PeerAddr(peer)) = head.extensions.get() {
@@ -127,7 +142,7 @@ impl Guard {
     }
 
     /// Returns the executor instances that a call of the executor API may act for.
-    fn instances(
+    fn allowed_instances(
         &self,
         head: &Parts,
         token: Option<Claims>,
@@ -135,21 +150,21 @@ impl Guard {
         if let Some(claims) = token {
             return Ok(AllowedInstances::Token(claims));
         }
-        // The caller has no token. If tokens are optional, a remote caller is admitted only while operators need no
-        // authentication either. If they are required, only a local caller is, for the exempt executors.
-        let is_admitted = match &self.exempt {
-            None => !self.access.authenticates(Realm::ReadWrite) || self.is_local(head),
-            Some(old_executors) => !old_executors.is_empty() && self.is_local(head),
+        let Some(exempt_executors) = &self.exempt else {
+            // Tokens are optional. A remote caller is admitted only while operators need no authentication either.
+            if self.access.authenticates(Realm::ReadWrite) && !self.is_local(head) {
+                return Err(CallError::NoToken);
+            }
+            return Ok(AllowedInstances::Any);
         };
-        let instances = self
-            .exempt
-            .clone()
-            .map_or(AllowedInstances::Any, AllowedInstances::Exempt);
-        is_admitted.then_some(instances).ok_or(CallError::NoToken)
+        if exempt_executors.is_empty() || !self.is_local(head) {
+            return Err(CallError::NoToken);
+        }
+        Ok(AllowedInstances::Exempt(Arc::clone(exempt_executors)))
     }
 
     /// Returns the claims of a valid executor token. Any other bearer token may be an operator's.
-    fn claims(&self, head: &Parts) -> Option<Claims> {
+    fn verify_executor_token(&self, head: &Parts) -> Option<Claims> {
         let header = head.headers.get(AUTHORIZATION)?.to_str().ok()?;
         let (scheme, token) = header.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("bearer") {
@@ -189,9 +204,10 @@ fn is_master(head: &Parts) -> bool {
 /// The reason that a request is rejected before routing.
 #[derive(Debug)]
 enum AdmissionError {
-    /// By the checks that masters make, too.
+    /// An operator failed authentication or an ACL.
     Denied(AccessDenied),
-    Own(HttpError),
+    /// The request lacks TLS or an executor token.
+    Http(HttpError),
 }
 
 impl From<AccessDenied> for AdmissionError {
@@ -202,21 +218,7 @@ impl From<AccessDenied> for AdmissionError {
 
 impl From<HttpError> for AdmissionError {
     fn from(error: HttpError) -> Self {
-        Self::Own(error)
-    }
-}
-
-/// The middleware.
-pub(crate) async fn check(
-    State(guard): State<Arc<Guard>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let (mut head, body) = request.into_parts();
-    match guard.admit(&mut head).await {
-        Ok(()) => next.run(Request::from_parts(head, body)).await,
-        Err(AdmissionError::Denied(denial)) => denial.into_response(),
-        Err(AdmissionError::Own(error)) => error.into_response(),
+        Self::Http(error)
     }
 }
 
@@ -274,7 +276,7 @@ mod tests {
             let (mut head, ()) = request.body(()).expect("a request").into_parts();
             let code = match guard.admit(&mut head).await {
                 Ok(()) => 200,
-                Err(AdmissionError::Own(error)) => error.code.as_u16(),
+                Err(AdmissionError::Http(error)) => error.code.as_u16(),
                 Err(other) => panic!("{other:?}"),
             };
             assert_eq!(code, expected, "{head:?} from {peer:?}");

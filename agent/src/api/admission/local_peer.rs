@@ -12,13 +12,18 @@ pub(super) fn is_local(peer: IpAddr, own: IpAddr) -> bool {
     if peer.is_loopback() || peer == own {
         return true;
     }
-    let interfaces = getifaddrs().inspect_err(|error| {
-        tracing::warn!(%error, %peer, "cannot list network interfaces; taking the peer for another machine");
-    });
-    interfaces.into_iter().flatten().any(|interface| {
-        let network = ip(interface.address).zip(ip(interface.netmask));
-        network
-            .is_some_and(|(address, mask)| covers(&interface.interface_name, address, mask, peer))
+    let mut interfaces = match getifaddrs() {
+        Ok(interfaces) => interfaces,
+        Err(error) => {
+            tracing::warn!(%error, %peer, "cannot list network interfaces; taking the peer for another machine");
+            return false;
+        }
+    };
+    interfaces.any(|interface| {
+        let (Some(address), Some(mask)) = (ip(interface.address), ip(interface.netmask)) else {
+            return false;
+        };
+        covers(&interface.interface_name, address, mask, peer)
     })
 }
 
@@ -31,8 +36,10 @@ fn ip(address: Option<SockaddrStorage>) -> Option<IpAddr> {
 /// Whether `peer` is local by this interface: in its subnet for a Docker bridge, and otherwise its own address.
 fn covers(interface: &str, address: IpAddr, mask: IpAddr, peer: IpAddr) -> bool {
     use IpAddr::{V4, V6};
+    if !is_docker_bridge(interface) {
+        return address == peer;
+    }
     match (address, mask, peer) {
-        _ if !is_docker_bridge(interface) => address == peer,
         (V4(address), V4(mask), V4(peer)) => address & mask == peer & mask,
         // Every link has the same link-local network.
         (V6(address), V6(mask), V6(peer)) => {

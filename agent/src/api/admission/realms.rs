@@ -12,9 +12,9 @@ pub(super) enum RoutePolicy<'a> {
     /// Callers that this realm admits.
     Endpoint(Realm),
     /// Callers that this realm admits, if `get_endpoints` allows them this path.
-    Authorizable(Realm, &'a str),
-    /// Operators and executors.
-    Calls,
+    EndpointWithAcl(Realm, &'a str),
+    /// `/api/v1`, which operators and executors call.
+    AgentApi,
     /// Executors.
     ExecutorApi,
     /// Any other path. It needs authentication if the read-only or the read-write realm does.
@@ -24,10 +24,10 @@ pub(super) enum RoutePolicy<'a> {
 impl<'a> RoutePolicy<'a> {
     pub(super) fn for_path(path: &'a str) -> Self {
         // The longest matching prefix, such as `/slave(1)`, is removed.
-        let bare = PREFIXES
+        let without_prefix = PREFIXES
             .iter()
             .filter_map(|prefix| path.strip_prefix(prefix));
-        let path = bare.min_by_key(|path| path.len()).unwrap_or(path);
+        let path = without_prefix.min_by_key(|path| path.len()).unwrap_or(path);
         let path = path.strip_suffix(".json").unwrap_or(path);
         match path {
             "/health" | "/version" => Self::Endpoint(Realm::Open),
@@ -40,10 +40,10 @@ impl<'a> RoutePolicy<'a> {
             | "/containerizer/debug"
             | "/files/debug"
             | "/metrics/snapshot"
-            | "/monitor/statistics" => Self::Authorizable(Realm::ReadOnly, path),
-            "/regency/usage" => Self::Authorizable(Realm::ReadOnly, "/monitor/statistics"),
-            "/logging/toggle" => Self::Authorizable(Realm::ReadWrite, path),
-            "/api/v1" | "/api/v1/" | "/api/v1/operator" => Self::Calls,
+            | "/monitor/statistics" => Self::EndpointWithAcl(Realm::ReadOnly, path),
+            "/regency/usage" => Self::EndpointWithAcl(Realm::ReadOnly, "/monitor/statistics"),
+            "/logging/toggle" => Self::EndpointWithAcl(Realm::ReadWrite, path),
+            "/api/v1" | "/api/v1/" | "/api/v1/operator" => Self::AgentApi,
             "/api/v1/executor" => Self::ExecutorApi,
             _ => Self::Unknown,
         }

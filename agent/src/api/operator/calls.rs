@@ -16,7 +16,7 @@ use regency_wire::{ContentType, decode, v1, validate};
 
 use super::context::OperatorContext;
 use super::files::{self, FileBrowser};
-use super::reply::message;
+use super::reply::v1_response;
 use super::streams::{self, MESSAGE_CONTENT_TYPE, StreamFormat};
 use super::{container_stats, containers, drain, logging, permission, version, visibility};
 use crate::api::admission::guard::Client;
@@ -41,7 +41,7 @@ pub(super) async fn call(
         return streams::attach_input(&operator, &client, record_type, body, &stream).await;
     }
     let content = ContentType::of_request(content_type)?;
-    // No limit is needed here: `security::body` has already read the body, and limited its size.
+    // No limit is needed here: `admission::body` has already read the body, and limited its size.
     let bytes = to_bytes(body, usize::MAX)
         .await
         .map_err(HttpError::bad_request)?;
@@ -60,7 +60,7 @@ pub(super) async fn call(
         }
         Type::LaunchNestedContainerSession => {
             let format = StreamFormat::accepted(&parts.headers)?;
-            streams::session(&operator, &client, call, format).await
+            streams::launch_session(&operator, &client, call, format).await
         }
         Type::LaunchContainer
         | Type::LaunchNestedContainer
@@ -70,13 +70,13 @@ pub(super) async fn call(
         | Type::KillNestedContainer
         | Type::RemoveContainer
         | Type::RemoveNestedContainer => {
-            let accepted = accepted(&parts.headers)?;
+            let accepted = accepted_content_type(&parts.headers)?;
             containers::dispatch(&operator, &client, call, call_type, accepted).await
         }
         _ => {
-            let accepted = accepted(&parts.headers)?;
-            let caller = permission::operator(&client)?;
-            dispatch(&operator, caller, call, call_type, accepted).await
+            let accepted = accepted_content_type(&parts.headers)?;
+            let caller = permission::require_operator(&client)?;
+            dispatch_agent_call(&operator, caller, call, call_type, accepted).await
         }
     }
 }
@@ -97,14 +97,14 @@ fn message_content_type(headers: &HeaderMap) -> Result<ContentType, HttpError> {
     })
 }
 
-fn accepted(headers: &HeaderMap) -> Result<ContentType, HttpError> {
+fn accepted_content_type(headers: &HeaderMap) -> Result<ContentType, HttpError> {
     let accept = headers.get_all(ACCEPT).iter();
     let accept = accept.filter_map(|value| value.to_str().ok());
     Ok(ContentType::acceptable(accept)?)
 }
 
 /// Answers the calls that neither stream nor act on one container.
-async fn dispatch(
+async fn dispatch_agent_call(
     operator: &Arc<OperatorContext>,
     caller: &Caller,
     call: Call,
@@ -135,7 +135,7 @@ async fn dispatch(
             response::Type::GetVersion
         }
         Type::GetMetrics => {
-            let keys = operator.snapshot().await?;
+            let keys = operator.mesos_metrics().await?;
             let metrics = keys.into_iter().map(|(name, value)| v1::Metric {
                 name,
                 value: Some(value),
@@ -169,9 +169,9 @@ async fn dispatch(
             let frameworks =
                 visibility::frameworks(model::frameworks(&view, &operator.paths), caller);
             answer.get_state = Some(response::GetState {
-                get_tasks: Some(tasks(&frameworks)),
-                get_executors: Some(executors(&frameworks)),
-                get_frameworks: Some(frameworks_of(&frameworks)),
+                get_tasks: Some(tasks_response(&frameworks)),
+                get_executors: Some(executors_response(&frameworks)),
+                get_frameworks: Some(frameworks_response(&frameworks)),
             });
             response::Type::GetState
         }
@@ -181,22 +181,25 @@ async fn dispatch(
                 visibility::frameworks(model::frameworks(&view, &operator.paths), caller);
             match call_type {
                 Type::GetFrameworks => {
-                    answer.get_frameworks = Some(frameworks_of(&frameworks));
+                    answer.get_frameworks = Some(frameworks_response(&frameworks));
                     response::Type::GetFrameworks
                 }
                 Type::GetExecutors => {
-                    answer.get_executors = Some(executors(&frameworks));
+                    answer.get_executors = Some(executors_response(&frameworks));
                     response::Type::GetExecutors
                 }
                 _ => {
-                    answer.get_tasks = Some(tasks(&frameworks));
+                    answer.get_tasks = Some(tasks_response(&frameworks));
                     response::Type::GetTasks
                 }
             }
         }
         Type::GetContainers => {
             let stats = containers::list(operator, caller, call.get_containers).await?;
-            let containers = stats.into_iter().map(container_stats::message).collect();
+            let containers = stats
+                .into_iter()
+                .map(container_stats::get_containers_entry)
+                .collect();
             answer.get_containers = Some(response::GetContainers { containers });
             response::Type::GetContainers
         }
@@ -214,7 +217,7 @@ async fn dispatch(
                     ..operator.description.info.clone()
                 }),
                 drain_config: view.drain.map(drain::config),
-                estimated_drain_start_time: view.drain.map(drain::start),
+                estimated_drain_start_time: view.drain.map(drain::start_time),
             });
             response::Type::GetAgent
         }
@@ -240,7 +243,7 @@ async fn dispatch(
         _ => return Err(containers::not_implemented(call_type)),
     };
     answer.r#type = Some(kind as i32);
-    Ok(message(accepted, &answer))
+    Ok(v1_response(accepted, &answer))
 }
 
 async fn read_file(
@@ -264,21 +267,22 @@ async fn read_file(
 
 type Frameworks = std::collections::BTreeMap<regency_types::FrameworkId, model::Framework>;
 
-fn frameworks_of(frameworks: &Frameworks) -> response::GetFrameworks {
+fn frameworks_response(frameworks: &Frameworks) -> response::GetFrameworks {
     let mut answer = response::GetFrameworks::default();
     for framework in frameworks.values() {
         let entry = response::get_frameworks::Framework {
             framework_info: framework.info.clone(),
         };
-        match framework.is_active {
-            true => answer.frameworks.push(entry),
-            false => answer.completed_frameworks.push(entry),
+        if framework.is_active {
+            answer.frameworks.push(entry)
+        } else {
+            answer.completed_frameworks.push(entry)
         }
     }
     answer
 }
 
-fn executors(frameworks: &Frameworks) -> response::GetExecutors {
+fn executors_response(frameworks: &Frameworks) -> response::GetExecutors {
     let entry = |executor: &model::Executor| response::get_executors::Executor {
         executor_info: executor.info.clone(),
     };
@@ -293,7 +297,7 @@ fn executors(frameworks: &Frameworks) -> response::GetExecutors {
     answer
 }
 
-fn tasks(frameworks: &Frameworks) -> response::GetTasks {
+fn tasks_response(frameworks: &Frameworks) -> response::GetTasks {
     let mut answer = response::GetTasks::default();
     for framework in frameworks.values() {
         for executor in framework.executors.iter().chain(&framework.completed) {

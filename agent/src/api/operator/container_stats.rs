@@ -26,6 +26,16 @@ pub(super) struct ContainerStats {
 }
 
 impl ContainerStats {
+    /// Overwrites the statistics that are set in `usage`, except the timestamp: a protobuf merge, as in Mesos.
+    fn merge_statistics(&mut self, usage: v1::ResourceStatistics) {
+        let statistics = v1::ResourceStatistics {
+            timestamp: self.statistics.timestamp,
+            ..usage
+        };
+        // Bytes that were just encoded always decode.
+        let _ = self.statistics.merge(&statistics.encode_to_vec()[..]);
+    }
+
     pub(super) fn is_visible_to(&self, caller: &Caller) -> bool {
         match &self.owner {
             Some(owner) => caller.may(Action::ViewContainers, Some(&owner.user)),
@@ -78,7 +88,7 @@ pub(super) fn framework_containers(
             let usage = roots
                 .into_iter()
                 .filter_map(|process| processes.usage(process));
-            let usage = usage.reduce(Usage::and);
+            let usage = usage.reduce(Usage::plus);
             containers.push(ContainerStats {
                 owner: owner.clone(),
                 status: executor.status(id.clone(), ip),
@@ -112,7 +122,7 @@ pub(super) fn framework_containers(
 }
 
 /// Adds the disk usage of the sandboxes.
-pub(super) fn add_disk(containers: &mut [ContainerStats], usages: &DiskUsages) {
+pub(super) fn add_disk_usage(containers: &mut [ContainerStats], usages: &DiskUsages) {
     for container in containers
         .iter_mut()
         .filter(|container| container.id.parent.is_none())
@@ -135,19 +145,14 @@ pub(super) fn add_cgroup_usage(containers: &mut [ContainerStats], isolation: &Is
             },
         };
         if let Some(usage) = isolation.usage(&cgroup_name) {
-            let statistics = v1::ResourceStatistics {
-                timestamp: container.statistics.timestamp,
-                ..usage
-            };
-            // A protobuf merge, as in Mesos, overwrites only the fields that are set. Bytes just encoded always decode.
-            let _ = container.statistics.merge(&statistics.encode_to_vec()[..]);
+            container.merge_statistics(usage);
         }
     }
 }
 
 /// Adds the cgroup usage of Docker containers, which the agent's processes only supervise. Reads some files per
 /// container.
-pub(super) fn add_docker(containers: &mut [ContainerStats], context: &LaunchContext) {
+pub(super) fn add_docker_usage(containers: &mut [ContainerStats], context: &LaunchContext) {
     let Some(docker) = &context.docker else {
         return;
     };
@@ -157,12 +162,7 @@ pub(super) fn add_docker(containers: &mut [ContainerStats], context: &LaunchCont
     {
         let folder = context.paths.shims().join(&container.id.value);
         if let Some(usage) = docker.usage(&folder) {
-            let statistics = v1::ResourceStatistics {
-                timestamp: container.statistics.timestamp,
-                ..usage
-            };
-            // Bytes that were just encoded always decode.
-            let _ = container.statistics.merge(&statistics.encode_to_vec()[..]);
+            container.merge_statistics(usage);
         }
     }
 }
@@ -199,7 +199,7 @@ pub(super) fn containers_entry(container: &ContainerStats) -> Json {
 }
 
 /// An entry of GET_CONTAINERS.
-pub(super) fn message(container: ContainerStats) -> Container {
+pub(super) fn get_containers_entry(container: ContainerStats) -> Container {
     let owner = container.owner;
     Container {
         framework_id: owner.as_ref().map(|owner| v1::FrameworkId {

@@ -18,7 +18,7 @@ use super::launch::{LaunchCall, launch};
 use super::lookup;
 use super::permission::{self, Operation};
 use super::process_usage::ProcessTree;
-use super::reply::message;
+use super::reply::v1_response;
 use crate::api::admission::guard::Client;
 use crate::api::error::HttpError;
 use crate::containerizer::operator_containers::name::ContainerName;
@@ -32,9 +32,9 @@ impl From<ContainerError> for HttpError {
             ContainerError::Unknown(_) => Self::not_found(error),
             ContainerError::Running(_) | ContainerError::InputTaken(_) => Self::conflict(error),
             ContainerError::NoSignal(_) => Self::bad_request(error),
-            ContainerError::Full => Self::full(error),
+            ContainerError::Full => Self::unavailable(error),
             // The status of Mesos, which clients interpret as the end of the container.
-            ContainerError::NoStreams | ContainerError::NotRemoved(_) => Self::failed(error),
+            ContainerError::NoStreams | ContainerError::NotRemoved(_) => Self::internal(error),
         }
     }
 }
@@ -125,7 +125,7 @@ async fn authorized_name(
         name: &name,
     };
     request.authorize()?;
-    if lookup::find_running(&view, &name).is_some() {
+    if lookup::find_task_or_executor(&view, &name).is_some() {
         let message = format!(
             "'{field}.container_id': {name} is the container of a task or an executor; it is killed and \
              waited for through its framework"
@@ -187,9 +187,9 @@ async fn wait(
         .map(|_| v1::TaskState::TaskFailed as i32);
     let reason = limitation
         .as_ref()
-        .map(|limitation| task_status::reason_of(limitation.kind.reason()) as i32);
+        .map(|limitation| task_status::reason_to_wire(limitation.kind.reason()) as i32);
     let limitation =
-        limitation.and_then(|limitation| task_status::limitation(&limitation.resources));
+        limitation.and_then(|limitation| task_status::decode_limitation(&limitation.resources));
     let mut answer = Answer::default();
     let kind = match call_type {
         Type::WaitNestedContainer => {
@@ -214,7 +214,7 @@ async fn wait(
         }
     };
     answer.r#type = Some(kind as i32);
-    Ok(message(accept, &answer))
+    Ok(v1_response(accept, &answer))
 }
 
 /// Returns the containers that GET_CONTAINERS asks for.
@@ -229,7 +229,7 @@ pub(super) async fn list(
     let now = operator.now().as_secs_f64();
     let mut containers =
         container_stats::framework_containers(&view, &operator.paths, &processes, now);
-    container_stats::add_disk(&mut containers, &operator.context.disk);
+    container_stats::add_disk_usage(&mut containers, &operator.context.disk);
     if call.show_nested != Some(true) {
         containers.retain(|stats| stats.id.parent.is_none());
     }
@@ -238,9 +238,10 @@ pub(super) async fn list(
         .map(|stats| (stats.id.value.clone(), stats.owner.clone()))
         .collect();
     for container in operator.containers.list() {
-        let is_requested = match container.name.is_nested() {
-            true => call.show_nested,
-            false => call.show_standalone,
+        let is_requested = if container.name.is_nested() {
+            call.show_nested
+        } else {
+            call.show_standalone
         };
         if is_requested != Some(true) {
             continue;

@@ -101,5 +101,5 @@ impl OperatorContext {
 }
 
 fn unhealthy() -> HttpError {
-    HttpError::full("the agent's loop does not answer\n")
+    HttpError::unavailable("the agent's loop does not answer\n")
 }

@@ -16,6 +16,7 @@ use crate::containerizer::operator_containers::name::ContainerName;
 use crate::containerizer::operator_containers::{
     ContainerConfig, LaunchOutcome, LaunchRequest, ParentContainer, Placement,
 };
+use crate::shim::docker::spec::DockerSpec;
 use crate::shim::protocol::spec::Io;
 
 /// Launches `request` in a Docker container. The client has the agent's rights, so the request's variables
@@ -30,38 +31,9 @@ pub(super) async fn launch(
         .await
         .ok_or_else(|| HttpError::conflict("its Docker container is not running"))?;
     let name = request.name.clone();
-    // The value of a variable by which the command's processes are found and killed at the end.
+    // The command's processes inherit this value in a variable, by which they are found and killed at the end.
     let mark = format!("{}.", request.name);
-    let mut arguments = vec![
-        spec.client.program.to_string_lossy().into_owned(),
-        format!("--host=unix://{}", spec.client.socket.display()),
-        "exec".to_owned(),
-        "--interactive".to_owned(),
-    ];
-    arguments.extend(matches!(request.io, Io::Terminal { .. }).then(|| "--tty".to_owned()));
-    for variable in request
-        .command
-        .environment
-        .iter()
-        .flat_map(|it| &it.variables)
-    {
-        let value = variable.value.as_ref().ok_or_else(|| {
-            HttpError::bad_request(format!(
-                "the variable '{}' is a secret, which sessions in Docker containers cannot get",
-                variable.name
-            ))
-        })?;
-        arguments.push(format!("--env={}={value}", variable.name));
-    }
-    arguments.extend([
-        format!("--env={}={mark}", checks::MARK),
-        spec.container.clone(),
-    ]);
-    arguments.extend(
-        program(request.command)
-            .ok_or_else(|| HttpError::bad_request("the command is empty"))?
-            .argv,
-    );
+    let arguments = docker_exec_arguments(&spec, request.command, request.io, &mark)?;
     let config = ContainerConfig {
         environment: spec.client.variables().collect(),
         owner: None,
@@ -84,19 +56,60 @@ pub(super) async fn launch(
     };
     // The command outlives the client, so it is killed separately, also if the caller leaves during the launch.
     let operator = Arc::clone(operator);
-    let (done, launched) = tokio::sync::oneshot::channel();
+    let (outcome_sender, outcome_receiver) = tokio::sync::oneshot::channel();
     regency_runtime::spawn(async move {
         let outcome = operator.containers.launch(request).await;
-        let has_begun = outcome.is_ok();
+        let is_launched = outcome.is_ok();
         // The caller may have disconnected.
-        let _ = done.send(outcome);
-        if has_begun {
-            // It fails only if the container has ended and was removed.
+        let _ = outcome_sender.send(outcome);
+        if is_launched {
+            // The wait fails only if the container has ended and was removed.
             let _ = operator.containers.wait(&name).await;
             checks::kill(&spec, &mark).await;
         }
     });
-    Ok(launched.await.map_err(HttpError::failed)??)
+    Ok(outcome_receiver.await.map_err(HttpError::internal)??)
+}
+
+/// The command line of the `docker exec` that runs `command` in the container of `spec`.
+fn docker_exec_arguments(
+    spec: &DockerSpec,
+    command: v1::CommandInfo,
+    io: Io,
+    mark: &str,
+) -> Result<Vec<String>, HttpError> {
+    let mut arguments = vec![
+        spec.client.program.to_string_lossy().into_owned(),
+        format!("--host=unix://{}", spec.client.socket.display()),
+        "exec".to_owned(),
+        "--interactive".to_owned(),
+    ];
+    if matches!(io, Io::Terminal { .. }) {
+        arguments.push("--tty".to_owned());
+    }
+    for variable in command
+        .environment
+        .iter()
+        .flat_map(|environment| &environment.variables)
+    {
+        let value = variable.value.as_ref().ok_or_else(|| {
+            HttpError::bad_request(format!(
+                "the variable '{}' is a secret, which sessions in Docker containers cannot get",
+                variable.name
+            ))
+        })?;
+        arguments.push(format!("--env={}={value}", variable.name));
+    }
+    arguments.extend([
+        format!("--env={}={mark}", checks::MARK),
+        spec.container.clone(),
+    ]);
+    arguments.extend(
+        program(command)
+            .ok_or_else(|| HttpError::bad_request("the command is empty"))?
+            .argv,
+    );
+    Ok(arguments)
 }
 
 /// The Docker container that `name` would be in, at any depth.
@@ -106,7 +119,7 @@ pub(super) fn docker_ancestor(
     name: &ContainerName,
 ) -> Option<(ContainerName, RunningContainer)> {
     std::iter::successors(name.parent(), ContainerName::parent).find_map(|ancestor| {
-        let running = super::lookup::find_running(view, &ancestor)?;
+        let running = super::lookup::find_task_or_executor(view, &ancestor)?;
         ShimFolder::for_task(&operator.context, running.container)
             .is_docker()
             .then_some((ancestor, running))

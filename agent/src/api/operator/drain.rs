@@ -13,7 +13,7 @@ pub(super) fn config(drain: Drain) -> DrainConfig {
     }
 }
 
-pub(super) fn start(drain: Drain) -> TimeInfo {
+pub(super) fn start_time(drain: Drain) -> TimeInfo {
     TimeInfo {
         nanoseconds: nanoseconds(drain.since.0),
     }

@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 
 use super::context::OperatorContext;
 use super::process_usage::ProcessTree;
-use super::reply::{Parameters, json_answer};
+use super::reply::{Parameters, json_response};
 use super::{container_stats, metrics_snapshot, state, version};
 use crate::api::error::HttpError;
 use crate::metrics;
@@ -22,7 +22,7 @@ use crate::shim::protocol::dropped_file::{self, DropCause};
 
 type HttpResult = Result<Response<Body>, HttpError>;
 
-/// Responds with 200, or with 503 (`HttpError::full`) while the agent has a fault or Docker is unreachable.
+/// Responds with 200, or with 503 while the agent has a fault or Docker is unreachable.
 pub(super) async fn health(
     State(operator): State<Arc<OperatorContext>>,
 ) -> Result<StatusCode, HttpError> {
@@ -30,17 +30,18 @@ pub(super) async fn health(
     operator.view().await?;
     let faults = operator.context.faults.describe();
     if !faults.is_empty() {
-        return Err(HttpError::full(faults));
+        return Err(HttpError::unavailable(faults));
     }
     let docker = operator.context.docker.as_ref();
-    match docker.is_some_and(|docker| docker.is_unreachable.load(Ordering::Relaxed)) {
-        true => Err(HttpError::full("the Docker daemon does not answer")),
-        false => Ok(StatusCode::OK),
+    if docker.is_some_and(|docker| docker.is_unreachable.load(Ordering::Relaxed)) {
+        Err(HttpError::unavailable("the Docker daemon does not answer"))
+    } else {
+        Ok(StatusCode::OK)
     }
 }
 
 pub(super) async fn version(Query(parameters): Query<Parameters>) -> HttpResult {
-    json_answer(&parameters, &version::version())
+    json_response(&parameters, &version::version())
 }
 
 pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> impl IntoResponse {
@@ -85,7 +86,7 @@ pub(super) async fn security(
 ) -> HttpResult {
     let mut status = json!(operator.security.access.status());
     status["tls"] = json!(operator.security.tls.status());
-    json_answer(&parameters, &status)
+    json_response(&parameters, &status)
 }
 
 /// Returns the requests that this agent denied, or would have denied without `--authorization=report`.
@@ -96,7 +97,7 @@ pub(super) async fn audit(
 ) -> HttpResult {
     caller.authorize(Action::AdministerCluster, Some(operation::AUDIT))?;
     let refusals = operator.security.access.refusals();
-    json_answer(&parameters, &json!({ "refusals": refusals }))
+    json_response(&parameters, &json!({ "refusals": refusals }))
 }
 
 pub(super) async fn state(
@@ -111,7 +112,7 @@ pub(super) async fn state(
         started: operator.started,
         flags: &operator.flags,
     };
-    json_answer(&parameters, &state::state(&details, &view, &caller))
+    json_response(&parameters, &state::state(&details, &view, &caller))
 }
 
 pub(super) async fn flags(
@@ -120,7 +121,7 @@ pub(super) async fn flags(
     Query(parameters): Query<Parameters>,
 ) -> HttpResult {
     caller.authorize(Action::ViewFlags, None)?;
-    json_answer(&parameters, &json!({ "flags": operator.flags }))
+    json_response(&parameters, &json!({ "flags": operator.flags }))
 }
 
 pub(super) async fn metrics_snapshot(
@@ -133,14 +134,14 @@ pub(super) async fn metrics_snapshot(
             HttpError::bad_request(format!("'timeout' is a time, not '{text}': {error}"))
         })?;
     }
-    let keys = operator.snapshot().await?;
-    json_answer(&parameters, &json!(keys))
+    let keys = operator.mesos_metrics().await?;
+    json_response(&parameters, &json!(keys))
 }
 
-/// The machine that this agent runs on.
-pub(super) async fn machine(Query(parameters): Query<Parameters>) -> HttpResult {
-    let machine = SystemStats::measure().map_err(HttpError::failed)?;
-    json_answer(&parameters, &json!(machine))
+/// Returns the load and memory of the host.
+pub(super) async fn system_stats(Query(parameters): Query<Parameters>) -> HttpResult {
+    let machine = SystemStats::measure().map_err(HttpError::internal)?;
+    json_response(&parameters, &json!(machine))
 }
 
 /// Returns the containers of tasks and executors; `container_id` selects one of them.
@@ -157,7 +158,7 @@ pub(super) async fn containers(
         .iter()
         .map(container_stats::containers_entry)
         .collect();
-    json_answer(&parameters, &json!(containers))
+    json_response(&parameters, &json!(containers))
 }
 
 pub(super) async fn statistics(
@@ -170,7 +171,7 @@ pub(super) async fn statistics(
         .iter()
         .map(container_stats::monitor_entry)
         .collect();
-    json_answer(&parameters, &json!(containers))
+    json_response(&parameters, &json!(containers))
 }
 
 /// Returns the containers whose launch may be stuck: those of command tasks that have not started yet.
@@ -191,12 +192,12 @@ pub(super) async fn containerizer_debug(
             })
         })
         .collect();
-    json_answer(&parameters, &json!({ "pending": pending }))
+    json_response(&parameters, &json!({ "pending": pending }))
 }
 
 impl OperatorContext {
     /// Mesos' metric keys.
-    pub(super) async fn snapshot(
+    pub(super) async fn mesos_metrics(
         &self,
     ) -> Result<std::collections::BTreeMap<String, f64>, HttpError> {
         let view = self.view().await?;
@@ -219,7 +220,7 @@ impl OperatorContext {
         let now = self.now().as_secs_f64();
         let mut containers =
             container_stats::framework_containers(&view, &self.paths, &processes, now);
-        container_stats::add_disk(&mut containers, &self.context.disk);
+        container_stats::add_disk_usage(&mut containers, &self.context.disk);
         containers.retain(|stats| stats.id.parent.is_none() && stats.is_visible_to(caller));
         self.with_cgroup_usage(containers).await
     }
@@ -232,7 +233,7 @@ impl OperatorContext {
         let context = Arc::clone(&self.context);
         let add = move || {
             container_stats::add_cgroup_usage(&mut containers, &context.isolation);
-            container_stats::add_docker(&mut containers, &context);
+            container_stats::add_docker_usage(&mut containers, &context);
             containers
         };
         self.run_blocking(add).await

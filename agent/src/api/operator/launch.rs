@@ -25,9 +25,8 @@ use crate::containerizer::tasks::running_spec;
 use crate::shim::protocol::spec::Io;
 use crate::state::view::View;
 
-/// Default size of a terminal.
-const ROWS: u16 = 24;
-const COLUMNS: u16 = 80;
+const DEFAULT_TERMINAL_ROWS: u16 = 24;
+const DEFAULT_TERMINAL_COLUMNS: u16 = 80;
 
 impl From<InvalidContainerId> for HttpError {
     fn from(error: InvalidContainerId) -> Self {
@@ -39,7 +38,7 @@ impl From<LaunchError> for HttpError {
     fn from(error: LaunchError) -> Self {
         match &error {
             LaunchError::Ended(_) | LaunchError::Exists(_) => Self::conflict(error),
-            LaunchError::Full => Self::full(error),
+            LaunchError::Full => Self::unavailable(error),
             // Mesos also answers a failed launch with 400.
             LaunchError::Failed(_) => Self::bad_request(error),
         }
@@ -123,7 +122,7 @@ pub(super) async fn launch(
         .ok_or_else(|| HttpError::bad_request(format!("'{field}.command' is missing")))?;
     let invalid = |error| HttpError::bad_request(format!("'{field}.command' is invalid: {error}"));
     validate::task::command(&command).map_err(invalid)?;
-    let terminal = terminal(field, call.container.as_ref())?;
+    let terminal = parse_container_info(field, call.container.as_ref())?;
     let is_session = call.output.is_some();
     if !command.uris.is_empty() && name.is_nested() {
         let message = format!(
@@ -140,9 +139,10 @@ pub(super) async fn launch(
         .resources;
     let resources_json = serde_json::to_string(&call.resources).map_err(|error| invalid(&error))?;
     let view = operator.view().await?;
-    let operation = match is_session {
-        true => Operation::LaunchSession,
-        false => Operation::Launch,
+    let operation = if is_session {
+        Operation::LaunchSession
+    } else {
+        Operation::Launch
     };
     let authorization = permission::AuthorizationRequest {
         operator,
@@ -169,7 +169,7 @@ pub(super) async fn launch(
             Placement::Standalone
         }
         None => {
-            if lookup::find_running(&view, &name).is_some() {
+            if lookup::find_task_or_executor(&view, &name).is_some() {
                 let message = format!("'{field}.container_id': {name} is the container of a task");
                 return Err(HttpError::bad_request(message));
             }
@@ -178,9 +178,10 @@ pub(super) async fn launch(
         Some(parent) => {
             let enclosing = parent_container(operator, &view, &parent)?;
             authorization.authorize_user(&command, enclosing.config.owner.map(|(uid, _)| uid))?;
-            match is_session {
-                true => Placement::Beside(enclosing),
-                false => Placement::Within(enclosing),
+            if is_session {
+                Placement::Beside(enclosing)
+            } else {
+                Placement::Within(enclosing)
             }
         }
     };
@@ -213,14 +214,22 @@ pub(super) async fn launch(
     }
 }
 
-/// The rows and columns of the requested terminal, if any. Also refuses unsupported parts of the `ContainerInfo`.
-fn terminal(
+/// Validates a `ContainerInfo`, and returns its only supported setting: the size of a terminal.
+fn parse_container_info(
     field: &str,
     container: Option<&v1::ContainerInfo>,
 ) -> Result<Option<(u16, u16)>, HttpError> {
     let Some(container) = container else {
         return Ok(None);
     };
+    refuse_unsupported_features(field, container)?;
+    requested_terminal_size(field, container)
+}
+
+fn refuse_unsupported_features(
+    field: &str,
+    container: &v1::ContainerInfo,
+) -> Result<(), HttpError> {
     let unsupported = |subfield: &str, reason: &str| {
         Err(HttpError::bad_request(format!(
             "'{field}.container.{subfield}': {reason}"
@@ -242,16 +251,27 @@ fn terminal(
     if container.rlimit_info.is_some() {
         return unsupported("rlimit_info", "resource limits are not supported");
     }
+    Ok(())
+}
+
+/// The rows and columns of the requested terminal, if any.
+fn requested_terminal_size(
+    field: &str,
+    container: &v1::ContainerInfo,
+) -> Result<Option<(u16, u16)>, HttpError> {
     let Some(terminal) = &container.tty_info else {
         return Ok(None);
     };
     let size = terminal.window_size.as_ref();
-    let size = size.map(|size| window(&format!("{field}.container.tty_info"), size));
-    Ok(Some(size.transpose()?.unwrap_or((ROWS, COLUMNS))))
+    let size = size.map(|size| parse_window_size(&format!("{field}.container.tty_info"), size));
+    Ok(Some(size.transpose()?.unwrap_or((
+        DEFAULT_TERMINAL_ROWS,
+        DEFAULT_TERMINAL_COLUMNS,
+    ))))
 }
 
 /// Validates the size of a terminal, and returns its rows and columns.
-pub(super) fn window(
+pub(super) fn parse_window_size(
     field: &str,
     size: &v1::tty_info::WindowSize,
 ) -> Result<(u16, u16), HttpError> {
@@ -264,7 +284,7 @@ pub(super) fn window(
     }
 }
 
-/// The container that a nested one is to be in.
+/// Finds the running container `parent`, with the settings that a container nested in it inherits.
 fn parent_container(
     operator: &OperatorContext,
     view: &View,
@@ -282,7 +302,7 @@ fn parent_container(
         }
         return Ok(enclosing);
     }
-    let running = lookup::find_running(view, parent).ok_or_else(not_found)?;
+    let running = lookup::find_task_or_executor(view, parent).ok_or_else(not_found)?;
     let spec = running_spec(&operator.context, &view.durable, &running.id);
     let spec = spec
         .map_err(HttpError::bad_request)?
@@ -298,7 +318,7 @@ fn parent_container(
             own: false,
         },
         process: running.process,
-        confinement: confinement.map_err(HttpError::failed)?,
+        confinement: confinement.map_err(HttpError::internal)?,
     })
 }
 
@@ -308,7 +328,9 @@ mod tests {
 
     fn refused(json: &str) -> String {
         let container: v1::ContainerInfo = serde_json::from_str(json).expect("a container");
-        terminal("part", Some(&container)).expect_err(json).words
+        parse_container_info("part", Some(&container))
+            .expect_err(json)
+            .message
     }
 
     #[test]
@@ -342,7 +364,7 @@ mod tests {
     fn a_terminal_has_a_size() {
         let size = |json: &str| {
             let container: v1::ContainerInfo = serde_json::from_str(json).expect("a container");
-            terminal("part", Some(&container)).expect(json)
+            parse_container_info("part", Some(&container)).expect(json)
         };
         assert_eq!(size(r#"{"type":"MESOS","network_infos":[{}]}"#), None);
         assert_eq!(size(r#"{"type":"MESOS","tty_info":{}}"#), Some((24, 80)));

@@ -21,7 +21,7 @@ pub(super) async fn toggle(
     match level_override.map_err(HttpError::bad_request)? {
         // With a trailing newline, as in Mesos.
         None => Ok(format!("{}\n", log_level()).into_response()),
-        Some(level_override) => set(&caller, level_override),
+        Some(level_override) => apply_override(&caller, level_override),
     }
 }
 
@@ -31,13 +31,16 @@ pub(super) fn set_level(
     call: &SetLoggingLevel,
 ) -> Result<Response<Body>, HttpError> {
     let level_override = LogLevelOverride::from_call(call.level, call.duration.nanoseconds);
-    set(caller, level_override.map_err(HttpError::bad_request)?)
+    apply_override(caller, level_override.map_err(HttpError::bad_request)?)
 }
 
-fn set(caller: &Caller, level_override: LogLevelOverride) -> Result<Response<Body>, HttpError> {
+fn apply_override(
+    caller: &Caller,
+    level_override: LogLevelOverride,
+) -> Result<Response<Body>, HttpError> {
     level_override.set(caller.principal()).map_err(|error| {
         tracing::error!(%error, level = level_override.level, "cannot change log level");
-        HttpError::failed("cannot change log level")
+        HttpError::internal("cannot change log level")
     })?;
     Ok(StatusCode::OK.into_response())
 }

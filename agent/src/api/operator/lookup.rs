@@ -19,45 +19,55 @@ pub(super) struct RunningContainer {
 }
 
 /// The container of a running task, member or executor.
-pub(super) fn find_running(view: &View, target: &ContainerName) -> Option<RunningContainer> {
-    let tasks = view.durable.tasks.iter().filter_map(|(id, task)| {
-        let TaskPhase::Started(process) = task.phase else {
-            return None;
-        };
-        Some((id, task.launch.parent, task.launch.container, process))
-    });
-    let executors = view.durable.executors.iter().filter_map(|(id, executor)| {
-        let ExecutorPhase::Started(process) = executor.phase else {
-            return None;
-        };
-        Some((id, None, executor.container, process))
-    });
-    let mut candidates = tasks.chain(executors);
-    let candidate = candidates.find(|(_, parent, container, _)| {
-        let parent = parent.map(container_name);
-        let parts = parent.into_iter().chain([container_name(*container)]);
-        target.parts().eq(parts)
-    });
-    candidate
-        .map(|(id, _, container, process)| RunningContainer {
-            id: id.clone(),
-            container,
-            process,
-        })
-        .or_else(|| find_member(view, target))
+pub(super) fn find_task_or_executor(
+    view: &View,
+    target: &ContainerName,
+) -> Option<RunningContainer> {
+    for (id, task) in &view.durable.tasks {
+        if let TaskPhase::Started(process) = task.phase
+            && is_name_of(target, task.launch.parent, task.launch.container)
+        {
+            return Some(RunningContainer {
+                id: id.clone(),
+                container: task.launch.container,
+                process,
+            });
+        }
+    }
+    for (id, executor) in &view.durable.executors {
+        if let ExecutorPhase::Started(process) = executor.phase
+            && is_name_of(target, None, executor.container)
+        {
+            return Some(RunningContainer {
+                id: id.clone(),
+                container: executor.container,
+                process,
+            });
+        }
+    }
+    find_member(view, target)
+}
+
+fn is_name_of(name: &ContainerName, parent: Option<ContainerId>, container: ContainerId) -> bool {
+    match parent {
+        Some(parent) => name
+            .parts()
+            .eq([container_name(parent), container_name(container)]),
+        None => name.parts().eq([container_name(container)]),
+    }
 }
 
 fn find_member(view: &View, name: &ContainerName) -> Option<RunningContainer> {
-    let parent = name.parent().filter(|it| !it.is_nested())?;
+    let parent = name.parent().filter(|parent| !parent.is_nested())?;
     let task = view
         .durable
         .tasks
         .values()
-        .find(|it| container_name(it.launch.container) == parent.root())?;
+        .find(|task| container_name(task.launch.container) == parent.root())?;
     let member = task
         .members()
         .iter()
-        .find(|it| nested_container_id(&it.spec.name) == name.own())?;
+        .find(|member| nested_container_id(&member.spec.name) == name.own())?;
     Some(RunningContainer {
         id: member.id.clone(),
         container: member.container,

@@ -15,7 +15,7 @@ const MIB: f64 = 1024.0 * 1024.0;
 pub(super) async fn measure(
     State(context): State<Arc<OperatorContext>>,
 ) -> Result<Json<MachineUsage>, HttpError> {
-    let mut system = System::new().map_err(HttpError::failed)?;
+    let mut system = System::new().map_err(HttpError::internal)?;
     // The use of processors is the difference of two readings.
     system.refresh_cpu_usage();
     tokio::time::sleep(MINIMUM_CPU_UPDATE_INTERVAL * 2).await;
@@ -24,8 +24,8 @@ pub(super) async fn measure(
     let disk =
         tokio::task::spawn_blocking(move || nix::sys::statvfs::statvfs(context.paths.root())).await;
     let disk = disk
-        .map_err(HttpError::failed)?
-        .map_err(HttpError::failed)?;
+        .map_err(HttpError::internal)?
+        .map_err(HttpError::internal)?;
     let cpus = system.cpus().len() as f64;
     let size = |blocks: u64| blocks as f64 * disk.fragment_size() as f64 / MIB;
     let total = Consumption {

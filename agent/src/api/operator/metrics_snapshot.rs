@@ -161,23 +161,11 @@ pub(super) fn snapshot(
     {
         used += &executor.allocated();
     }
-    // A command task is its own executor, and never registers.
-    let commands = view.durable.tasks.values();
-    let commands = commands.filter(|task| task.launch.executor.is_none() && task.is_started());
-    let mut running = commands.count();
-    let mut registering = 0_usize;
-    let mut terminating = 0_usize;
-    let executors = view.durable.executors.values();
-    // An executor counts as registering until it is `used`, that is, has been handed a task.
-    for executor in executors.filter(|executor| executor.is_started()) {
-        if executor.ending {
-            terminating += 1;
-        } else if executor.used {
-            running += 1;
-        } else {
-            registering += 1;
-        }
-    }
+    let ExecutorCounts {
+        running,
+        registering,
+        terminating,
+    } = count_executors(view);
     set("slave/executors_running", running as f64);
     set("slave/executors_registering", registering as f64);
     set("slave/executors_terminating", terminating as f64);
@@ -213,7 +201,38 @@ pub(super) fn snapshot(
     keys
 }
 
-/// One of our own metrics; one that was not set yet is 0.
+struct ExecutorCounts {
+    running: usize,
+    registering: usize,
+    terminating: usize,
+}
+
+fn count_executors(view: &View) -> ExecutorCounts {
+    // A command task is its own executor, and never registers.
+    let commands = view.durable.tasks.values();
+    let commands = commands.filter(|task| task.launch.executor.is_none() && task.is_started());
+    let mut running = commands.count();
+    let mut registering = 0_usize;
+    let mut terminating = 0_usize;
+    let executors = view.durable.executors.values();
+    // An executor counts as registering until it is `used`, that is, has been handed a task.
+    for executor in executors.filter(|executor| executor.is_started()) {
+        if executor.ending {
+            terminating += 1;
+        } else if executor.used {
+            running += 1;
+        } else {
+            registering += 1;
+        }
+    }
+    ExecutorCounts {
+        running,
+        registering,
+        terminating,
+    }
+}
+
+/// The value of the series with this name and these labels; 0 if it was not set yet.
 fn metric_value(prometheus_text: &str, name: &str, labels: &str) -> f64 {
     let start = format!("{name}{labels} ");
     let mut lines = prometheus_text.lines();
@@ -223,7 +242,7 @@ fn metric_value(prometheus_text: &str, name: &str, labels: &str) -> f64 {
         .unwrap_or(0.0)
 }
 
-/// One of our own metrics, over all its labels.
+/// The sum of all labelled series of a metric.
 fn metric_sum(prometheus_text: &str, name: &str) -> f64 {
     let values = prometheus_text.lines().filter_map(|line| {
         let labelled = line.strip_prefix(name)?.strip_prefix('{')?;

@@ -64,7 +64,7 @@ pub(crate) fn routes(operator: Arc<OperatorContext>) -> Router {
         ("/monitor/statistics", any(endpoints::statistics)),
         ("/containerizer/debug", any(endpoints::containerizer_debug)),
         ("/metrics/snapshot", any(endpoints::metrics_snapshot)),
-        ("/system/stats", any(endpoints::machine)),
+        ("/system/stats", any(endpoints::system_stats)),
         ("/logging/toggle", any(logging::toggle)),
         ("/files/browse", any(files::http::browse)),
         ("/files/read", any(files::http::read)),
@@ -82,10 +82,10 @@ pub(crate) fn routes(operator: Arc<OperatorContext>) -> Router {
             }
         }
     }
-    // What streams, or is cut into ranges, stays as it is.
-    let whole = SizeAbove::new(COMPRESSED_BYTES_MIN)
+    // File downloads are not compressed: they stream, and may be byte ranges.
+    let is_compressible = SizeAbove::new(COMPRESSED_BYTES_MIN)
         .and(NotForContentType::const_new("application/octet-stream"));
-    router = router.layer(CompressionLayer::new().compress_when(whole));
+    router = router.layer(CompressionLayer::new().compress_when(is_compressible));
     for prefix in PREFIXES {
         // Mesos takes the longest prefix that is a route, so these arrive here, too, and there are clients
         // that use them.

@@ -27,7 +27,7 @@ use crate::state::view::View;
 use crate::store::work_dir::container_name;
 
 /// The beginnings of the ids of the frameworks that run apps and jobs.
-const BUILTIN_FRAMEWORKS: [&str; 2] = ["regency-services-", "regency-jobs-"];
+const BUILTIN_FRAMEWORK_PREFIXES: [&str; 2] = ["regency-services-", "regency-jobs-"];
 
 /// An operation on a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,46 +42,42 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// The ACL action for nested containers, and the one for standalone containers if it differs.
-    fn actions(self) -> (Action, Option<Action>) {
+    /// The ACL action for a nested container.
+    fn nested_action(self) -> Action {
         match self {
-            Self::Launch => (
-                Action::LaunchNestedContainersUnderParentWithUser,
-                Some(Action::LaunchStandaloneContainers),
-            ),
-            Self::LaunchSession => (
-                Action::LaunchNestedContainerSessionsUnderParentWithUser,
-                None,
-            ),
-            Self::AttachInput => (Action::AttachContainersInput, None),
-            Self::AttachOutput => (Action::AttachContainersOutput, None),
-            Self::Wait => (
-                Action::WaitNestedContainers,
-                Some(Action::WaitStandaloneContainers),
-            ),
-            Self::Kill => (
-                Action::KillNestedContainers,
-                Some(Action::KillStandaloneContainers),
-            ),
-            Self::Remove => (
-                Action::RemoveNestedContainers,
-                Some(Action::RemoveStandaloneContainers),
-            ),
+            Self::Launch => Action::LaunchNestedContainersUnderParentWithUser,
+            Self::LaunchSession => Action::LaunchNestedContainerSessionsUnderParentWithUser,
+            Self::AttachInput => Action::AttachContainersInput,
+            Self::AttachOutput => Action::AttachContainersOutput,
+            Self::Wait => Action::WaitNestedContainers,
+            Self::Kill => Action::KillNestedContainers,
+            Self::Remove => Action::RemoveNestedContainers,
+        }
+    }
+
+    /// The ACL action for a standalone container; `None` if [`Self::nested_action`] covers both kinds.
+    fn standalone_action(self) -> Option<Action> {
+        match self {
+            Self::Launch => Some(Action::LaunchStandaloneContainers),
+            Self::Wait => Some(Action::WaitStandaloneContainers),
+            Self::Kill => Some(Action::KillStandaloneContainers),
+            Self::Remove => Some(Action::RemoveStandaloneContainers),
+            Self::LaunchSession | Self::AttachInput | Self::AttachOutput => None,
         }
     }
 }
 
 /// Requires an operator: an executor's token allows only an [`Operation`].
-pub(super) fn operator(client: &Client) -> Result<&Caller, HttpError> {
+pub(super) fn require_operator(client: &Client) -> Result<&Caller, HttpError> {
     match client {
         Client::Operator(caller) => Ok(caller),
-        Client::Executor(_) => Err(foreign_container()),
+        Client::Executor(_) => Err(foreign_container_error()),
     }
 }
 
-/// Completes when the client may no longer do what opened a stream. The token of an executor lasts as long as its
-/// containers.
-pub(super) fn withdrawn(
+/// Completes when the client loses the right to the `operation` that opened its stream. Never completes for an
+/// executor, whose token lasts as long as its containers.
+pub(super) fn wait_until_revoked(
     operator: &Arc<OperatorContext>,
     client: &Client,
     operation: Operation,
@@ -149,21 +145,25 @@ impl AuthorizationRequest<'_> {
         {
             caller.authorize_all(Action::UseSecrets)?;
         }
-        match (self.client, self.operation.actions()) {
-            (Client::Executor(claims), _) => self.own_executor(claims).map(drop),
-            (Client::Operator(caller), (_, Some(standalone))) if !self.name.is_nested() => {
-                Ok(caller.authorize(standalone, None)?)
-            }
-            (Client::Operator(caller), (action, _)) if caller.may_all(action) => Ok(()),
-            (Client::Operator(caller), (action, _)) => {
-                Ok(caller.authorize(action, Some(&self.outermost_user()))?)
-            }
+        let caller = match self.client {
+            Client::Executor(claims) => return self.authorize_executor_token(claims).map(drop),
+            Client::Operator(caller) => caller,
+        };
+        if let Some(action) = self.operation.standalone_action()
+            && !self.name.is_nested()
+        {
+            return Ok(caller.authorize(action, None)?);
         }
+        let action = self.operation.nested_action();
+        if caller.may_all(action) {
+            return Ok(());
+        }
+        Ok(caller.authorize(action, Some(&self.outermost_user()))?)
     }
 
     /// Authorizes the user of a session in a Docker container, which is always its task's.
     pub(super) fn authorize_as_task(&self) -> Result<(), HttpError> {
-        Ok(operator(self.client)?.authorize(
+        Ok(require_operator(self.client)?.authorize(
             Action::LaunchNestedContainerSessionsAsUser,
             Some(&self.outermost_user()),
         )?)
@@ -171,7 +171,7 @@ impl AuthorizationRequest<'_> {
 
     /// The user of the top-level container: that of its executor, or else the one that it runs as.
     fn outermost_user(&self) -> String {
-        match self.executor() {
+        match self.outermost_executor() {
             Some((framework, executor)) => user_or_default(executor.user(), &framework),
             None => user_name(self.operator.containers.uid_of_root(self.name)),
         }
@@ -182,7 +182,7 @@ impl AuthorizationRequest<'_> {
         let mut launches = self.view.durable.tasks.values().map(|it| &it.launch);
         launches.any(|launch| {
             let framework = launch.id.key.framework.as_str();
-            let is_builtin = BUILTIN_FRAMEWORKS
+            let is_builtin = BUILTIN_FRAMEWORK_PREFIXES
                 .iter()
                 .any(|prefix| framework.starts_with(prefix));
             let has_secrets = || {
@@ -217,7 +217,7 @@ impl AuthorizationRequest<'_> {
             }
             // Only users that the `run_tasks` ACL has allowed; otherwise a token would give every executor root.
             Client::Executor(claims) => {
-                let (framework, executor) = self.own_executor(claims)?;
+                let (framework, executor) = self.authorize_executor_token(claims)?;
                 let executor_user = user_or_default(executor.user(), &framework);
                 let mut task_users = executor
                     .launched
@@ -236,8 +236,8 @@ impl AuthorizationRequest<'_> {
         }
     }
 
-    /// The executor of the outermost container, unless that is a standalone one or forgotten.
-    fn executor(&self) -> Option<(v1::FrameworkInfo, Executor)> {
+    /// The executor of the outermost container, unless the container is standalone or its executor is forgotten.
+    fn outermost_executor(&self) -> Option<(v1::FrameworkInfo, Executor)> {
         let mut frameworks = model::frameworks(self.view, &self.operator.paths).into_values();
         frameworks.find_map(|framework| {
             let mut executors = framework.executors.into_iter().chain(framework.completed);
@@ -249,23 +249,26 @@ impl AuthorizationRequest<'_> {
 
     /// Returns the executor of the outermost container, if it runs, `claims` name it, and the container is nested in
     /// the executor's.
-    fn own_executor(&self, claims: &Claims) -> Result<(v1::FrameworkInfo, Executor), HttpError> {
-        let entry = self.executor().filter(|(_, executor)| {
+    fn authorize_executor_token(
+        &self,
+        claims: &Claims,
+    ) -> Result<(v1::FrameworkInfo, Executor), HttpError> {
+        let entry = self.outermost_executor().filter(|(_, executor)| {
             self.name.is_nested()
                 && executor.process.is_some()
                 && Claims::new(&executor.id, executor.container) == *claims
         });
-        entry.ok_or_else(foreign_container)
+        entry.ok_or_else(foreign_container_error)
     }
 }
 
-fn foreign_container() -> HttpError {
+fn foreign_container_error() -> HttpError {
     forbidden(
         "the token of an executor is valid only for containers within its own, and while it runs",
     )
 }
 
 fn forbidden(reason: &str) -> HttpError {
-    counters::refusal("executor_unauthorized");
+    counters::count_refused_request("executor_unauthorized");
     HttpError::new(StatusCode::FORBIDDEN, format!("Not authorized: {reason}"))
 }

@@ -43,7 +43,7 @@ pub(super) struct Usage {
 
 impl Usage {
     /// The sum of two usages.
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(super) fn plus(self, other: Self) -> Self {
         Self {
             processes: self.processes + other.processes,
             threads: self.threads + other.threads,
@@ -81,9 +81,10 @@ impl ProcessTree {
     /// no longer count; the shim (the process that supervises a task) reaps all of its descendants.
     pub(super) fn usage(&self, root: ProcessRef) -> Option<Usage> {
         let root_pid = i32::try_from(root.pid).ok()?;
-        self.by_pid
-            .get(&root_pid)
-            .filter(|process| process.start == root.start_ticks)?;
+        let is_pid_reused = self.by_pid.get(&root_pid)?.start != root.start_ticks;
+        if is_pid_reused {
+            return None;
+        }
         let ticks_per_second = rustix::param::clock_ticks_per_second() as f64;
         let page_bytes = rustix::param::page_size() as u64;
         let mut usage = Usage::default();

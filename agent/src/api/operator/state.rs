@@ -39,9 +39,10 @@ pub(super) fn state(details: &AgentDetails<'_>, view: &View, caller: &Caller) ->
         allocated += &executor.allocated();
     }
     for framework in visibility::frameworks(all_frameworks, caller).values() {
-        match framework.is_active {
-            true => frameworks.push(framework_json(framework)),
-            false => completed.push(framework_json(framework)),
+        if framework.is_active {
+            frameworks.push(framework_json(framework))
+        } else {
+            completed.push(framework_json(framework))
         }
     }
     let capabilities = agent_capabilities(&view.constants.support.abilities).into_iter();
@@ -50,19 +51,19 @@ pub(super) fn state(details: &AgentDetails<'_>, view: &View, caller: &Caller) ->
         .collect();
     let mut state = json!({
         "version": MESOS_VERSION,
-        "regency_version": version::OWN,
+        "regency_version": version::REGENCY_VERSION,
         "start_time": details.started.as_secs_f64(),
         "id": model::agent_id(view),
         "pid": format!("slave(1)@{}", description.address),
         "hostname": description.info.hostname,
         "capabilities": capabilities,
-        "resources": sums(total),
-        "reserved_resources": by_role(total, caller, sums),
-        "unreserved_resources": sums(&total.unreserved()),
-        "reserved_resources_full": by_role(total, caller, |part| json!(full(part))),
-        "unreserved_resources_full": full(&total.unreserved()),
-        "reserved_resources_allocated": by_role(&allocated, caller, sums),
-        "unreserved_resources_allocated": sums(&allocated.unreserved()),
+        "resources": totals_json(total),
+        "reserved_resources": reserved_by_role(total, caller, totals_json),
+        "unreserved_resources": totals_json(&total.unreserved()),
+        "reserved_resources_full": reserved_by_role(total, caller, |part| json!(full_resources_json(part))),
+        "unreserved_resources_full": full_resources_json(&total.unreserved()),
+        "reserved_resources_allocated": reserved_by_role(&allocated, caller, totals_json),
+        "unreserved_resources_allocated": totals_json(&allocated.unreserved()),
         "resource_providers": [],
         "attributes": Attributes::new(description.info.attributes.clone()),
         "attached": view.attached_to.is_some(),
@@ -90,14 +91,18 @@ pub(super) fn state(details: &AgentDetails<'_>, view: &View, caller: &Caller) ->
 }
 
 /// Sums by name, as masters show them.
-fn sums(resources: &Resources) -> Json {
+fn totals_json(resources: &Resources) -> Json {
     json!(ResourceTotals(resources.clone()))
 }
 
 /// The reserved resources of each role that the caller may see.
-fn by_role(resources: &Resources, caller: &Caller, to_json: impl Fn(&Resources) -> Json) -> Json {
-    let by_role = resources.reservations();
-    let entries = by_role
+fn reserved_by_role(
+    resources: &Resources,
+    caller: &Caller,
+    to_json: impl Fn(&Resources) -> Json,
+) -> Json {
+    let reserved_by_role = resources.reservations();
+    let entries = reserved_by_role
         .iter()
         .filter(|(role, _)| caller.may(Action::ViewRoles, Some(role)))
         .map(|(role, part)| (role.clone(), to_json(part)));
@@ -105,7 +110,7 @@ fn by_role(resources: &Resources, caller: &Caller, to_json: impl Fn(&Resources) 
 }
 
 /// Each resource with all its fields, for the keys that end in `_full`.
-fn full(resources: &Resources) -> Vec<Json> {
+fn full_resources_json(resources: &Resources) -> Vec<Json> {
     let wire = to_wire(resources, ResourceFormat::Endpoint, None);
     wire.iter().map(as_json).collect()
 }
@@ -152,7 +157,7 @@ fn executor_json(executor: &Executor) -> Json {
         "source": info.source.as_deref().unwrap_or_default(),
         "container": container_name(executor.container),
         "directory": executor.directory.display().to_string(),
-        "resources": sums(&executor.allocated()),
+        "resources": totals_json(&executor.allocated()),
         "role": executor.role().unwrap_or("*"),
         "tasks": tasks(&executor.launched),
         "queued_tasks": tasks(&executor.queued),
@@ -186,7 +191,7 @@ fn task_json(task: &v1::Task) -> Json {
         "executor_id": executor.map_or("", |id| &id.value),
         "slave_id": task.agent_id.value,
         "state": task.state().as_str_name(),
-        "resources": sums(&model::sum(&task.resources)),
+        "resources": totals_json(&model::sum(&task.resources)),
         "role": role(&task.resources).unwrap_or("*"),
         "statuses": task.statuses.iter().map(status_json).collect::<Vec<_>>(),
     });

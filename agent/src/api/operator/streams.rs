@@ -26,7 +26,7 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::context::OperatorContext;
-use super::launch::{LaunchCall, launch, window};
+use super::launch::{LaunchCall, launch, parse_window_size};
 use super::lookup;
 use super::permission::{self, Operation};
 use crate::api::admission::guard::Client;
@@ -93,7 +93,7 @@ impl StreamFormat {
 }
 
 /// Launches a session: a container that ends with its command, or when the client disconnects.
-pub(super) async fn session(
+pub(super) async fn launch_session(
     operator: &Arc<OperatorContext>,
     client: &Client,
     call: Call,
@@ -111,8 +111,9 @@ pub(super) async fn session(
         "launch_nested_container_session.container_id",
         &session.container_id,
     )?;
-    let revocation = permission::withdrawn(operator, client, Operation::LaunchSession, name);
-    Ok(stream(output, format, attachment, revocation))
+    let revocation =
+        permission::wait_until_revoked(operator, client, Operation::LaunchSession, name);
+    Ok(output_response(output, format, attachment, revocation))
 }
 
 /// Streams a container's output from now on.
@@ -126,7 +127,7 @@ pub(super) async fn attach_output(
         .attach_container_output
         .unwrap_or_default()
         .container_id;
-    let name = attach_target(
+    let name = authorize_attach(
         operator,
         client,
         Operation::AttachOutput,
@@ -136,12 +137,13 @@ pub(super) async fn attach_output(
     .await?;
     let attachment = operator.containers.attachment()?;
     let output = operator.containers.attach_output(&name)?;
-    let revocation = permission::withdrawn(operator, client, Operation::AttachOutput, name);
-    Ok(stream(output, format, attachment, revocation))
+    let revocation =
+        permission::wait_until_revoked(operator, client, Operation::AttachOutput, name);
+    Ok(output_response(output, format, attachment, revocation))
 }
 
 /// Authorizes attaching to a container. Tasks and executors are refused, since their output goes to files.
-async fn attach_target(
+async fn authorize_attach(
     operator: &Arc<OperatorContext>,
     client: &Client,
     operation: Operation,
@@ -158,15 +160,14 @@ async fn attach_target(
         name: &name,
     };
     request.authorize()?;
-    // This finds only the containers of tasks and executors.
-    match lookup::find_running(&view, &name) {
+    match lookup::find_task_or_executor(&view, &name) {
         Some(_) => Err(ContainerError::NoStreams.into()),
         None => Ok(name),
     }
 }
 
 /// Streams the output as records, until either side ends or `revocation` completes.
-fn stream(
+fn output_response(
     mut output: Output,
     format: StreamFormat,
     attachment: Attachment,
@@ -234,7 +235,7 @@ pub(super) async fn attach_input(
     body: Body,
     stream: &InputStream,
 ) -> Result<Response<Body>, HttpError> {
-    let mut records = Records {
+    let mut records = InputRecords {
         body: body.into_data_stream(),
         decoder: Decoder::new(FIRST_RECORD_BYTES_MAX),
         content,
@@ -252,7 +253,7 @@ pub(super) async fn attach_input(
             return Err(HttpError::bad_request(message));
         }
     };
-    let name = attach_target(
+    let name = authorize_attach(
         operator,
         client,
         Operation::AttachInput,
@@ -267,13 +268,16 @@ pub(super) async fn attach_input(
     records.decoder.set_record_bytes_max(RECORD_BYTES_MAX);
     tokio::select! {
         result = copy_input(&mut records, &input) => result,
-        () = permission::withdrawn(operator, client, Operation::AttachInput, name) => {
+        () = permission::wait_until_revoked(operator, client, Operation::AttachInput, name) => {
             Err(HttpError::new(StatusCode::FORBIDDEN, "Not authorized: the credential or right was withdrawn"))
         }
     }
 }
 
-async fn copy_input(records: &mut Records, input: &Input) -> Result<Response<Body>, HttpError> {
+async fn copy_input(
+    records: &mut InputRecords,
+    input: &Input,
+) -> Result<Response<Body>, HttpError> {
     while let Some(record) = records.next().await? {
         let io = match (record.r#type(), record.process_io) {
             (attach_container_input::Type::ProcessIo, Some(io)) => io,
@@ -283,15 +287,15 @@ async fn copy_input(records: &mut Records, input: &Input) -> Result<Response<Bod
                 return Err(HttpError::bad_request(message));
             }
         };
-        if !forward_input(input, io).await? {
-            // The rest of the input has no reader.
+        let is_container_running = forward_input(input, io).await?;
+        if !is_container_running {
             break;
         }
     }
     Ok(StatusCode::OK.into_response())
 }
 
-/// `false` when the container has ended.
+/// Passes one record to the container. Returns whether the container still runs.
 async fn forward_input(input: &Input, io: ProcessIo) -> Result<bool, HttpError> {
     let result = match (io.r#type(), io.data, io.control) {
         (process_io::Type::Data, Some(data), _) => {
@@ -308,7 +312,7 @@ async fn forward_input(input: &Input, io: ProcessIo) -> Result<bool, HttpError> 
                 let size = size.ok_or_else(|| {
                     HttpError::bad_request("'process_io.control.tty_info.window_size' is missing")
                 })?;
-                let (rows, columns) = window("process_io.control.tty_info", &size)?;
+                let (rows, columns) = parse_window_size("process_io.control.tty_info", &size)?;
                 input.resize(rows, columns).await
             }
             process_io::control::Type::Unknown => {
@@ -326,13 +330,13 @@ async fn forward_input(input: &Input, io: ProcessIo) -> Result<bool, HttpError> 
 }
 
 /// The records of a request.
-struct Records {
+struct InputRecords {
     body: axum::body::BodyDataStream,
     decoder: Decoder,
     content: ContentType,
 }
 
-impl Records {
+impl InputRecords {
     async fn next(&mut self) -> Result<Option<AttachContainerInput>, HttpError> {
         loop {
             if let Some(record) = self.decoder.next_record().map_err(HttpError::bad_request)? {

@@ -34,9 +34,10 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Watches are opened this many times more slowly than agents attach again.
 const SPREAD_FACTOR: u32 = 4;
-/// Open watches in a small cluster: all followers of seven masters. In a large one there is one.
+/// The limit of open watches in a small cluster: all followers of seven masters. In a large cluster the limit is 1.
 const WATCHES_MAX: usize = 6;
-/// An address at which the leader itself answers this often is another name for it, and no load balancer.
+/// After the leader itself has answered this often at an address, the address is no longer watched: it is an alias of
+/// the leader, and not a load balancer that may also reach followers.
 const LEADER_ANSWERS_MAX: u32 = 4;
 
 /// The masters to watch, and the hints that count.
@@ -64,7 +65,7 @@ impl WatchScope {
     fn accepts(&self, hint: &LeaderHint, last_hint: Option<&LeaderHint>) -> bool {
         let address = &hint.target.address;
         let is_repeated =
-            last_hint.is_some_and(|it| it.cluster == hint.cluster && it.term >= hint.term);
+            last_hint.is_some_and(|last| last.cluster == hint.cluster && last.term >= hint.term);
         let is_pending = self
             .pending_master
             .as_ref()
@@ -123,12 +124,12 @@ async fn watch_all(
     for target in &scope.targets {
         watches.push(watch_master(dial, target, &slots, scope, last_hint));
     }
-    loop {
-        // `?` returns when all watches have ended without a hint.
-        if let Some(hint) = watches.next().await? {
-            return Some(hint);
+    while let Some(hint) = watches.next().await {
+        if hint.is_some() {
+            return hint;
         }
     }
+    None
 }
 
 /// Watches one master whenever a slot is free. The random start spreads the agents over the masters.
@@ -189,12 +190,10 @@ async fn read_hints(
         if message.cluster_id != scope.cluster {
             return Ok(WatchEnd::Refused);
         }
-        // The address comes from a master, not from `--master`.
-        let is_learnt = true;
         let hint = LeaderHint {
             cluster: Bytes::copy_from_slice(&message.cluster_id),
             term: wire_hint.term,
-            target: Target::new(&wire_hint.leader_address, is_learnt),
+            target: Target::learnt(&wire_hint.leader_address),
         };
         if scope.accepts(&hint, last_hint) {
             return Ok(WatchEnd::Hint(hint));
@@ -213,7 +212,7 @@ async fn with_timeout<T>(
     step: impl Future<Output = Result<T, tonic::Status>>,
 ) -> anyhow::Result<T> {
     match timeout(limit, step).await {
-        Ok(result) => result.map_err(|status| anyhow!(search::explain(&status))),
+        Ok(result) => result.map_err(|status| anyhow!(search::describe_error(&status))),
         Err(_) => bail!("no answer within {limit:?}"),
     }
 }

@@ -39,7 +39,15 @@ impl Target {
         }
     }
 
-    /// Whether it is a name that may stand for several masters.
+    fn configured(address: &str) -> Self {
+        Self::new(address, false)
+    }
+
+    pub(super) fn learnt(address: &str) -> Self {
+        Self::new(address, true)
+    }
+
+    /// Whether the address is a host name that may stand for several masters.
     pub(super) fn needs_lookup(&self) -> bool {
         let is_name = self.socket.is_none() && self.address.parse::<SocketAddr>().is_err();
         is_name && !self.is_learnt && !regency_runtime::simulated()
@@ -119,17 +127,17 @@ impl MasterList {
     /// The targets of one round: the configured addresses, then the learnt ones. A lost leader is last, since it is
     /// most likely down. The others keep their order: masters are usually listed by id, and the survivor with the
     /// lowest id campaigns first.
-    pub(super) fn round(&self) -> VecDeque<Target> {
+    pub(super) fn targets_for_round(&self) -> VecDeque<Target> {
         let configured = self
             .configured
             .iter()
-            .map(|address| Target::new(address, false));
+            .map(|address| Target::configured(address));
         let learnt = self
             .members
             .iter()
             .filter(|address| !self.configured.contains(address));
         let mut round: Vec<_> = configured
-            .chain(learnt.map(|address| Target::new(address, true)))
+            .chain(learnt.map(|address| Target::learnt(address)))
             .collect();
         round.sort_by_key(|target| {
             self.lost_leader
@@ -140,7 +148,7 @@ impl MasterList {
     }
 
     /// Puts the addresses of a configured name at the front of `round`.
-    pub(super) fn expand(
+    pub(super) fn expand_host_name(
         &mut self,
         name: &Target,
         sockets: &[SocketAddr],
@@ -166,10 +174,16 @@ impl MasterList {
 
     /// The addresses at which masters other than `current` may answer. If the only address is a proxy, it is returned
     /// even if it is `current`, since it may lead to another master.
-    pub(super) fn others(&self, current: &Target) -> Vec<Target> {
-        let is_resolved =
-            |target: &Target| self.resolved.iter().any(|it| it.is_at(&target.address));
-        let unresolved = self.round().into_iter().filter(|it| !is_resolved(it));
+    pub(super) fn other_masters(&self, current: &Target) -> Vec<Target> {
+        let is_resolved = |target: &Target| {
+            self.resolved
+                .iter()
+                .any(|resolved| resolved.is_at(&target.address))
+        };
+        let unresolved = self
+            .targets_for_round()
+            .into_iter()
+            .filter(|target| !is_resolved(target));
         let mut targets: Vec<Target> = unresolved.chain(self.resolved.iter().cloned()).collect();
         let has_only_proxy = self.is_behind_proxy && targets.len() <= 1;
         if !has_only_proxy {
@@ -181,12 +195,12 @@ impl MasterList {
         targets
     }
 
-    pub(super) fn note_lost(&mut self, leader: Target) {
+    pub(super) fn note_lost_leader(&mut self, leader: Target) {
         self.lost_leader = Some(leader);
     }
 
     /// Adopts the members of a ping. An empty list means no change.
-    pub(super) fn learn(&mut self, members: &[String]) {
+    pub(super) fn learn_members(&mut self, members: &[String]) {
         let members = &members[..members.len().min(ADDRESSES_MAX)];
         let is_configured = |member: &String| {
             self.configured.contains(member)
@@ -246,20 +260,20 @@ mod tests {
     #[test]
     fn a_lost_leader_is_tried_last() {
         let mut list = MasterList::new(addresses("a b c"));
-        list.note_lost(Target::new("b", true));
-        assert_eq!(text(&list.round()), "a c b");
-        list.note_lost(Target::new("by another name", true));
-        assert_eq!(text(&list.round()), "a b c");
+        list.note_lost_leader(Target::new("b", true));
+        assert_eq!(text(&list.targets_for_round()), "a c b");
+        list.note_lost_leader(Target::new("by another name", true));
+        assert_eq!(text(&list.targets_for_round()), "a b c");
     }
 
     #[test]
     fn members_are_tried_besides_the_flag_unless_it_names_a_proxy() {
         for (flag, round) in [("a", "a c? d?"), ("proxy", "proxy")] {
             let mut list = MasterList::new(addresses(flag));
-            list.learn(&addresses("a b"));
-            list.learn(&addresses("c d"));
-            list.learn(&[]);
-            assert_eq!(text(&list.round()), round);
+            list.learn_members(&addresses("a b"));
+            list.learn_members(&addresses("c d"));
+            list.learn_members(&[]);
+            assert_eq!(text(&list.targets_for_round()), round);
         }
     }
 
@@ -273,8 +287,11 @@ mod tests {
             ("a b", "x y z", "b"),
         ] {
             let mut list = MasterList::new(addresses(flag));
-            list.learn(&addresses(members));
-            assert_eq!(text(&list.others(&Target::new("a", true)).into()), others);
+            list.learn_members(&addresses(members));
+            assert_eq!(
+                text(&list.other_masters(&Target::new("a", true)).into()),
+                others
+            );
         }
     }
 
@@ -286,13 +303,13 @@ mod tests {
             "all:1 (127.0.0.1:1) all:1 (127.0.0.2:1)",
             "all:1 (127.0.0.2:1) 127.0.0.3:1? all:1 (127.0.0.1:1)",
         ] {
-            let mut round = list.round();
+            let mut round = list.targets_for_round();
             let name = round.pop_front().expect("the name");
             assert!(name.needs_lookup());
-            list.expand(&name, &sockets, &mut round);
+            list.expand_host_name(&name, &sockets, &mut round);
             assert_eq!(text(&round), expected);
-            list.learn(&addresses("127.0.0.1:1 127.0.0.2:1 127.0.0.3:1"));
-            list.note_lost(Target::new("127.0.0.1:1", true));
+            list.learn_members(&addresses("127.0.0.1:1 127.0.0.2:1 127.0.0.3:1"));
+            list.note_lost_leader(Target::new("127.0.0.1:1", true));
         }
     }
 
@@ -304,11 +321,11 @@ mod tests {
         let open =
             |flag, is_new_agent| MasterList::stored(addresses(flag), file.clone(), is_new_agent);
         let mut list = open("a", false);
-        list.learn(&addresses("a b"));
-        list.learn(&addresses("a c"));
+        list.learn_members(&addresses("a b"));
+        list.learn_members(&addresses("a c"));
         list.save_task.expect("a write").await.expect("no panic");
-        assert_eq!(text(&open("a", false).round()), "a c?");
-        assert_eq!(text(&open("a", true).round()), "a");
-        assert_eq!(text(&open("other", false).round()), "other");
+        assert_eq!(text(&open("a", false).targets_for_round()), "a c?");
+        assert_eq!(text(&open("a", true).targets_for_round()), "a");
+        assert_eq!(text(&open("other", false).targets_for_round()), "other");
     }
 }

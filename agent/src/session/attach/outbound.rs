@@ -11,7 +11,10 @@ pub(super) const OUTBOUND_MAX: usize = 256 + RESERVED;
 
 /// Whether to drop `message`. Pongs and messages of executors pile up behind a long transfer, which a full queue would
 /// abort. Both can be lost: pongs are repeated, and messages of executors are best effort.
-pub(crate) fn must_shed(message: &AgentMessage, queue: &mpsc::Sender<AgentMessage>) -> bool {
+pub(crate) fn must_drop_to_keep_reserve(
+    message: &AgentMessage,
+    queue: &mpsc::Sender<AgentMessage>,
+) -> bool {
     let is_droppable = matches!(
         message.message,
         Some(Message::Pong(_) | Message::ExecutorMessage(_))
@@ -29,13 +32,13 @@ mod tests {
         let pong = AgentMessage {
             message: Some(Message::Pong(Default::default())),
         };
-        while !must_shed(&pong, &queue) {
+        while !must_drop_to_keep_reserve(&pong, &queue) {
             queue.try_send(pong.clone()).expect("room");
         }
         let reports = AgentMessage {
             message: Some(Message::Reports(Default::default())),
         };
-        assert!(!must_shed(&reports, &queue));
+        assert!(!must_drop_to_keep_reserve(&reports, &queue));
         assert_eq!(queue.capacity(), RESERVED);
     }
 }

@@ -21,7 +21,7 @@ const AGENT_PORT: &str = "agents attach at 5061, or what --agent-port of the mas
 
 /// The reason that a master did not accept the agent.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Failure {
+pub(super) struct AttachFailure {
     pub(super) reason: String,
     /// Whether the master answered that it is not the leader.
     pub(super) is_follower: bool,
@@ -32,9 +32,9 @@ pub(super) struct Failure {
 pub(super) struct LeaderSearch {
     since: Instant,
     /// The failures of this round, with the masters' addresses.
-    failures: Vec<(String, Failure)>,
+    failures: Vec<(String, AttachFailure)>,
     /// The last time that each failure was logged as a warning.
-    last_warnings: BTreeMap<(String, Failure), Instant>,
+    last_warnings: BTreeMap<(String, AttachFailure), Instant>,
 }
 
 impl LeaderSearch {
@@ -55,11 +55,11 @@ impl LeaderSearch {
         }
     }
 
-    pub(super) fn failed(&mut self, address: &str, failure: Failure) {
+    pub(super) fn record_failure(&mut self, address: &str, failure: AttachFailure) {
         self.failures.push((address.to_owned(), failure));
     }
 
-    pub(super) fn attached(&mut self, address: &str) {
+    pub(super) fn log_attached(&mut self, address: &str) {
         tracing::info!(master = address, "attached");
         for (master, failure) in std::mem::take(&mut self.failures) {
             if !failure.is_follower {
@@ -75,7 +75,7 @@ impl LeaderSearch {
     /// Logs the failures of a round over all masters.
     pub(super) fn end_round(&mut self, now: Instant) {
         let elapsed = now.duration_since(self.since);
-        for (master, failure) in self.warnings(now) {
+        for (master, failure) in self.take_due_warnings(now) {
             let reason = failure.reason;
             let elapsed = format!("{elapsed:.1?}");
             tracing::warn!(
@@ -88,14 +88,14 @@ impl LeaderSearch {
     }
 
     /// Takes the failures of this round, and returns those that are due for a warning.
-    fn warnings(&mut self, now: Instant) -> Vec<(String, Failure)> {
+    fn take_due_warnings(&mut self, now: Instant) -> Vec<(String, AttachFailure)> {
         let is_recent = |at: &Instant| now.duration_since(*at) < REPEAT_INTERVAL;
         self.last_warnings.retain(|_, at| is_recent(at));
-        let is_long = now.duration_since(self.since) >= ELECTION_MAX;
+        let is_election_overdue = now.duration_since(self.since) >= ELECTION_MAX;
         let mut failures = std::mem::take(&mut self.failures);
         failures.retain(|key| {
             let (_, failure) = key;
-            let is_abnormal = is_long || !failure.is_follower;
+            let is_abnormal = is_election_overdue || !failure.is_follower;
             let must_warn = is_abnormal && !self.last_warnings.contains_key(key);
             if must_warn {
                 self.last_warnings.insert(key.clone(), now);
@@ -137,7 +137,7 @@ pub(super) fn check_grpc<T>(response: &Response<T>) -> anyhow::Result<()> {
 }
 
 /// Describes why a call failed.
-pub(super) fn explain(status: &Status) -> String {
+pub(super) fn describe_error(status: &Status) -> String {
     if status.code() == Code::Unimplemented {
         return format!(
             "this is the port between masters, or a proxy without a route to them; {AGENT_PORT}"
@@ -159,20 +159,24 @@ pub(super) fn explain(status: &Status) -> String {
 mod tests {
     use super::*;
 
-    fn failure(reason: &str, is_follower: bool) -> Failure {
+    fn failure(reason: &str, is_follower: bool) -> AttachFailure {
         let reason = reason.to_owned();
-        Failure {
+        AttachFailure {
             reason,
             is_follower,
         }
     }
 
     /// The masters that there are warnings of, after a round that ends so many seconds after the begin.
-    fn round(search: &mut LeaderSearch, secs: u64, failures: &[(&str, Failure)]) -> Vec<String> {
+    fn round(
+        search: &mut LeaderSearch,
+        secs: u64,
+        failures: &[(&str, AttachFailure)],
+    ) -> Vec<String> {
         for (master, failure) in failures {
-            search.failed(master, failure.clone());
+            search.record_failure(master, failure.clone());
         }
-        let warnings = search.warnings(search.since + Duration::from_secs(secs));
+        let warnings = search.take_due_warnings(search.since + Duration::from_secs(secs));
         warnings.into_iter().map(|(master, _)| master).collect()
     }
 

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The first timeout of a known agent. A leader answers it immediately, unlike a new one, which needs a commit. Any
-/// other master always answers immediately.
+/// The first timeout of a known agent. Masters answer a known agent immediately; only the registration of a new
+/// agent waits for a commit.
 const TIMEOUT_FIRST: Duration = Duration::from_secs(2);
 /// The timeout is doubled up to this for a master that did not answer. A new agent begins with it.
 const TIMEOUT_MAX: Duration = Duration::from_secs(8);
@@ -24,55 +24,55 @@ pub(super) const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct AnswerTimeouts {
     is_new_agent: bool,
     /// The timeout that every master gets at least.
-    first: Duration,
+    timeout_min: Duration,
     /// The next timeout, by address, of the masters that did not answer the last attempt, or deferred it.
-    slow: BTreeMap<String, Duration>,
+    slow_masters: BTreeMap<String, Duration>,
 }
 
 impl AnswerTimeouts {
     pub(super) fn at_start(is_new_agent: bool) -> Self {
         Self {
             is_new_agent,
-            first: if is_new_agent {
+            timeout_min: if is_new_agent {
                 TIMEOUT_MAX
             } else {
                 TIMEOUT_FIRST
             },
-            slow: BTreeMap::new(),
+            slow_masters: BTreeMap::new(),
         }
     }
 
     pub(super) fn after_attachment(reattach_spread: Duration) -> Self {
         Self {
-            first: (TIMEOUT_FIRST + reattach_spread * REATTACH_SPREADS).min(TIMEOUT_MAX),
+            timeout_min: (TIMEOUT_FIRST + reattach_spread * REATTACH_SPREADS).min(TIMEOUT_MAX),
             ..Self::at_start(false)
         }
     }
 
     /// Returns the timeout of the next attempt at `address`, and forgets that this master was slow.
-    pub(super) fn take(&mut self, address: &str) -> Duration {
-        self.slow
+    pub(super) fn take_for_attempt(&mut self, address: &str) -> Duration {
+        self.slow_masters
             .remove(address)
             .unwrap_or_default()
-            .max(self.first)
+            .max(self.timeout_min)
     }
 
     /// Keeps the timeout of a deferred attempt, since the leader will be as slow at the next one.
     pub(super) fn note_deferred(&mut self, address: &str, timeout: Duration) {
-        self.slow.insert(address.to_owned(), timeout);
-        self.note_busy();
+        self.slow_masters.insert(address.to_owned(), timeout);
+        self.extend_for_new_agent();
     }
 
     pub(super) fn note_unanswered(&mut self, address: &str, timeout: Duration) {
-        self.slow
+        self.slow_masters
             .insert(address.to_owned(), (timeout * 2).min(TIMEOUT_MAX));
-        self.note_busy();
+        self.extend_for_new_agent();
     }
 
     /// Makes a new agent wait longer: new agents that all move on would overwhelm the next master too.
-    fn note_busy(&mut self) {
+    fn extend_for_new_agent(&mut self) {
         if self.is_new_agent {
-            self.first = REGISTRATION_TIMEOUT;
+            self.timeout_min = REGISTRATION_TIMEOUT;
         }
     }
 }
@@ -85,7 +85,7 @@ mod tests {
     fn masters_of_a_large_cluster_get_longer_to_answer() {
         let timeout_ms = |ms| {
             AnswerTimeouts::after_attachment(Duration::from_millis(ms))
-                .take("a")
+                .take_for_attempt("a")
                 .as_millis()
         };
         assert_eq!(
@@ -98,7 +98,7 @@ mod tests {
     fn only_a_new_agent_waits_long_and_only_after_a_master_was_slow() {
         let unanswered_s = |mut timeouts: AnswerTimeouts| {
             ["a", "a", "a", "a", "b"].map(|address| {
-                let timeout = timeouts.take(address);
+                let timeout = timeouts.take_for_attempt(address);
                 timeouts.note_unanswered(address, timeout);
                 timeout.as_secs()
             })

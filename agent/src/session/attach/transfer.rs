@@ -21,7 +21,7 @@ pub(super) struct TransferMonitor {
 
 impl TransferMonitor {
     /// Restarts the wait for the next ping, if `message` is a ping or sets the interval of pings.
-    pub(super) fn note(&mut self, message: &Message, now: Instant) {
+    pub(super) fn note_message(&mut self, message: &Message, now: Instant) {
         self.ping_interval = match message {
             Message::Attached(attached) => Duration::from_millis(attached.ping_interval_ms),
             Message::PingSchedule(schedule) => Duration::from_millis(schedule.interval_ms),
@@ -32,7 +32,7 @@ impl TransferMonitor {
     }
 
     /// Whether bytes that arrive `now` are to be reported in place of a ping.
-    pub(super) fn take_report(&mut self, now: Instant) -> bool {
+    pub(super) fn take_due_report(&mut self, now: Instant) -> bool {
         let is_due = self.report_at.is_some_and(|at| at <= now);
         if is_due {
             self.report_at = Some(now + REPORT_INTERVAL);
@@ -52,16 +52,16 @@ mod tests {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut monitor = TransferMonitor::default();
-        assert!(!monitor.take_report(start));
+        assert!(!monitor.take_due_report(start));
         let attached = rpc::Attached {
             ping_interval_ms: 2_000,
             ..rpc::Attached::default()
         };
-        monitor.note(&Message::Attached(attached), start);
-        monitor.note(&Message::Commands(rpc::Commands::default()), at(2_000));
-        let reported = [2_499, 2_500, 2_999, 3_000].map(|ms| monitor.take_report(at(ms)));
+        monitor.note_message(&Message::Attached(attached), start);
+        monitor.note_message(&Message::Commands(rpc::Commands::default()), at(2_000));
+        let reported = [2_499, 2_500, 2_999, 3_000].map(|ms| monitor.take_due_report(at(ms)));
         assert_eq!(reported, [false, true, false, true]);
-        monitor.note(&Message::Ping(rpc::Ping::default()), at(4_000));
-        assert!(!monitor.take_report(at(6_000)));
+        monitor.note_message(&Message::Ping(rpc::Ping::default()), at(4_000));
+        assert!(!monitor.take_due_report(at(6_000)));
     }
 }

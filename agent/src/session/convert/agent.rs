@@ -39,17 +39,17 @@ pub(crate) fn to_master(
             command_seq,
             digest,
         } => Wire::Attach(rpc::Attach {
-            cluster_id: cluster.map_or_else(Bytes::new, |id| bytes_of(id.to_bytes())),
+            cluster_id: cluster.map_or_else(Bytes::new, |id| copy_to_bytes(id.to_bytes())),
             agent_id: agent_id.map_or_else(String::new, |id| id.to_string()),
-            epoch: bytes_of(constants.epoch.to_bytes()),
-            boot_id: bytes_of(constants.boot.to_bytes()),
+            epoch: copy_to_bytes(constants.epoch.to_bytes()),
+            boot_id: copy_to_bytes(constants.boot.to_bytes()),
             highest_term: highest_term.0,
             agent_info: constants.info.encode_to_vec().into(),
             address: constants.address.to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             report_seq,
             command_seq,
-            digest: bytes_of(digest.0.to_be_bytes()),
+            digest: copy_to_bytes(digest.0.to_be_bytes()),
             abilities: abilities::to_names(&constants.support.abilities),
             follows_ping_schedule: true,
             stores_reservations: true,
@@ -62,7 +62,7 @@ pub(crate) fn to_master(
             reports,
             command_seq,
         } => Wire::Reports(rpc::Reports {
-            reports: reports_of(reports, constants, agent_id),
+            reports: encode_reports(reports, constants, agent_id),
             command_seq,
         }),
         AgentMessage::ExecutorExit {
@@ -73,7 +73,7 @@ pub(crate) fn to_master(
         } => Wire::ExecutorExits(rpc::ExecutorExits {
             exits: vec![rpc::executor_exits::Exit {
                 report_seq,
-                executor: Some(instance_of(&executor)),
+                executor: Some(encode_instance(&executor)),
                 status: wait_status(exit),
             }],
             command_seq,
@@ -104,7 +104,7 @@ pub(crate) fn to_master(
         } => Wire::Resync(rpc::Resync {
             report_seq,
             command_seq,
-            tasks: reports_of(tasks, constants, agent_id),
+            tasks: encode_reports(tasks, constants, agent_id),
             inventory,
             more: false,
             frameworks: Vec::new(),
@@ -112,7 +112,7 @@ pub(crate) fn to_master(
             executors: executors
                 .into_iter()
                 .map(|(id, executor_info)| rpc::ReportedExecutor {
-                    executor: Some(instance_of(&id)),
+                    executor: Some(encode_instance(&id)),
                     executor_info,
                 })
                 .collect(),
@@ -150,7 +150,7 @@ pub(crate) fn complete_inventory(
 }
 
 /// Encodes the id of one run of an executor. It has the type of a task's launch id, with the executor id in `key.task`.
-fn instance_of(id: &InstanceId) -> rpc::ExecutorInstance {
+fn encode_instance(id: &InstanceId) -> rpc::ExecutorInstance {
     rpc::ExecutorInstance {
         framework_id: id.key.framework.to_string(),
         executor_id: id.key.task.to_string(),
@@ -158,28 +158,29 @@ fn instance_of(id: &InstanceId) -> rpc::ExecutorInstance {
     }
 }
 
-fn bytes_of(bytes: [u8; 16]) -> Bytes {
+fn copy_to_bytes(bytes: [u8; 16]) -> Bytes {
     Bytes::copy_from_slice(&bytes)
 }
 
-fn reports_of(
+fn encode_reports(
     reports: Vec<Report>,
     constants: &AgentConstants,
     agent_id: Option<&AgentId>,
 ) -> Vec<rpc::Report> {
     let reports = reports.into_iter();
     reports
-        .map(|report| report_of(report, constants, agent_id))
+        .map(|report| encode_report(report, constants, agent_id))
         .collect()
 }
 
-fn report_of(
+fn encode_report(
     report: Report,
     constants: &AgentConstants,
     agent_id: Option<&AgentId>,
 ) -> rpc::Report {
     let head = report.head.as_ref();
-    let status = head.map(|head| task_status::encoded(head, &report, constants, agent_id));
+    let status =
+        head.map(|head| task_status::encode_for_master(head, &report, constants, agent_id));
     rpc::Report {
         report_seq: report.report_seq,
         // Updates are numbered from 1, so 0 means that there is no head.

@@ -7,23 +7,23 @@ use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_types::{DurationMs, FrameworkId, UpdateUuid};
 use regency_wire::v1;
 
-use super::ids::{MessageError, id, instance, launch_id};
-use super::launch::{launch, launch_group};
+use super::ids::{MessageError, decode_instance, launch_id, with_field_name};
+use super::launch::{decode_launch, decode_launch_group};
 use crate::state::constants::ContainerSupport;
 
 /// Reads one command for an agent with these features.
 ///
 /// # Errors
 /// When it is invalid.
-pub(super) fn command(
+pub(super) fn decode_command(
     command: rpc::Command,
     support: &ContainerSupport,
 ) -> Result<NumberedCommand, MessageError> {
     use rpc::command::Command as Wire;
     let seq = command.command_seq;
     let command = match command.command.ok_or(MessageError::Missing("command"))? {
-        Wire::Launch(launch) => self::launch(launch, support)?,
-        Wire::LaunchGroup(group) => launch_group(group, support)?,
+        Wire::Launch(launch) => decode_launch(launch, support)?,
+        Wire::LaunchGroup(group) => decode_launch_group(group, support)?,
         Wire::Kill(kill) => Command::Kill {
             id: launch_id(&kill.framework_id, &kill.task_id, kill.generation)?,
             grace: kill.grace_ms.map(DurationMs),
@@ -43,31 +43,33 @@ pub(super) fn command(
         },
         Wire::ShutdownFramework(shutdown) => {
             let framework = FrameworkId::new(&shutdown.framework_id);
-            Command::ShutdownFramework(id("framework_id", framework)?)
+            Command::ShutdownFramework(with_field_name("framework_id", framework)?)
         }
         Wire::DestroyVolume(destroy) => Command::DestroyVolume(destroy.volume),
-        Wire::DropLaunch(drop) => Command::DropLaunch(dropped(&drop)?),
+        Wire::DropLaunch(drop) => Command::DropLaunch(dropped_launch_id(&drop)?),
         Wire::DropGroup(group) => {
-            let tasks = group.tasks.iter().map(dropped);
+            let tasks = group.tasks.iter().map(dropped_launch_id);
             Command::DropGroup(tasks.collect::<Result<_, _>>()?)
         }
         Wire::LaunchExecutor(launch) => Command::LaunchExecutor {
-            id: instance(launch.executor)?,
+            id: decode_instance(launch.executor)?,
             built_in: is_built_in(&launch.executor_info),
             shutdown_grace: shutdown_grace(&launch.executor_info),
             framework_info: launch.framework_info,
             executor_info: launch.executor_info,
         },
-        Wire::ShutdownExecutor(shutdown) => Command::ShutdownExecutor(instance(shutdown.executor)?),
+        Wire::ShutdownExecutor(shutdown) => {
+            Command::ShutdownExecutor(decode_instance(shutdown.executor)?)
+        }
     };
     Ok(NumberedCommand { seq, command })
 }
 
-fn dropped(drop: &rpc::DropLaunch) -> Result<LaunchId, MessageError> {
+fn dropped_launch_id(drop: &rpc::DropLaunch) -> Result<LaunchId, MessageError> {
     launch_id(&drop.framework_id, &drop.task_id, drop.generation)
 }
 
-/// Whether the agent itself plays an executor.
+/// Whether this is Mesos' default executor, whose work the agent does itself.
 fn is_built_in(info: &Bytes) -> bool {
     let info = v1::ExecutorInfo::decode(info.clone()).unwrap_or_default();
     info.r#type() == v1::executor_info::Type::Default

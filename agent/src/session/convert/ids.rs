@@ -24,7 +24,10 @@ pub(crate) enum MessageError {
 }
 
 /// Adds the field's name to the error of an invalid id.
-pub(super) fn id<T>(field: &'static str, result: Result<T, IdError>) -> Result<T, MessageError> {
+pub(super) fn with_field_name<T>(
+    field: &'static str,
+    result: Result<T, IdError>,
+) -> Result<T, MessageError> {
     result.map_err(|source| MessageError::Id { field, source })
 }
 
@@ -35,14 +38,14 @@ pub(super) fn launch_id(
 ) -> Result<LaunchId, MessageError> {
     Ok(LaunchId {
         key: TaskKey {
-            framework: id("framework_id", FrameworkId::new(framework))?,
-            task: id("task_id", TaskId::new(task))?,
+            framework: with_field_name("framework_id", FrameworkId::new(framework))?,
+            task: with_field_name("task_id", TaskId::new(task))?,
         },
         generation: Generation(generation),
     })
 }
 
-pub(super) fn instance(
+pub(super) fn decode_instance(
     executor: Option<rpc::ExecutorInstance>,
 ) -> Result<InstanceId, MessageError> {
     let executor = executor.ok_or(MessageError::Missing("executor"))?;

@@ -14,91 +14,99 @@ use regency_wire::v1::framework_info::capability::Type as Capability;
 use regency_wire::validate::extension::extension;
 use regency_wire::validate::task as validate;
 
-use super::ids::{MessageError, instance, launch_id};
+use super::ids::{MessageError, decode_instance, launch_id};
 use crate::containerizer::checks::CheckPlans;
 use crate::containerizer::docker::arguments::{self, is_docker};
 use crate::containerizer::volumes::{self, VolumeConsumer};
 use crate::state::constants::ContainerSupport;
 
-pub(super) fn launch(
+pub(super) fn decode_launch(
     launch: rpc::Launch,
     support: &ContainerSupport,
 ) -> Result<Command, MessageError> {
-    let (killing_state, framework_defect) = decode_framework(&launch.framework_info);
-    let (member, task) = member(
+    let framework = decode_framework(&launch.framework_info);
+    let (decoded, task) = decode_task(
         &launch.framework_id,
         launch.generation,
         launch.task_info,
         |task| defect(task, support),
     )?;
-    // These are the task's init steps and sidecars, whereas `member` above is the task itself.
-    let members = task.members().iter().map(|it| MemberSpec {
+    let init_steps_and_sidecars = task.members().iter().map(|it| MemberSpec {
         name: it.name.clone(),
         is_sidecar: it.sidecar(),
     });
     Ok(Command::Launch {
-        members: members.collect(),
-        id: member.id,
-        kill_grace: member.kill_grace,
+        members: init_steps_and_sidecars.collect(),
+        id: decoded.id,
+        kill_grace: decoded.kill_grace,
         framework_info: launch.framework_info,
-        task_info: member.task_info,
-        killing_state,
-        health: member.health,
-        check: member.check,
-        max_completion: member.max_completion,
+        task_info: decoded.task_info,
+        killing_state: framework.accepts_task_killing,
+        health: decoded.health,
+        check: decoded.check,
+        max_completion: decoded.max_completion,
         executor: launch
             .executor
-            .map(|executor| instance(Some(executor)))
+            .map(|executor| decode_instance(Some(executor)))
             .transpose()?,
-        defect: framework_defect.or(member.defect),
+        defect: framework.defect.or(decoded.defect),
     })
 }
 
-pub(super) fn launch_group(
+pub(super) fn decode_launch_group(
     group: rpc::LaunchGroup,
     support: &ContainerSupport,
 ) -> Result<Command, MessageError> {
-    let (killing_state, framework_defect) = decode_framework(&group.framework_info);
+    let framework = decode_framework(&group.framework_info);
     let members = group.tasks.into_iter().map(|task| {
-        let (member, _) = member(
+        let (decoded, _) = decode_task(
             &group.framework_id,
             task.generation,
             task.task_info,
             |task| defect_in_group(task, support),
         )?;
         Ok(GroupMember {
-            defect: framework_defect.clone().or(member.defect),
-            ..member
+            defect: framework.defect.clone().or(decoded.defect),
+            ..decoded
         })
     });
     Ok(Command::LaunchGroup {
         members: members.collect::<Result<_, MessageError>>()?,
-        executor: instance(group.executor)?,
+        executor: decode_instance(group.executor)?,
         framework_info: group.framework_info,
-        killing_state,
+        killing_state: framework.accepts_task_killing,
     })
 }
 
-/// Returns whether a framework accepts TASK_KILLING, and the reason, if any, why none of its tasks can run.
-fn decode_framework(info: &Bytes) -> (bool, Option<String>) {
+struct DecodedFramework {
+    accepts_task_killing: bool,
+    /// The reason, if any, why none of the framework's tasks can run.
+    defect: Option<String>,
+}
+
+fn decode_framework(info: &Bytes) -> DecodedFramework {
     match v1::FrameworkInfo::decode(info.clone()) {
         Ok(framework) => {
             let mut capabilities = framework.capabilities.iter();
             let killing_state = Some(Capability::TaskKillingState as i32);
-            (
-                capabilities.any(|capability| capability.r#type == killing_state),
-                None,
-            )
+            DecodedFramework {
+                accepts_task_killing: capabilities
+                    .any(|capability| capability.r#type == killing_state),
+                defect: None,
+            }
         }
         Err(error) => {
             let text = format!("The framework's description cannot be read: {error}");
-            (false, Some(text))
+            DecodedFramework {
+                accepts_task_killing: false,
+                defect: Some(text),
+            }
         }
     }
 }
 
 /// Decodes a task to launch; `defect` returns why this agent cannot run it.
-fn member(
+fn decode_task(
     framework: &str,
     generation: u64,
     task_info: Bytes,
@@ -110,7 +118,7 @@ fn member(
     let plans = CheckPlans::for_task(&task);
     let defect = defect(&task).or_else(|| plans.as_ref().err().map(ToString::to_string));
     let plans = plans.unwrap_or_default();
-    let member = GroupMember {
+    let decoded = GroupMember {
         id: launch_id(framework, &task.task_id.value, generation)?,
         kill_grace: kill_grace(&task),
         task_info,
@@ -124,7 +132,7 @@ fn member(
         ),
         defect,
     };
-    Ok((member, task))
+    Ok((decoded, task))
 }
 
 fn kill_grace(task: &v1::TaskInfo) -> Option<DurationMs> {
@@ -185,31 +193,26 @@ fn command_defect(
     let Some(command) = &task.command else {
         return Some("Task has no command".to_owned());
     };
-    let validation = validate::command_in(command, task.container.as_ref());
-    let ability_defect =
-        || abilities::missing(&abilities::needed_by_task(task), &support.abilities);
     let container = task.container.as_ref();
-    let volume_defect = || {
-        volumes::parse_volumes(container?, consumer)
-            .err()
-            .map(|error| error.to_string())
-    };
-    let docker_defect = || {
-        arguments::defect(
-            task,
-            consumer == VolumeConsumer::DockerInGroup,
-            support.assigns_gpus,
-        )
-        .filter(|_| consumer.is_docker())
-    };
-    let group_defect = (consumer == VolumeConsumer::DockerInGroup && is_docker(container))
-        .then(|| "Tasks of a group cannot run in Docker containers".to_owned());
-    let defect = validation
-        .err()
-        .map(|error| error.to_string())
-        .or(group_defect)
-        .or_else(ability_defect);
-    defect.or_else(volume_defect).or_else(docker_defect)
+    if let Err(error) = validate::command_in(command, container) {
+        return Some(error.to_string());
+    }
+    let is_docker_in_group = consumer == VolumeConsumer::DockerInGroup;
+    if is_docker_in_group && is_docker(container) {
+        return Some("Tasks of a group cannot run in Docker containers".to_owned());
+    }
+    if let Some(defect) = abilities::missing(&abilities::needed_by_task(task), &support.abilities) {
+        return Some(defect);
+    }
+    if let Some(container) = container
+        && let Err(error) = volumes::parse_volumes(container, consumer)
+    {
+        return Some(error.to_string());
+    }
+    if consumer.is_docker() {
+        return arguments::defect(task, is_docker_in_group, support.assigns_gpus);
+    }
+    None
 }
 
 #[cfg(test)]
@@ -235,7 +238,7 @@ mod tests {
             task_info: task.encode_to_vec().into(),
             executor: None,
         };
-        self::launch(launch, &ContainerSupport::default()).expect("a launch")
+        decode_launch(launch, &ContainerSupport::default()).expect("a launch")
     }
 
     #[test]

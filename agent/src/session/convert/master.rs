@@ -11,8 +11,8 @@ use regency_types::{
     AgentId, ClusterId, DurationMs, ExecutorId, FrameworkId, NodeId, Term, WallTime,
 };
 
-use super::command::command;
-use super::ids::{MessageError, id};
+use super::command::decode_command;
+use super::ids::{MessageError, with_field_name};
 use crate::state::constants::ContainerSupport;
 
 /// Decodes a message for an agent with these features.
@@ -39,20 +39,20 @@ pub(crate) fn from_master(
     };
     let message = match payload {
         Wire::Attached(attached) => MasterMessage::Attached {
-            agent_id: id("agent_id", AgentId::new(&attached.agent_id))?,
+            agent_id: with_field_name("agent_id", AgentId::new(&attached.agent_id))?,
             applied_report_seq: attached.applied_report_seq,
             ping_interval: DurationMs(attached.ping_interval_ms),
             ping_timeout: DurationMs(attached.ping_timeout_ms),
-            adoption: attached.adoption.map(adoption).transpose()?,
+            adoption: attached.adoption.map(decode_adoption).transpose()?,
         },
         Wire::Refused(refused) => MasterMessage::Refused {
-            refusal: refusal(refused.reason()),
+            refusal: decode_refusal(refused.reason()),
             message: refused.message,
             leader_address: Some(refused.leader_address).filter(|address| !address.is_empty()),
         },
         Wire::Commands(commands) => {
             let commands = commands.commands.into_iter();
-            let commands = commands.map(|one| command(one, support));
+            let commands = commands.map(|command| decode_command(command, support));
             MasterMessage::Commands(commands.collect::<Result<_, _>>()?)
         }
         // Hints are sent only on the separate stream that watches for a new leader, never on this one.
@@ -76,15 +76,15 @@ pub(crate) fn from_master(
             since: WallTime(drain.since_wall_ms),
         })),
         Wire::ExecutorMessage(message) => MasterMessage::ExecutorMessage {
-            framework: id("framework_id", FrameworkId::new(&message.framework_id))?,
-            executor: id("executor_id", ExecutorId::new(&message.executor_id))?,
+            framework: with_field_name("framework_id", FrameworkId::new(&message.framework_id))?,
+            executor: with_field_name("executor_id", ExecutorId::new(&message.executor_id))?,
             data: message.data,
         },
     };
     Ok((fence, message))
 }
 
-fn adoption(adoption: rpc::Adoption) -> Result<Adoption, MessageError> {
+fn decode_adoption(adoption: rpc::Adoption) -> Result<Adoption, MessageError> {
     let former = ClusterId::from_bytes(&adoption.former_cluster_id);
     Ok(Adoption {
         former: former.ok_or(MessageError::Uuid("former_cluster_id"))?,
@@ -92,7 +92,7 @@ fn adoption(adoption: rpc::Adoption) -> Result<Adoption, MessageError> {
     })
 }
 
-fn refusal(reason: rpc::refused::Reason) -> Refusal {
+fn decode_refusal(reason: rpc::refused::Reason) -> Refusal {
     use rpc::refused::Reason as Wire;
     match reason {
         Wire::NotLeader => Refusal::NotLeader,

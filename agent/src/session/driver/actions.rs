@@ -20,19 +20,19 @@ impl<H: Host> Driver<H> {
     ///
     /// # Errors
     /// Why the agent must end.
-    pub(super) fn act(&mut self, action: Action) -> Result<(), StopReason> {
+    pub(super) fn perform_action(&mut self, action: Action) -> Result<(), StopReason> {
         match action {
             Action::Send(stream, message) => self.send(stream, message),
             Action::Reattach { stream, why, hint } => {
-                self.leave(stream, why, hint);
+                self.leave_stream(stream, why, hint);
             }
             Action::Prepare(id) => self.prepare(&id),
-            Action::Run(id) => self.host.go(&id),
+            Action::Run(id) => self.host.run_command(&id),
             Action::Abort(id) => self.host.abort(&id),
-            Action::Check(id) => self.check(&id),
+            Action::Check(id) => self.start_checks(&id),
             Action::Terminate(id) => self.host.terminate(&id),
             Action::Destroy(id) => self.host.destroy(&id),
-            Action::SendToExecutor(_, event) if self.is_refused(&event) => {}
+            Action::SendToExecutor(_, event) if self.is_launch_with_failed_grant(&event) => {}
             Action::SendToExecutor(id, event) => self.send_to_executor(&id, event),
             Action::Forget(id, container) => {
                 let agent = self.core.durable().agent_id.clone();
@@ -47,7 +47,7 @@ impl<H: Host> Driver<H> {
     fn prepare(&mut self, id: &LaunchId) {
         let durable = self.core.durable();
         if let Some((task, member)) = MemberRef::resolve(durable, id)
-            && let Some((agent_id, launch, info)) = self.launch(&task.launch.id)
+            && let Some((agent_id, launch, info)) = self.launch_details(&task.launch.id)
         {
             let has_members = task.progress.is_some();
             if has_members {
@@ -79,19 +79,19 @@ impl<H: Host> Driver<H> {
     }
 
     /// Starts the checks of a task, and passes on how long it has been running.
-    fn check(&mut self, id: &LaunchId) {
-        let Some((agent_id, launch, info)) = self.launch(id) else {
+    fn start_checks(&mut self, id: &LaunchId) {
+        let Some((agent_id, launch, info)) = self.launch_details(id) else {
             return;
         };
         let started = self.core.durable().tasks.get(id).and_then(|t| t.started);
         let now = self.clock.wall();
         let age_ms = started.map_or(0, |started| now.0.saturating_sub(started.0));
         let age = Duration::from_millis(age_ms);
-        self.host.check(agent_id, launch, info, age);
+        self.host.start_checks(agent_id, launch, info, age);
     }
 
     /// Returns the agent's id, the launch of a task, and its encoded `FrameworkInfo`.
-    fn launch(&self, id: &LaunchId) -> Option<(AgentId, Launch, Bytes)> {
+    fn launch_details(&self, id: &LaunchId) -> Option<(AgentId, Launch, Bytes)> {
         let durable = self.core.durable();
         let task = durable.tasks.get(id)?;
         let info = durable.frameworks.get(&id.key.framework).cloned();
@@ -103,9 +103,9 @@ impl<H: Host> Driver<H> {
     fn send_to_executor(&mut self, id: &InstanceId, event: ExecutorEvent) {
         let durable = self.core.durable();
         let gpus = |container| self.host.visible_gpus(container);
-        match executors::event::wire(event, id, durable, &self.constants.info, gpus) {
+        match executors::event::to_wire(event, id, durable, &self.constants.info, gpus) {
             Some(event) => {
-                self.executors.send(id, event);
+                self.executor_streams.send(id, event);
             }
             None => tracing::error!(executor = %id, "event refers to an unknown task or executor"),
         }

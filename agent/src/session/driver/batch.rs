@@ -23,7 +23,11 @@ impl Batch {
         self.inputs.len() >= INPUTS_PER_STEP_MAX || self.bytes >= STEP_BYTES_MAX
     }
 
-    pub(super) fn answer<T: Send + 'static>(&mut self, sender: oneshot::Sender<T>, answer: T) {
+    pub(super) fn answer_after_step<T: Send + 'static>(
+        &mut self,
+        sender: oneshot::Sender<T>,
+        answer: T,
+    ) {
         self.answers.push(Box::new(move || {
             // The caller may have stopped waiting.
             let _ = sender.send(answer);

@@ -14,17 +14,17 @@ use super::Driver;
 use super::batch::Batch;
 use crate::metrics::counters;
 use crate::session::executors::status::{self, BadStatus, StatusContext};
-use crate::session::executors::{CallError, ExecutorCall, Request, UPDATES_WAITING_MAX};
+use crate::session::executors::{CallError, ExecutorCall, ExecutorRequest, UPDATES_WAITING_MAX};
 use crate::session::host::Host;
 
 impl<H: Host> Driver<H> {
     /// The instance that a call comes from: the newest that has not ended.
-    fn caller(&self, call: &ExecutorCall) -> Result<InstanceId, CallError> {
+    fn calling_instance(&self, call: &ExecutorCall) -> Result<InstanceId, CallError> {
         let durable = self.core.durable();
         let frameworks = durable.frameworks.keys();
         let mut frameworks = frameworks.chain(durable.executors.keys().map(|id| &id.key.framework));
         if !frameworks.any(|framework| framework.as_str() == call.framework) {
-            return Err(CallError::Framework);
+            return Err(CallError::FrameworkUnknown);
         }
         let instances = durable.executors.iter().filter(|(id, executor)| {
             id.key.framework.as_str() == call.framework
@@ -32,60 +32,64 @@ impl<H: Host> Driver<H> {
                 && executor.is_started()
         });
         let newest = instances.max_by_key(|(id, _)| id.generation);
-        let (id, executor) = newest.ok_or(CallError::Executor)?;
+        let (id, executor) = newest.ok_or(CallError::ExecutorUnknown)?;
         // If the call needs a token, that must have been issued to this very instance.
         call.instances.check_instance(id, executor.container)?;
         Ok(id.clone())
     }
 
     /// Turns an executor's call into an input of `batch`. It is answered when the step is carried out.
-    pub(super) fn take_call(&mut self, call: ExecutorCall, batch: &mut Batch) {
-        let caller = self.caller(&call);
-        let subscriber = caller
-            .clone()
-            .and_then(|id| match self.executors.is_open(&id) {
-                true => Ok(id),
-                false => Err(CallError::NotSubscribed),
-            });
+    pub(super) fn add_executor_call(&mut self, call: ExecutorCall, batch: &mut Batch) {
+        let caller = self.calling_instance(&call);
+        let subscriber = caller.clone().and_then(|id| {
+            if self.executor_streams.is_open(&id) {
+                Ok(id)
+            } else {
+                Err(CallError::NotSubscribed)
+            }
+        });
         match call.request {
-            Request::Subscribe {
+            ExecutorRequest::Subscribe {
                 tasks,
                 updates,
                 answer,
             } => {
                 let result = caller.map(|id| {
                     let updates = updates.into_iter();
-                    let updates = updates.filter_map(|status| self.complete(&id, status).ok());
+                    let updates =
+                        updates.filter_map(|status| self.complete_status(&id, status).ok());
                     let subscription = Subscription {
                         tasks: tasks.into_iter().collect(),
                         updates: updates.collect(),
                     };
-                    let events = self.executors.open(id.clone());
+                    let events = self.executor_streams.open(id.clone());
                     tracing::info!(executor = %id, "executor subscribed");
                     batch
                         .inputs
                         .push(Input::ExecutorSubscribed(id, subscription));
                     events
                 });
-                batch.answer(answer, result);
+                batch.answer_after_step(answer, result);
             }
-            Request::Update { status, answer } => {
+            ExecutorRequest::Update { status, answer } => {
                 let admission =
                     subscriber.and_then(|id| self.check_backlog(&id, &status).map(|()| id));
-                counters::update(admission.is_ok());
+                if admission.is_err() {
+                    counters::count_refused_update();
+                }
                 let result = admission.map(|id| {
-                    if let Ok(update) = self.complete(&id, *status) {
+                    if let Ok(update) = self.complete_status(&id, *status) {
                         batch.bytes += update.status.len();
                         batch.inputs.push(Input::ExecutorUpdated(id, update));
                     }
                 });
-                batch.answer(answer, result);
+                batch.answer_after_step(answer, result);
             }
-            Request::Message { data, answer } => {
-                counters::framework_message(subscriber.is_ok());
+            ExecutorRequest::Message { data, answer } => {
+                counters::count_framework_message(subscriber.is_ok());
                 let result =
                     subscriber.map(|id| batch.inputs.push(Input::ExecutorMessage(id, data)));
-                batch.answer(answer, result);
+                batch.answer_after_step(answer, result);
             }
         }
     }
@@ -93,29 +97,31 @@ impl<H: Host> Driver<H> {
     /// Refuses a non-terminal update while too many are unacknowledged.
     fn check_backlog(&self, id: &InstanceId, status: &v1::TaskStatus) -> Result<(), CallError> {
         let is_terminal = TaskState::from_number(status.state).is_some_and(TaskState::is_terminal);
+        if is_terminal {
+            return Ok(());
+        }
         let task = TaskId::new(&status.task_id.value).ok();
         let durable = self.core.durable();
         let entry = task.and_then(|task| durable.task_in(id, &task));
         let has_too_many_updates =
             entry.is_some_and(|(_, task)| task.updates.len() >= UPDATES_WAITING_MAX);
-        if is_terminal {
-            return Ok(());
-        }
+
         if has_too_many_updates {
             return Err(CallError::TooManyUpdates);
         }
         let updates = durable.tasks.values().flat_map(|task| &task.updates);
         let waiting: usize = updates.map(|update| update.status.len()).sum();
         let max = self.constants.waiting_status_bytes_max;
-        match waiting as u64 > max {
-            true => Err(CallError::TooManyBytes { waiting, max }),
-            false => Ok(()),
+        if waiting as u64 > max {
+            Err(CallError::TooManyBytes { waiting, max })
+        } else {
+            Ok(())
         }
     }
 
     /// Adds the fields that only the agent knows to a status. Callers ignore the error, because the HTTP endpoint has
     /// already refused invalid statuses.
-    fn complete(
+    fn complete_status(
         &self,
         id: &InstanceId,
         status: v1::TaskStatus,

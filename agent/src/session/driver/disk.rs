@@ -46,6 +46,11 @@ enum DiskError {
 }
 
 impl DiskError {
+    /// Whether a write that was first tried at `begun` is worth another try.
+    fn may_retry(&self, begun: Instant) -> bool {
+        self.is_full() && begun.elapsed() < SPACE_TIMEOUT
+    }
+
     fn is_full(&self) -> bool {
         match self {
             Self::Checkpoint(error) => matches!(error, WriteError::Full { .. }),
@@ -77,7 +82,7 @@ impl<H: Host> Driver<H> {
         {
             self.report_failure(error);
             self.outage = Some(DiskOutage {
-                rules: CheckpointOutage::new(self.written),
+                rules: CheckpointOutage::new(self.written_cursors),
                 next_repair: Instant::now() + REPAIR_INTERVAL,
             });
         }
@@ -103,7 +108,7 @@ impl<H: Host> Driver<H> {
         if repaired.is_ok() {
             let durable = self.core.durable().clone();
             let written = self.with_log(move |log| log.rewrite(durable)).await?;
-            repaired = self.note_write(written)?;
+            repaired = self.classify_write_result(written)?;
         }
         if let Err(error) = repaired {
             self.report_failure(error);
@@ -114,10 +119,10 @@ impl<H: Host> Driver<H> {
         self.constants.faults.set(Fault::DiskWriteFailed, None);
         // Attaching again sends the reports that were withheld during the outage.
         if let Some((stream, _)) = self.stream {
-            self.leave(stream, "checkpoints are written again".to_owned(), None);
+            self.leave_stream(stream, "checkpoints are written again".to_owned(), None);
         }
         for action in outage.rules.end() {
-            self.act(action)?;
+            self.perform_action(action)?;
         }
         Ok(())
     }
@@ -130,9 +135,10 @@ impl<H: Host> Driver<H> {
     ) -> anyhow::Result<Result<(), DiskError>> {
         let begun = Instant::now();
         while let Err(error) = self.destroy_volumes() {
-            if !self.wait_for_space(&error, begun).await {
+            if !error.may_retry(begun) {
                 return Ok(Err(error));
             }
+            self.wait_for_space(&error).await;
         }
         self.host.assign_gpus(self.core.durable());
         self.grant_resources(records);
@@ -145,13 +151,14 @@ impl<H: Host> Driver<H> {
                 .with_log(move |log| (log.write(&batch, snapshot), batch))
                 .await?;
             *records = batch;
-            let Err(error) = self.note_write(written)? else {
+            let Err(error) = self.classify_write_result(written)? else {
                 ::metrics::histogram!(metrics::CHECKPOINT_SYNC_SECONDS).record(begun.elapsed());
                 return Ok(Ok(()));
             };
-            if !self.wait_for_space(&error, begun).await {
+            if !error.may_retry(begun) {
                 return Ok(Err(error));
             }
+            self.wait_for_space(&error).await;
         }
     }
 
@@ -174,14 +181,14 @@ impl<H: Host> Driver<H> {
     }
 
     /// Remembers the position of a successful write, or classifies its error as fatal (outer) or not (inner).
-    fn note_write(
+    fn classify_write_result(
         &mut self,
         written: Result<(), WriteError>,
     ) -> anyhow::Result<Result<(), DiskError>> {
         match written {
             Ok(()) => {
-                self.written = CheckpointCursors::from(self.core.durable());
-                self.found_space();
+                self.written_cursors = CheckpointCursors::from(self.core.durable());
+                self.clear_disk_full();
                 Ok(Ok(()))
             }
             Err(error @ WriteError::TooLarge { .. }) => Err(error.into()),
@@ -209,14 +216,10 @@ impl<H: Host> Driver<H> {
             .set(Fault::DiskWriteFailed, Some(cause));
     }
 
-    /// Frees disk space and pauses, if that may help. Returns whether to try again.
-    async fn wait_for_space(&mut self, error: &DiskError, begun: Instant) -> bool {
-        if !error.is_full() || begun.elapsed() >= SPACE_TIMEOUT {
-            return false;
-        }
+    /// Frees disk space and pauses.
+    async fn wait_for_space(&mut self, error: &DiskError) {
         self.free_space(error);
         tokio::time::sleep(SPACE_INTERVAL).await;
-        true
     }
 
     fn free_space(&mut self, error: &DiskError) {
@@ -231,8 +234,9 @@ impl<H: Host> Driver<H> {
         self.host.free_disk(sandboxes::in_use(self.core.durable()));
     }
 
-    fn found_space(&mut self) {
-        if std::mem::take(&mut self.disk_full) {
+    fn clear_disk_full(&mut self) {
+        if self.disk_full {
+            self.disk_full = false;
             ::metrics::gauge!(metrics::DISK_FULL).set(0.0);
             tracing::info!("the disk has space again");
         }

@@ -1,4 +1,4 @@
-//! The driver's side of the master stream: received messages become inputs of the state machine, and its own are sent.
+//! The driver's side of the master stream: received messages become inputs of the state machine, whose output is sent.
 //!
 //! The *driver* is the event loop around the agent's state machine. When the agent attaches, it sends its *cursors*
 //! (the numbers of its last command and report) and a *digest* of its tasks. The master may then request a *Resync*,
@@ -14,7 +14,7 @@ use super::Driver;
 use super::batch::Batch;
 use crate::containerizer::docker;
 use crate::metrics::counters;
-use crate::session::attach::{Event, Leave, must_shed};
+use crate::session::attach::{Event, Leave, must_drop_to_keep_reserve};
 use crate::session::convert;
 use crate::session::host::Host;
 use crate::session::resync;
@@ -22,7 +22,7 @@ use crate::state::discovery::Attachment;
 
 impl<H: Host> Driver<H> {
     /// Turns an event of a stream into an input of `batch`.
-    pub(super) fn take_stream_event(&mut self, event: Event, batch: &mut Batch) {
+    pub(super) fn add_stream_event(&mut self, event: Event, batch: &mut Batch) {
         match event {
             Event::Opened(stream, outbound) => {
                 self.stream = Some((stream, outbound));
@@ -35,7 +35,7 @@ impl<H: Host> Driver<H> {
                         self.master_hostname = std::mem::take(&mut attached.master_hostname);
                     }
                     Some(WireMessage::ResyncRequest(request)) => {
-                        self.takes_parts = request.parts;
+                        self.master_accepts_split_resync = request.parts;
                         self.reservations.known_volumes =
                             std::mem::take(&mut request.known_volumes);
                     }
@@ -46,13 +46,15 @@ impl<H: Host> Driver<H> {
                         if let Some(grace) = self.constants.docker_stop_timeout {
                             docker::set_default_grace(&mut message, grace);
                         }
-                        counters::message(&message, &self.core.durable().executors, |id| {
-                            self.executors.is_open(id)
-                        });
+                        counters::count_master_message(
+                            &message,
+                            &self.core.durable().executors,
+                            |id| self.executor_streams.is_open(id),
+                        );
                         batch.inputs.push(Input::Received(stream, fence, message));
                     }
                     Err(error) => {
-                        self.leave(
+                        self.leave_stream(
                             stream,
                             format!("invalid message from master: {error}"),
                             None,
@@ -62,7 +64,7 @@ impl<H: Host> Driver<H> {
             }
             Event::Receiving(stream) => batch.inputs.push(Input::Receiving(stream)),
             Event::Closed(stream) => {
-                self.stream.take_if(|(current, _)| *current == stream);
+                self.drop_sender_if_current(stream);
                 batch.inputs.push(Input::StreamClosed(stream));
             }
         }
@@ -79,7 +81,7 @@ impl<H: Host> Driver<H> {
         let agent_id = self.core.durable().agent_id.as_ref();
         let mut message = convert::to_master(message, &self.constants, agent_id);
         // Pongs and messages of executors may be lost, so they are dropped before they fill the queue.
-        if must_shed(&message, outbound) {
+        if must_drop_to_keep_reserve(&message, outbound) {
             ::metrics::counter!(crate::metrics::MESSAGES_SHED_TOTAL).increment(1);
             return;
         }
@@ -92,9 +94,10 @@ impl<H: Host> Driver<H> {
             // that as a bug.
             attach.digest.clear();
         }
-        let messages = match self.takes_parts {
-            true => resync::in_parts(message),
-            false => vec![message],
+        let messages = if self.master_accepts_split_resync {
+            resync::split_if_too_large(message)
+        } else {
+            vec![message]
         };
         for message in messages {
             // Lost messages are sent again after the next attachment, which compares cursors.
@@ -104,7 +107,7 @@ impl<H: Host> Driver<H> {
                 Err(mpsc::error::TrySendError::Closed(_)) => return,
                 Err(mpsc::error::TrySendError::Full(_)) => {
                     let reason = "the master does not read what this agent sends";
-                    return self.leave(stream, reason.to_owned(), None);
+                    return self.leave_stream(stream, reason.to_owned(), None);
                 }
             }
         }
@@ -121,7 +124,7 @@ impl<H: Host> Driver<H> {
         });
         if is_attached
             && let Some((stream, _)) = self.stream
-            && status.take_change()
+            && status.take_ports_changed()
         {
             // A pong carries those ports. With the number 0 it confirms no command.
             self.send(stream, AgentMessage::Pong { command_seq: 0 });
@@ -134,11 +137,17 @@ impl<H: Host> Driver<H> {
         self.stream.as_ref().map(|(_, outbound)| outbound.clone())
     }
 
+    fn drop_sender_if_current(&mut self, stream: StreamNo) {
+        if matches!(&self.stream, Some((current, _)) if *current == stream) {
+            self.stream = None;
+        }
+    }
+
     /// Gives a stream up, to look for another master.
-    pub(super) fn leave(&mut self, stream: StreamNo, reason: String, hint: Option<String>) {
-        self.stream.take_if(|(current, _)| *current == stream);
+    pub(super) fn leave_stream(&mut self, stream: StreamNo, reason: String, hint: Option<String>) {
+        self.drop_sender_if_current(stream);
         // The channel is full only when streams end faster than they can be left; this stream is then ending anyway.
-        let _ = self.leaves.try_send(Leave {
+        let _ = self.leave_requests.try_send(Leave {
             stream,
             why: reason,
             hint,

@@ -38,7 +38,7 @@ use crate::containerizer::tasks::TaskEvent;
 use crate::metrics;
 use crate::metrics::counters;
 use crate::session::attach::{Event, Leave};
-use crate::session::executors::{ExecutorCall, Request, Streams};
+use crate::session::executors::{ExecutorCall, ExecutorRequest, ExecutorStreams};
 use crate::session::host::Host;
 use crate::state::constants::AgentConstants;
 use crate::state::history::History;
@@ -63,7 +63,7 @@ pub(crate) struct Driver<H> {
     /// `None` only while a blocking task writes to it.
     log: Option<Log>,
     /// The command and report numbers of the last checkpoint.
-    written: CheckpointCursors,
+    written_cursors: CheckpointCursors,
     /// Records that wait for the next write. Empty during an outage.
     deferred: DeferredRecords,
     /// Present while checkpoints cannot be written.
@@ -73,32 +73,32 @@ pub(crate) struct Driver<H> {
     /// The failures of launches that an outage prevented, as inputs of the next step.
     failed_starts: Vec<Input>,
     host: H,
-    executors: Streams,
+    executor_streams: ExecutorStreams,
     /// A subscription that must not share a step with earlier inputs: the executor must receive SUBSCRIBED first.
-    subscription: Option<ExecutorCall>,
+    postponed_subscription: Option<ExecutorCall>,
     constants: Arc<AgentConstants>,
     history: Arc<History>,
     clock: SystemClock,
     /// The source of new container ids and update UUIDs.
-    mint: Random,
+    id_source: RandomIdSource,
     /// The newest stream, and where to send on it.
     stream: Option<(StreamNo, mpsc::Sender<rpc::AgentMessage>)>,
     /// Takes requests to close a stream.
-    leaves: mpsc::Sender<Leave>,
+    leave_requests: mpsc::Sender<Leave>,
     was_attached: bool,
     disk_full: bool,
     /// The hostname of the master of the latest attachment.
     master_hostname: String,
     /// Tasks whose executors cannot be given what they need, with the cause.
-    refused: BTreeMap<LaunchId, String>,
+    failed_grants: BTreeMap<LaunchId, String>,
     /// Whether the master accepts a Resync, the full list of what this agent runs, in several messages.
-    takes_parts: bool,
+    master_accepts_split_resync: bool,
     reservations: Reservations,
 }
 
-struct Random;
+struct RandomIdSource;
 
-impl IdSource for Random {
+impl IdSource for RandomIdSource {
     fn update_uuid(&mut self) -> UpdateUuid {
         RandomIds.update_uuid()
     }
@@ -116,10 +116,10 @@ impl<H: Host> Driver<H> {
         host: H,
         constants: AgentConstants,
         history: History,
-        leaves: mpsc::Sender<Leave>,
+        leave_requests: mpsc::Sender<Leave>,
     ) -> Self {
         Self {
-            written: CheckpointCursors::from(core.durable()),
+            written_cursors: CheckpointCursors::from(core.durable()),
             deferred: DeferredRecords::default(),
             outage: None,
             volumes_to_destroy: VecDeque::new(),
@@ -127,19 +127,19 @@ impl<H: Host> Driver<H> {
             core,
             log: Some(log),
             host,
-            executors: Streams::default(),
-            subscription: None,
+            executor_streams: ExecutorStreams::default(),
+            postponed_subscription: None,
             constants: Arc::new(constants),
             history: Arc::new(history),
             clock: SystemClock::default(),
-            mint: Random,
+            id_source: RandomIdSource,
             stream: None,
-            leaves,
+            leave_requests,
             was_attached: false,
             disk_full: false,
             master_hostname: String::new(),
-            refused: BTreeMap::new(),
-            takes_parts: false,
+            failed_grants: BTreeMap::new(),
+            master_accepts_split_resync: false,
             reservations: Reservations::new(paths),
         }
     }
@@ -178,39 +178,20 @@ impl<H: Host> Driver<H> {
             let tick = self.until_tick();
             let mut batch = Batch::default();
             for failure in std::mem::take(&mut self.failed_starts) {
-                self.take_task_event(TaskEvent::Input(failure), &mut batch);
+                self.add_task_event(TaskEvent::Input(failure), &mut batch);
             }
-            if let Some(call) = self.subscription.take() {
-                self.take_call(call, &mut batch);
+            if let Some(call) = self.postponed_subscription.take() {
+                self.add_executor_call(call, &mut batch);
             } else {
                 tokio::select! {
-                    Some(event) = inbox.streams.recv() => self.take_stream_event(event, &mut batch),
-                    Some(event) = inbox.tasks.recv() => self.take_task_event(event, &mut batch),
-                    Some(request) = inbox.view_requests.recv() => self.answer(request),
-                    Some(call) = inbox.calls.recv() => self.take_call(call, &mut batch),
+                    Some(event) = inbox.streams.recv() => self.add_stream_event(event, &mut batch),
+                    Some(event) = inbox.tasks.recv() => self.add_task_event(event, &mut batch),
+                    Some(request) = inbox.view_requests.recv() => self.send_view(request),
+                    Some(call) = inbox.calls.recv() => self.add_executor_call(call, &mut batch),
                     () = tokio::time::sleep(tick) => {}
                 }
             }
-            while !batch.is_full()
-                && self.subscription.is_none()
-                && let Ok(call) = inbox.calls.try_recv()
-            {
-                if matches!(call.request, Request::Subscribe { .. }) {
-                    self.subscription = Some(call);
-                } else {
-                    self.take_call(call, &mut batch);
-                }
-            }
-            while !batch.is_full()
-                && let Ok(event) = inbox.tasks.try_recv()
-            {
-                self.take_task_event(event, &mut batch);
-            }
-            while !batch.is_full()
-                && let Ok(event) = inbox.streams.try_recv()
-            {
-                self.take_stream_event(event, &mut batch);
-            }
+            self.add_waiting_inputs(&mut inbox, &mut batch);
             batch.inputs.push(Input::Tick);
             let step = self.step(|core, cx| {
                 for input in batch.inputs {
@@ -219,11 +200,35 @@ impl<H: Host> Driver<H> {
                 core.flush(cx);
             });
             self.carry_out(step).await?;
-            self.fail_refused().await?;
+            self.report_failed_grants().await?;
             for answer in batch.answers {
                 answer();
             }
             self.repair_checkpoints().await?;
+        }
+    }
+
+    /// Fills `batch` with the inputs that have already arrived.
+    fn add_waiting_inputs(&mut self, inbox: &mut Inbox<H::Prepared>, batch: &mut Batch) {
+        while !batch.is_full()
+            && self.postponed_subscription.is_none()
+            && let Ok(call) = inbox.calls.try_recv()
+        {
+            if matches!(call.request, ExecutorRequest::Subscribe { .. }) {
+                self.postponed_subscription = Some(call);
+            } else {
+                self.add_executor_call(call, batch);
+            }
+        }
+        while !batch.is_full()
+            && let Ok(event) = inbox.tasks.try_recv()
+        {
+            self.add_task_event(event, batch);
+        }
+        while !batch.is_full()
+            && let Ok(event) = inbox.streams.try_recv()
+        {
+            self.add_stream_event(event, batch);
         }
     }
 
@@ -242,25 +247,24 @@ impl<H: Host> Driver<H> {
         let mut cx = Cx {
             now_ms: self.clock.monotonic_ms(),
             wall: self.clock.wall(),
-            mint: &mut self.mint,
+            mint: &mut self.id_source,
             step: &mut step,
         };
         decide(&mut self.core, &mut cx);
         step
     }
 
-    fn take_task_event(&mut self, event: TaskEvent<H::Prepared>, batch: &mut Batch) {
+    fn add_task_event(&mut self, event: TaskEvent<H::Prepared>, batch: &mut Batch) {
         match event {
             TaskEvent::Prepared(id, shim, process) => {
-                self.host.keep(id.clone(), shim);
+                self.host.register_prepared(id.clone(), shim);
                 batch.inputs.push(Input::Prepared(id, process));
             }
             TaskEvent::Inspected(id, inspect_output) => {
-                let task = self.core.durable().tasks.get(&id);
-                let description =
-                    task.map(|task| docker::describe(&task.launch.task_info, inspect_output));
-                let input = description.map(|description| Input::Described(id, description));
-                batch.inputs.extend(input);
+                if let Some(task) = self.core.durable().tasks.get(&id) {
+                    let description = docker::describe(&task.launch.task_info, inspect_output);
+                    batch.inputs.push(Input::Described(id, description));
+                }
             }
             TaskEvent::Input(mut input) => {
                 if let Input::Ended(id, exit, limitation) = &mut input {
@@ -269,21 +273,21 @@ impl<H: Host> Driver<H> {
                         .extend(self.collect_output(id, *exit, limitation));
                 }
                 if let Input::LaunchFailed(..) = &input {
-                    counters::launch_failed();
+                    counters::count_launch_failure();
                 }
                 if let Input::Ended(id, ..) | Input::LaunchFailed(id, _) = &input {
                     let task = self.core.durable().tasks.get(id);
                     // Only a task with init steps or sidecars has `progress`. Those may still need its secrets.
                     let are_secrets_in_use = task.is_some_and(|it| it.progress.is_some());
-                    self.host.ended(id, are_secrets_in_use);
-                    self.executors.close(id);
+                    self.host.clean_up_after_exit(id, are_secrets_in_use);
+                    self.executor_streams.close(id);
                 }
                 batch.inputs.push(input);
             }
         }
     }
 
-    fn answer(&self, request: ViewRequest) {
+    fn send_view(&self, request: ViewRequest) {
         let attached_to = self.core.attached_to();
         let master = attached_to.map(|_| self.master_hostname.clone());
         let view = View {
@@ -303,21 +307,26 @@ impl<H: Host> Driver<H> {
         self.store_reservations(step.take_reservations()).await;
         let records = step.take_records();
         if !records.is_empty() {
-            counters::records(&records, self.core.durable());
-            if History::concerns(&records) {
+            counters::count_records(&records, self.core.durable());
+            if History::is_affected_by(&records) {
                 let durable = self.core.durable();
-                Arc::make_mut(&mut self.history).follow(&records, durable);
+                Arc::make_mut(&mut self.history).apply(&records, durable);
             }
-            self.gauge_tasks();
+            self.update_task_gauges();
         }
         let volumes = step.take_destroyed_volumes();
         for action in self
             .checkpoint(volumes, records, step.take_actions())
             .await?
         {
-            self.act(action)?;
+            self.perform_action(action)?;
         }
         self.report_discovery();
+        self.update_attachment_metrics();
+        Ok(())
+    }
+
+    fn update_attachment_metrics(&mut self) {
         let is_attached = self.core.attached_to().is_some();
         if is_attached != self.was_attached {
             self.was_attached = is_attached;
@@ -326,10 +335,9 @@ impl<H: Host> Driver<H> {
                 ::metrics::counter!(metrics::ATTACHMENTS_TOTAL).increment(1);
             }
         }
-        Ok(())
     }
 
-    fn gauge_tasks(&self) {
+    fn update_task_gauges(&self) {
         let tasks = &self.core.durable().tasks;
         let n_updates: usize = tasks.values().map(|task| task.updates.len()).sum();
         ::metrics::gauge!(metrics::TASKS).set(tasks.len() as f64);

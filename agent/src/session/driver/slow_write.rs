@@ -27,7 +27,7 @@ pub(super) async fn keep_alive_during<T>(
         }
         let is_hung = begun.elapsed() > WRITE_TIME_MAX;
         if !is_hung && let Some(leader) = &leader {
-            // It confirms no command: the newest ones are not durable yet.
+            // This pong confirms no command, because the newest commands are not durable yet.
             let pong = rpc::agent_message::Message::Pong(rpc::Pong::default());
             let message = Some(pong);
             // The driver finds out that the stream is full or has ended.
@@ -36,15 +36,16 @@ pub(super) async fn keep_alive_during<T>(
         if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             logged_at = Some(Instant::now());
             let seconds = begun.elapsed().as_secs();
-            match is_hung {
-                true => tracing::error!(
+            if is_hung {
+                tracing::error!(
                     seconds,
                     "checkpoint write stalled; agent will be marked unreachable; check the disk of --work-dir"
-                ),
-                false => tracing::warn!(
+                )
+            } else {
+                tracing::warn!(
                     seconds,
                     "checkpoint write slow; launches and updates wait; check the disk of --work-dir"
-                ),
+                )
             }
         }
     }

@@ -22,10 +22,10 @@ pub(crate) const UPDATES_WAITING_MAX: usize = 1000;
 pub(crate) struct ExecutorCall {
     /// The framework's id as the executor gave it.
     pub(crate) framework: String,
-    /// The executor's id as it gave it.
+    /// The executor's id as the executor gave it.
     pub(crate) executor: String,
     pub(crate) instances: AllowedInstances,
-    pub(crate) request: Request,
+    pub(crate) request: ExecutorRequest,
 }
 
 /// The executor instances that the sender of a call may act as.
@@ -61,7 +61,11 @@ impl AllowedInstances {
             Self::Token(_) => Err(CallError::OtherToken),
             Self::Exempt(exempt_claims) => {
                 let is_exempt = exempt_claims.iter().any(matches);
-                is_exempt.then_some(()).ok_or(CallError::NoToken)
+                if is_exempt {
+                    Ok(())
+                } else {
+                    Err(CallError::NoToken)
+                }
             }
         }
     }
@@ -69,7 +73,7 @@ impl AllowedInstances {
 
 /// The content of a call.
 #[derive(Debug)]
-pub(crate) enum Request {
+pub(crate) enum ExecutorRequest {
     /// A subscription to all events from now on.
     Subscribe {
         tasks: Vec<TaskId>,
@@ -92,9 +96,9 @@ pub(crate) enum Request {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
     #[error("Framework cannot be found")]
-    Framework,
+    FrameworkUnknown,
     #[error("Executor cannot be found")]
-    Executor,
+    ExecutorUnknown,
     #[error("Executor is not subscribed")]
     NotSubscribed,
     #[error("Authentication required: send MESOS_EXECUTOR_AUTHENTICATION_TOKEN as a bearer token")]

@@ -23,7 +23,7 @@ pub(crate) fn heartbeat() -> Event {
 }
 
 /// The event on the wire; `None` if its task or executor no longer exists.
-pub(crate) fn wire(
+pub(crate) fn to_wire(
     event: ExecutorEvent,
     id: &InstanceId,
     durable: &DurableState,

@@ -1,7 +1,7 @@
 //! The driver's side of the executor API. The HTTP endpoint is `api::executor`; all decisions are in the state machine.
 //!
 //! * [`ExecutorCall`]: a call that the endpoint passes to the driver.
-//! * [`Streams`]: the event streams of subscribed executors.
+//! * [`ExecutorStreams`]: the event streams of subscribed executors.
 //! * [`event`] and [`status`]: conversion between the API's messages and the state machine's types.
 
 mod call;
@@ -9,5 +9,7 @@ pub(crate) mod event;
 pub(crate) mod status;
 mod streams;
 
-pub(crate) use call::{AllowedInstances, CallError, ExecutorCall, Request, UPDATES_WAITING_MAX};
-pub(crate) use streams::Streams;
+pub(crate) use call::{
+    AllowedInstances, CallError, ExecutorCall, ExecutorRequest, UPDATES_WAITING_MAX,
+};
+pub(crate) use streams::ExecutorStreams;

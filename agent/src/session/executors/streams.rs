@@ -13,17 +13,17 @@ const EVENTS_MAX: usize = 1024;
 
 /// The stream of each executor that is subscribed.
 #[derive(Debug, Default)]
-pub(crate) struct Streams {
+pub(crate) struct ExecutorStreams {
     open: BTreeMap<InstanceId, mpsc::Sender<Event>>,
 }
 
-impl Streams {
+impl ExecutorStreams {
     /// Opens a stream; an earlier one of the executor ends.
     pub(crate) fn open(&mut self, id: InstanceId) -> mpsc::Receiver<Event> {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         self.open.insert(id, events);
         ::metrics::counter!(metrics::EXECUTOR_SUBSCRIPTIONS_TOTAL).increment(1);
-        self.gauge();
+        self.update_gauge();
         receiver
     }
 
@@ -51,10 +51,10 @@ impl Streams {
     /// Ends the stream of an executor.
     pub(crate) fn close(&mut self, id: &InstanceId) {
         self.open.remove(id);
-        self.gauge();
+        self.update_gauge();
     }
 
-    fn gauge(&self) {
+    fn update_gauge(&self) {
         ::metrics::gauge!(metrics::EXECUTORS_SUBSCRIBED).set(self.open.len() as f64);
     }
 }

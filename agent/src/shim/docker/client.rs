@@ -63,8 +63,12 @@ pub(crate) fn environment(
     agent_variables: impl Iterator<Item = (String, String)>,
     executor_variables: Vec<(String, String)>,
 ) -> Vec<(String, String)> {
-    let agent_variables = agent_variables
-        .filter(|(name, _)| INHERITED.iter().chain(&SEARCH_PATHS).any(|it| it == name));
+    let agent_variables = agent_variables.filter(|(name, _)| {
+        INHERITED
+            .iter()
+            .chain(&SEARCH_PATHS)
+            .any(|inherited| inherited == name)
+    });
     let variables = agent_variables
         .chain(executor_variables)
         .filter(|(name, _)| !WITHHELD.contains(&name.as_str()));
@@ -95,8 +99,8 @@ impl DockerClient {
     /// `Docker::__pull`).
     pub(crate) fn command_for_pull(&self) -> Command {
         let mut command = self.command();
-        let agent_variables =
-            std::env::vars_os().filter(|(name, _)| !WITHHELD.iter().any(|it| name == it));
+        let agent_variables = std::env::vars_os()
+            .filter(|(name, _)| !WITHHELD.iter().any(|withheld| name == withheld));
         command.envs(agent_variables).envs(self.variables());
         command
     }
@@ -151,12 +155,13 @@ impl DockerClient {
             program: self.program.display().to_string(),
             source,
         })?;
-        match output.status.success() {
-            true => Ok(output.stdout),
-            false => Err(CallError::Failed {
+        if output.status.success() {
+            Ok(output.stdout)
+        } else {
+            Err(CallError::Failed {
                 call,
                 message: error_text(&output),
-            }),
+            })
         }
     }
 }
@@ -164,12 +169,13 @@ impl DockerClient {
 /// The client's error output, as one line.
 fn error_text(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stderr);
-    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let mut message = lines.by_ref().collect::<Vec<_>>().join("; ");
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let mut message = lines.collect::<Vec<_>>().join("; ");
     message.truncate(message.floor_char_boundary(ERROR_BYTES_MAX));
-    match message.is_empty() {
-        true => output.status.to_string(),
-        false => message,
+    if message.is_empty() {
+        output.status.to_string()
+    } else {
+        message
     }
 }
 

@@ -99,9 +99,9 @@ pub(crate) struct ContainerWatcher {
     /// Whether this watcher has tried to signal the container.
     was_stopped: bool,
     /// The daemon failed to answer, or was slow: it may have restarted.
-    saw_outage: bool,
-    /// Whether an inspection has failed. Unlike for `saw_outage`, a slow answer does not count.
-    saw_error: bool,
+    daemon_may_have_restarted: bool,
+    /// Whether an inspection has failed. A slow answer does not count.
+    has_inspection_failed: bool,
     /// The time until the next poll.
     pause: Duration,
 }
@@ -123,8 +123,8 @@ impl ContainerWatcher {
             process: None,
             was_started: false,
             was_stopped: false,
-            saw_outage: false,
-            saw_error: false,
+            daemon_may_have_restarted: false,
+            has_inspection_failed: false,
             pause: Duration::ZERO,
         }
     }
@@ -132,14 +132,15 @@ impl ContainerWatcher {
     /// Waits for the next event.
     pub(crate) async fn next(&mut self) -> ContainerEvent {
         loop {
-            self.wait().await;
+            self.wait_for_next_poll().await;
             // Read before inspecting, or a container that starts right afterwards would be mistaken for one that never
             // starts.
             let is_start_over = self.start.is_over.load(Ordering::Acquire);
             let inspected_at = Instant::now();
             let inspection = inspect(&self.spec).await;
-            self.saw_outage |= inspection.is_err() || inspected_at.elapsed() > SLOW_ANSWER;
-            self.saw_error |= inspection.is_err();
+            self.daemon_may_have_restarted |=
+                inspection.is_err() || inspected_at.elapsed() > SLOW_ANSWER;
+            self.has_inspection_failed |= inspection.is_err();
             let mut container = match inspection {
                 Ok(Some(container)) => {
                     self.last_error.clear();
@@ -156,8 +157,8 @@ impl ContainerWatcher {
             if has_started && !self.was_started {
                 self.was_started = true;
                 // If the agent itself runs in a container, Docker's pid means another process, or none.
-                let pid = container.pid.filter(|_| container.cgroups().is_some());
-                self.process = pid.and_then(|pid| PidFd::open(pid).ok().flatten());
+                let visible_pid = container.pid.filter(|_| container.cgroups().is_some());
+                self.process = visible_pid.and_then(|pid| PidFd::open(pid).ok().flatten());
                 self.pause = if is_running {
                     POLL_RUNNING
                 } else {
@@ -166,17 +167,19 @@ impl ContainerWatcher {
                 return ContainerEvent::Running(container);
             }
             self.find_oom_kill(&mut container).await;
-            if let Some(end) = end(&container, self.was_stopped) {
+            if let Some(end) = termination(&container, self.was_stopped) {
                 // A daemon that shuts down may stop its containers, and these may then exit with status 0.
-                let is_doubtful =
-                    end.exit == Exit::Container(0) && self.saw_outage && !self.was_stopped;
-                return match is_doubtful && ended_with_daemon(&self.spec).await {
-                    true => ContainerEvent::Ended(end.interrupted()),
-                    false => ContainerEvent::Ended(end),
+                let is_doubtful = end.exit == Exit::Container(0)
+                    && self.daemon_may_have_restarted
+                    && !self.was_stopped;
+                return if is_doubtful && ended_with_daemon(&self.spec).await {
+                    ContainerEvent::Ended(end.interrupted())
+                } else {
+                    ContainerEvent::Ended(end)
                 };
             }
             if is_running {
-                self.send(&container).await;
+                self.send_pending_stop(&container).await;
             } else if is_start_over {
                 // The outcome of the start is unknown. Removal ensures that the container never runs.
                 match remove(&self.spec).await {
@@ -209,7 +212,7 @@ impl ContainerWatcher {
 
     /// The end of a container that is still `created` after its start. Podman 4.3 keeps no error of a failed start.
     fn never_started(&self, container: &InspectedContainer) -> Termination {
-        if self.saw_error || !self.start.has_failed.load(Ordering::Relaxed) {
+        if self.has_inspection_failed || !self.start.has_failed.load(Ordering::Relaxed) {
             return Exit::Lost.into();
         }
         let message = format!(
@@ -223,7 +226,7 @@ impl ContainerWatcher {
     }
 
     /// Waits until the next poll is due, or an event calls for one.
-    async fn wait(&mut self) {
+    async fn wait_for_next_poll(&mut self) {
         let expects_change = !self.was_started || self.stop.is_some();
         let pause_max = if expects_change {
             POLL_CHANGING_MAX
@@ -238,14 +241,14 @@ impl ContainerWatcher {
                 return;
             }
             () = self.start.ended.notified() => {}
-            () = ended(self.process.as_ref()) => self.process = None,
+            () = wait_for_process_exit(self.process.as_ref()) => self.process = None,
             Some(stop) = self.stops.recv() => self.stop = self.stop.max(Some(stop)),
         }
         self.pause = POLL_FIRST;
     }
 
     /// Sends the pending stop signal to a running container.
-    async fn send(&mut self, container: &InspectedContainer) {
+    async fn send_pending_stop(&mut self, container: &InspectedContainer) {
         let signal: &str = match self.stop {
             None => return,
             Some(StopRequest::Terminate) => &container.stop_signal,
@@ -255,7 +258,7 @@ impl ContainerWatcher {
         let call = ["kill", "--signal", signal, &self.spec.container];
         match self.spec.client.call(call).await {
             Ok(_) => self.stop = None,
-            // It is tried again.
+            // The request stays pending, and is retried after the next poll.
             Err(error) => self.log_error(&error),
         }
     }
@@ -270,7 +273,7 @@ impl ContainerWatcher {
 }
 
 /// Waits for the end of a process; for ever without one.
-async fn ended(process: Option<&PidFd>) {
+async fn wait_for_process_exit(process: Option<&PidFd>) {
     match process {
         // Neither an error nor the exit of the process is conclusive: Docker is queried next.
         Some(process) => drop(process.ended().await),
@@ -298,7 +301,7 @@ async fn ended_with_daemon(spec: &DockerSpec) -> bool {
     spec.client.call(call).await.is_ok_and(|events| {
         let events = String::from_utf8_lossy(&events);
         let start_events = ["create", "start"].map(|action| format!("{action} {}", spec.container));
-        let is_own = |event: &str| start_events.iter().any(|it| it == event);
+        let is_own = |event: &str| start_events.iter().any(|start_event| start_event == event);
         // If the daemon has dropped no event and yet knows nothing of the container's start, it has restarted.
         let has_all_events = events.lines().count() < EVENTS_KEPT;
         has_all_events && !events.lines().any(is_own)
@@ -306,7 +309,7 @@ async fn ended_with_daemon(spec: &DockerSpec) -> bool {
 }
 
 /// Returns how a container ended; `None` when it has not.
-fn end(container: &InspectedContainer, was_stopped: bool) -> Option<Termination> {
+fn termination(container: &InspectedContainer, was_stopped: bool) -> Option<Termination> {
     let (exit, limitation) = match &container.phase {
         Phase::Created | Phase::Running => return None,
         Phase::NotStarted(reason) => {
@@ -320,7 +323,7 @@ fn end(container: &InspectedContainer, was_stopped: bool) -> Option<Termination>
         } => {
             // Docker also sets `OOMKilled` if another process was killed and process 1 survived.
             let is_oom_killed = *out_of_memory && *status == KILLED_STATUS && !was_stopped;
-            let memory = is_oom_killed.then(|| exceeded(container.memory_bytes, *status));
+            let memory = is_oom_killed.then(|| memory_limitation(container.memory_bytes, *status));
             (Exit::Container(*status), memory)
         }
     };
@@ -328,7 +331,7 @@ fn end(container: &InspectedContainer, was_stopped: bool) -> Option<Termination>
 }
 
 /// Returns the limitation for an exceeded memory limit. Docker does not report how much was used.
-fn exceeded(limit_bytes: u64, status: i32) -> Limitation {
+fn memory_limitation(limit_bytes: u64, status: i32) -> Limitation {
     let limit = limit_bytes >> 20;
     let message = format!(
         "Memory limit exceeded: Requested: {limit}MB; the container exited with status {status}"

@@ -12,7 +12,7 @@ pub(crate) struct DaemonInfo {
     cgroup_driver: String,
     security_options: Option<Vec<String>>,
     live_restore_enabled: Option<bool>,
-    /// Only the service of podman has one.
+    /// Empty unless the daemon is Podman's service.
     buildah_version: String,
 }
 
@@ -23,7 +23,7 @@ impl DaemonInfo {
         Ok(serde_json::from_slice(&answer)?)
     }
 
-    /// Whether its containers end when it does.
+    /// Whether the daemon stops its containers when it shuts down.
     pub(crate) fn stops_containers(&self) -> bool {
         let is_podman = !self.buildah_version.is_empty();
         self.live_restore_enabled == Some(false) && !is_podman

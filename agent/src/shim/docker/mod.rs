@@ -45,8 +45,10 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
         let outputs = Outputs::for_docker(&spec)?;
-        if !handshake::may_run(folder, &mut socket, &mut signals).await? {
-            // Where Docker does not answer, the agent removes it later.
+        let may_run =
+            handshake::report_ready_and_wait_for_go(folder, &mut socket, &mut signals).await?;
+        if !may_run {
+            // If Docker does not answer, the agent removes the container later.
             return Ok(follow::remove(&spec).await?);
         }
         files::create_private(&folder.join(STARTED_FILE))?;

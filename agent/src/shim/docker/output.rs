@@ -20,7 +20,7 @@ use super::spec::DockerSpec;
 use crate::shim::output::{Outputs, PipeCopiers, log_line};
 
 /// How long the remaining output may take after the container exits.
-const REST_TIMEOUT: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before the next call of the client.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -36,7 +36,9 @@ impl ContainerOutput {
     /// Starts the container with `docker start --attach`, and copies its output.
     pub(super) fn start(spec: &DockerSpec, outputs: Outputs, start: Arc<StartCall>) -> Self {
         let mut call = vec!["start".to_owned(), "--attach".to_owned()];
-        call.extend(spec.is_interactive.then(|| "--interactive".to_owned()));
+        if spec.is_interactive {
+            call.push("--interactive".to_owned());
+        }
         Self::begin(spec, outputs, start, call)
     }
 
@@ -53,7 +55,7 @@ impl ContainerOutput {
             metadata.and_then(|metadata| metadata.modified())
         });
         let last_write = mtimes.into_iter().flatten().max();
-        let call = logs(last_write.unwrap_or_else(SystemTime::now));
+        let call = follow_logs_arguments(last_write.unwrap_or_else(SystemTime::now));
         let outputs = Outputs::for_docker(spec)?;
         Ok(Self::begin(spec, outputs, Arc::default(), call))
     }
@@ -83,7 +85,7 @@ impl ContainerOutput {
     /// Waits until all output of the ended container is written.
     pub(crate) async fn finish(mut self) {
         self.container_ended.notify_one();
-        let result = tokio::time::timeout(REST_TIMEOUT, self.calls.join_next()).await;
+        let result = tokio::time::timeout(DRAIN_TIMEOUT, self.calls.join_next()).await;
         if result.is_err() {
             log_line("the output of a container did not end with it");
         }
@@ -94,7 +96,7 @@ impl ContainerOutput {
 }
 
 /// The arguments of a `docker logs` that follows the output from `since` on.
-fn logs(since: SystemTime) -> Vec<String> {
+fn follow_logs_arguments(since: SystemTime) -> Vec<String> {
     let since = since
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
@@ -114,7 +116,7 @@ async fn copy_output(
     loop {
         let mut command = spec.client.command();
         command.args(&call).arg(&spec.container);
-        let result = run_with(command, &files).await;
+        let result = run_with_output_files(command, &files).await;
         let since = SystemTime::now();
         let code = result.as_ref().ok().and_then(ExitStatus::code);
         // `start` tells the watcher of the container that a call has ended, and whether `docker start` exited with an
@@ -138,16 +140,20 @@ async fn copy_output(
             }
         }
         // The daemon was restarted, and the container runs on. Not all log drivers can be read.
-        call = match can_read_log {
-            true => logs(since),
-            false => ["attach", "--no-stdin", "--sig-proxy=false"]
+        call = if can_read_log {
+            follow_logs_arguments(since)
+        } else {
+            ["attach", "--no-stdin", "--sig-proxy=false"]
                 .map(str::to_owned)
-                .into(),
+                .into()
         };
     }
 }
 
-async fn run_with(mut command: Command, [stdout, stderr]: &[File; 2]) -> io::Result<ExitStatus> {
+async fn run_with_output_files(
+    mut command: Command,
+    [stdout, stderr]: &[File; 2],
+) -> io::Result<ExitStatus> {
     command
         .stdout(Stdio::from(stdout.try_clone()?))
         .stderr(Stdio::from(stderr.try_clone()?));

@@ -21,18 +21,18 @@ pub(crate) struct DockerClient {
     pub(crate) environment: Vec<(String, String)>,
 }
 
-/// A container that was created and not started yet. Also written into the shim's folder, before the shim may
-/// start it: by this it is found again when the shim is gone.
+/// A container that was created and not started yet. The spec is also written into the shim's folder before the
+/// start, so that the agent finds the container if the shim is gone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DockerSpec {
     #[serde(default)]
     pub(crate) version: Version,
     pub(crate) client: DockerClient,
-    /// The id that Docker gave it.
+    /// Docker's id of the container.
     pub(crate) container: String,
     /// The directory of the container's `stdout` and `stderr`.
     pub(crate) sandbox: PathBuf,
-    /// The place of its outputs in the sandbox, for a member of a task.
+    /// For an init step or a sidecar: the directory of `stdout` and `stderr`, relative to the sandbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) output_directory: Option<PathBuf>,
     /// User and group that these files belong to; absent: those of the agent.

@@ -21,15 +21,15 @@ pub(crate) struct Confinement {
     pub(crate) rlimits: Vec<Rlimit>,
     /// Whether `rlimits` are set after the switch of user, so that the kernel refuses to raise a hard limit.
     pub(crate) sets_rlimits_as_user: bool,
-    /// Whether its processes see only one another.
+    /// Whether the container's processes see only one another.
     pub(crate) pid_namespace: bool,
-    /// Whether it shares no memory, semaphores and message queues with others.
+    /// Whether the container shares no memory, semaphores and message queues with others.
     pub(crate) ipc_namespace: bool,
     /// A `/dev/shm` of its own.
     pub(crate) shm: Option<Shm>,
     /// Whether no program that it starts gets more rights than the command has.
     pub(crate) no_new_privileges: bool,
-    /// Absent: those that its user has.
+    /// Absent: the command has the capabilities of its user.
     pub(crate) capabilities: Option<Capabilities>,
     /// Folder of the shim of a running container: its namespaces are entered instead of new ones.
     pub(crate) joins: Option<PathBuf>,
@@ -86,12 +86,12 @@ impl Confinement {
         entered == Self::default()
     }
 
-    /// Whether it has a mount namespace of its own.
+    /// Whether the container has a mount namespace of its own.
     pub(crate) fn has_mounts(&self) -> bool {
         !self.mounts.is_empty() || self.shm.is_some() || self.pid_namespace
     }
 
-    /// Whether others must know its process to enter the same namespaces.
+    /// Whether the container has namespaces of its own, which later commands enter through its command's pid.
     pub(crate) fn has_namespaces(&self) -> bool {
         self.has_mounts() || self.ipc_namespace
     }

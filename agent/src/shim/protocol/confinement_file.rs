@@ -28,11 +28,11 @@ struct ConfinementFile {
 /// # Errors
 /// Any I/O error.
 pub(crate) fn write(folder: &Path, confinement: &Confinement) -> io::Result<()> {
-    let form = ConfinementFile {
+    let content = ConfinementFile {
         version: Version::default(),
         confinement: confinement.clone(),
     };
-    files::create_private(&folder.join(CONFINEMENT_FILE))?.write_all(&serde_json::to_vec(&form)?)
+    files::create_private(&folder.join(CONFINEMENT_FILE))?.write_all(&serde_json::to_vec(&content)?)
 }
 
 /// Returns the confinement to join in the container of the shim in `folder`; empty when the container's own command is
@@ -46,9 +46,10 @@ pub(crate) fn read_for_joining(folder: &Path) -> io::Result<Confinement> {
     };
     let ConfinementFile { confinement, .. } = serde_json::from_str(&text)?;
     // The new command enters the namespaces of this container or, if it has none, those that it joined itself.
-    let joins = match confinement.has_namespaces() {
-        true => Some(folder.to_owned()),
-        false => confinement.joins,
+    let joins = if confinement.has_namespaces() {
+        Some(folder.to_owned())
+    } else {
+        confinement.joins
     };
     Ok(Confinement {
         groups: confinement.groups,

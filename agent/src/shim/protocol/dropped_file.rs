@@ -47,7 +47,7 @@ pub(crate) fn create(path: &Path) -> io::Result<()> {
     if DropCause::ALL.into_iter().all(is_readable) {
         return Ok(());
     }
-    let zero_counts = line(0).repeat(DropCause::ALL.len());
+    let zero_counts = format_line(0).repeat(DropCause::ALL.len());
     files::create_private(path)?.write_all_at(zero_counts.as_bytes(), 0)
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn create(path: &Path) -> io::Result<()> {
 /// # Errors
 /// When the file is missing, damaged or locked for long.
 pub(crate) fn read(path: &Path, cause: DropCause) -> io::Result<u64> {
-    count(&locked(path)?, cause)
+    read_count(&open_locked(path)?, cause)
 }
 
 /// Adds `bytes` to the count of `cause`.
@@ -64,16 +64,16 @@ pub(crate) fn read(path: &Path, cause: DropCause) -> io::Result<u64> {
 /// # Errors
 /// As [`read`].
 pub(crate) fn add(path: &Path, cause: DropCause, bytes: u64) -> io::Result<()> {
-    let file = locked(path)?;
-    let sum = count(&file, cause)?.saturating_add(bytes);
-    file.write_all_at(line(sum).as_bytes(), cause.offset())
+    let file = open_locked(path)?;
+    let sum = read_count(&file, cause)?.saturating_add(bytes);
+    file.write_all_at(format_line(sum).as_bytes(), cause.offset())
 }
 
-fn line(count: u64) -> String {
+fn format_line(count: u64) -> String {
     format!("{count:0DIGITS$}\n")
 }
 
-fn count(file: &File, cause: DropCause) -> io::Result<u64> {
+fn read_count(file: &File, cause: DropCause) -> io::Result<u64> {
     let mut digits = [0; DIGITS];
     file.read_exact_at(&mut digits, cause.offset())?;
     String::from_utf8_lossy(&digits)
@@ -81,7 +81,7 @@ fn count(file: &File, cause: DropCause) -> io::Result<u64> {
         .map_err(io::Error::other)
 }
 
-fn locked(path: &Path) -> io::Result<File> {
+fn open_locked(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).write(true).open(path)?;
     for _ in 0..LOCK_TRIES {
         match file.try_lock() {

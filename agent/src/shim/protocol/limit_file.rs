@@ -43,9 +43,10 @@ pub(crate) fn limitation(
     message: String,
     resources: Vec<v1::Resource>,
 ) -> Limitation {
-    let resources = match resources.is_empty() {
-        true => Vec::new(),
-        false => v1::TaskResourceLimitation { resources }.encode_to_vec(),
+    let resources = if resources.is_empty() {
+        Vec::new()
+    } else {
+        v1::TaskResourceLimitation { resources }.encode_to_vec()
     };
     Limitation {
         kind,
@@ -54,7 +55,7 @@ pub(crate) fn limitation(
     }
 }
 
-/// Takes the space for it, so that a full disk cannot hide why a container was killed.
+/// Reserves space for the limit file, so that a full disk cannot hide why a container was killed.
 ///
 /// # Errors
 /// Any I/O error.
@@ -76,31 +77,31 @@ pub(crate) fn write(folder: &Path, limitation: &Limitation) -> io::Result<()> {
     };
     let resources = v1::TaskResourceLimitation::decode(limitation.resources.clone());
     let end = limitation.message.floor_char_boundary(MESSAGE_BYTES_MAX);
-    let form = LimitFile {
+    let content = LimitFile {
         version: Version::default(),
         kind,
         message: limitation.message[..end].to_owned(),
         resources: resources.map_err(io::Error::other)?.resources,
     };
-    write_when_there_is_space(&folder.join(LIMIT_FILE), &serde_json::to_vec(&form)?)
+    write_when_there_is_space(&folder.join(LIMIT_FILE), &serde_json::to_vec(&content)?)
 }
 
 /// The limit that the container of the shim in `folder` was killed for, if any.
 pub(crate) fn read(folder: &Path) -> Option<Limitation> {
     let path = folder.join(LIMIT_FILE);
     let text = std::fs::read_to_string(&path).ok()?;
-    let form: LimitFile = serde_json::from_str(&text)
+    let content: LimitFile = serde_json::from_str(&text)
         .inspect_err(|error| {
             tracing::warn!(path = %path.display(), %error, "cannot read why a container was killed");
         })
         .ok()?;
-    let kind = match form.kind {
+    let kind = match content.kind {
         Kind::Memory => LimitationKind::Memory,
         Kind::Disk => LimitationKind::Disk,
         Kind::Other => LimitationKind::Other,
         Kind::Setup => LimitationKind::Setup,
     };
-    Some(limitation(kind, form.message, form.resources))
+    Some(limitation(kind, content.message, content.resources))
 }
 
 #[cfg(test)]

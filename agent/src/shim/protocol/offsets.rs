@@ -26,12 +26,12 @@ impl Offsets {
     }
 
     /// Returns the name of the index file, beside the output `name`.
-    pub(crate) fn file(name: &str) -> String {
+    pub(crate) fn index_file_name(name: &str) -> String {
         format!(".{name}.offsets")
     }
 
     /// Returns the file name of the output `name` after `n` rotations.
-    pub(crate) fn rotated(name: &str, n: usize) -> String {
+    pub(crate) fn rotated_file_name(name: &str, n: usize) -> String {
         match n {
             0 => name.to_owned(),
             _ => format!("{name}.{n}"),

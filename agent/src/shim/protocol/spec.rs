@@ -53,7 +53,7 @@ pub(crate) struct CommandSpec {
     pub(crate) environment: Vec<(String, String)>,
     /// Its working directory, where its `stdout` and `stderr` go.
     pub(crate) sandbox: PathBuf,
-    /// The place of its outputs in the sandbox, for a member of a task.
+    /// For an init step or a sidecar: the directory of `stdout` and `stderr`, relative to the sandbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) output_directory: Option<PathBuf>,
     /// User and group to run it as; absent: those of the agent.

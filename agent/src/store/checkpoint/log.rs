@@ -237,13 +237,15 @@ impl Log {
         records: &[Record],
         snapshot: Option<DurableState>,
     ) -> Result<(), WriteError> {
-        match snapshot.map(|snapshot| self.rewrite(snapshot)) {
-            Some(Err(WriteError::Full { .. })) => {
+        let Some(snapshot) = snapshot else {
+            return self.append(records);
+        };
+        match self.rewrite(snapshot) {
+            Err(WriteError::Full { .. }) => {
                 self.rewrite_threshold = self.synced.saturating_add(REWRITE_AGAIN_BYTES);
                 self.append(records)
             }
-            Some(result) => result,
-            None => self.append(records),
+            result => result,
         }
     }
 
@@ -255,15 +257,16 @@ impl Log {
         let mut bytes = Vec::new();
         encode(&mut bytes, records, self.synced)?;
         let n_bytes = bytes.len() as u64;
-        let reservation = self.preallocation.take(&self.file, self.synced, n_bytes);
-        reservation.map_err(|source| self.full(source))?;
+        let reservation = self.preallocation.reserve(&self.file, self.synced, n_bytes);
+        reservation.map_err(|source| self.disk_full_error(source))?;
         if let Err(error) = self.file.write_all(&bytes) {
             // A partial frame must be cut off before the next append.
-            self.preallocation.forget();
+            self.preallocation.reset_after_truncation();
             let is_cut = files::is_disk_full(&error) && self.file.set_len(self.synced).is_ok();
-            return Err(match is_cut {
-                true => self.full(error),
-                false => self.io_error(error),
+            return Err(if is_cut {
+                self.disk_full_error(error)
+            } else {
+                self.io_error(error)
             });
         }
         self.file
@@ -297,9 +300,10 @@ impl Log {
         if let Err(error) = files::write_temporary(&self.path, &bytes) {
             // The partial file would only waste space.
             let removal = std::fs::remove_file(files::temporary_path(&self.path));
-            return Err(match files::is_disk_full(&error) && removal.is_ok() {
-                true => self.full(error),
-                false => self.io_error(error),
+            return Err(if files::is_disk_full(&error) && removal.is_ok() {
+                self.disk_full_error(error)
+            } else {
+                self.io_error(error)
             });
         }
         let file = files::replace(&self.path)
@@ -320,7 +324,7 @@ impl Log {
         self.synced
     }
 
-    fn full(&self, source: io::Error) -> WriteError {
+    fn disk_full_error(&self, source: io::Error) -> WriteError {
         WriteError::Full {
             path: self.path.clone(),
             source,

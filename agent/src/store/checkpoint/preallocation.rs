@@ -26,7 +26,7 @@ impl Preallocation {
     ///
     /// # Errors
     /// When there is no space for `bytes`.
-    pub(super) fn take(&mut self, file: &File, len: u64, bytes: u64) -> io::Result<()> {
+    pub(super) fn reserve(&mut self, file: &File, len: u64, bytes: u64) -> io::Result<()> {
         let required_end = len.saturating_add(bytes);
         if self.unsupported || self.end >= required_end.saturating_add(PREALLOCATED_BYTES / 2) {
             return Ok(());
@@ -39,7 +39,7 @@ impl Preallocation {
     }
 
     /// To be called after the file was truncated, which frees the preallocated space.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn reset_after_truncation(&mut self) {
         self.end = 0;
     }
 
@@ -71,7 +71,7 @@ mod tests {
     fn a_log_has_space_ahead_and_stays_as_long_as_it_is() {
         let file = tempfile::tempfile().expect("a file");
         let mut ahead = Preallocation::default();
-        ahead.take(&file, 0, 10).expect("space");
+        ahead.reserve(&file, 0, 10).expect("space");
         assert_eq!(file.metadata().expect("metadata").len(), 0);
         if ahead.unsupported {
             return;
@@ -79,7 +79,7 @@ mod tests {
         let blocks = || file.metadata().expect("metadata").blocks() * 512;
         assert!(blocks() >= PREALLOCATED_BYTES, "{}", blocks());
         file.set_len(PREALLOCATED_BYTES).expect("it grows");
-        ahead.take(&file, PREALLOCATED_BYTES, 10).expect("space");
+        ahead.reserve(&file, PREALLOCATED_BYTES, 10).expect("space");
         assert!(blocks() >= 2 * PREALLOCATED_BYTES, "{}", blocks());
     }
 }

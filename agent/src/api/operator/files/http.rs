@@ -17,10 +17,11 @@ use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::open_file::OpenFile;
 use super::{FileBrowser, virtual_path};
 use crate::api::error::HttpError;
 use crate::api::operator::context::OperatorContext;
-use crate::api::operator::reply::{Parameters, json_answer};
+use crate::api::operator::reply::{Parameters, json_response};
 use crate::api::operator::visibility;
 use crate::metrics;
 use crate::state::model;
@@ -30,7 +31,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// Chunks read ahead of what the client takes.
 const CHUNKS_AHEAD: usize = 4;
 
-fn path(parameters: &Parameters) -> Result<&String, HttpError> {
+fn path_parameter(parameters: &Parameters) -> Result<&String, HttpError> {
     let path = parameters.get("path").filter(|path| !path.is_empty());
     path.ok_or_else(|| HttpError::bad_request("Expecting 'path=value' in query."))
 }
@@ -40,11 +41,11 @@ pub(crate) async fn browse(
     caller: Caller,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response<Body>, HttpError> {
-    let path = path(&parameters)?.clone();
+    let path = path_parameter(&parameters)?.clone();
     let files = FileBrowser::for_caller(&operator, &caller).await?;
     let infos = operator.run_blocking(move || files.list(&path)).await??;
     let entries: Vec<Json> = infos.iter().map(file_info_json).collect();
-    json_answer(&parameters, &json!(entries))
+    json_response(&parameters, &json!(entries))
 }
 
 fn file_info_json(info: &v1::FileInfo) -> Json {
@@ -54,14 +55,14 @@ fn file_info_json(info: &v1::FileInfo) -> Json {
         "nlink": info.nlink,
         "size": info.size,
         "mtime": seconds as f64,
-        "mode": mode(info.mode.unwrap_or(0)),
+        "mode": format_mode(info.mode.unwrap_or(0)),
         "uid": info.uid,
         "gid": info.gid,
     })
 }
 
 /// Formats a file's type and permissions like `ls -l`: `0o040_755` is `drwxr-xr-x`.
-fn mode(mode: u32) -> String {
+fn format_mode(mode: u32) -> String {
     let kind = match mode & 0o170_000 {
         0o040_000 => 'd',
         0o120_000 => 'l',
@@ -83,10 +84,10 @@ pub(crate) async fn read(
     caller: Caller,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response<Body>, HttpError> {
-    let path = path(&parameters)?.clone();
+    let path = path_parameter(&parameters)?.clone();
     // For both, -1 means unset; the offset defaults to -1.
-    let offset = number(&parameters, "offset")?;
-    let length = number(&parameters, "length")?;
+    let offset = byte_count_parameter(&parameters, "offset")?;
+    let length = byte_count_parameter(&parameters, "length")?;
     let files = FileBrowser::for_caller(&operator, &caller).await?;
     // Without an offset, or with a length of 0, only the file's size is reported, as `offset`.
     let read_offset = offset.filter(|_| length != Some(0));
@@ -98,13 +99,13 @@ pub(crate) async fn read(
     };
     // JSON cannot hold invalid UTF-8; READ_FILE returns all bytes.
     let data = whole_characters(&part.data);
-    json_answer(
+    json_response(
         &parameters,
         &json!({"offset": reported_offset, "data": data}),
     )
 }
 
-fn number(parameters: &Parameters, name: &str) -> Result<Option<u64>, HttpError> {
+fn byte_count_parameter(parameters: &Parameters, name: &str) -> Result<Option<u64>, HttpError> {
     match parameters.get(name).map(String::as_str) {
         None | Some("-1") => Ok(None),
         Some(text) => text.parse().map(Some).map_err(|_| {
@@ -119,10 +120,10 @@ pub(crate) async fn download(
     Query(parameters): Query<Parameters>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, HttpError> {
-    let path = path(&parameters)?.clone();
+    let path = path_parameter(&parameters)?.clone();
     let permit = Arc::clone(&operator.downloads).try_acquire_owned();
     let permit = permit.map_err(|_| {
-        HttpError::full(
+        HttpError::unavailable(
             "as many downloads as --files-downloads-max allows are under way; try later",
         )
     })?;
@@ -131,16 +132,15 @@ pub(crate) async fn download(
     let file = operator
         .run_blocking(move || files.open(&file_path))
         .await??;
-    // The first offset that can be read. It is above 0 once the oldest part of a rotated log is removed.
-    let first = file.first();
+    let first = file.first_kept_offset();
     let size = file.size();
     let range = headers.get(RANGE).and_then(|range| range.to_str().ok());
-    let (status, start, end) = match range.map(|range| parse_range(range, size)) {
+    let (status, start, end) = match range.and_then(|range| parse_range(range, size)) {
         // No range, or a malformed one, which is ignored (RFC 9110).
-        None | Some(None) => (StatusCode::OK, first, size),
-        Some(Some(Ok((start, end)))) if start >= first => (StatusCode::PARTIAL_CONTENT, start, end),
+        None => (StatusCode::OK, first, size),
+        Some(Ok((start, end))) if start >= first => (StatusCode::PARTIAL_CONTENT, start, end),
         // The range does not exist or is no longer kept; /files/read reports where the remaining data begins.
-        Some(Some(_)) => {
+        Some(_) => {
             let mut response = StatusCode::RANGE_NOT_SATISFIABLE.into_response();
             set_header(&mut response, CONTENT_RANGE, &format!("bytes */{size}"));
             return Ok(response);
@@ -149,22 +149,7 @@ pub(crate) async fn download(
     let (chunks, body) = mpsc::channel::<std::io::Result<Bytes>>(CHUNKS_AHEAD);
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let mut position = start;
-        while position < end {
-            // If the file has shrunk, the announced length cannot be sent.
-            let chunk = match file.read_at(position, (end - position).min(CHUNK_BYTES as u64)) {
-                Ok(chunk) if chunk.is_empty() => Err(std::io::ErrorKind::UnexpectedEof.into()),
-                Ok(chunk) => Ok(Bytes::from(chunk)),
-                Err(error) => Err(error),
-            };
-            let n_sent = chunk.as_ref().map_or(0, Bytes::len) as u64;
-            ::metrics::counter!(metrics::FILE_BYTES_TOTAL).increment(n_sent);
-            let has_failed = chunk.is_err();
-            if chunks.blocking_send(chunk).is_err() || has_failed {
-                return;
-            }
-            position += n_sent;
-        }
+        send_chunks(&file, start, end, &chunks);
     });
     let mut response = Response::new(Body::from_stream(ReceiverStream::new(body)));
     *response.status_mut() = status;
@@ -183,6 +168,31 @@ pub(crate) async fn download(
         set_header(&mut response, CONTENT_RANGE, &range);
     }
     Ok(response)
+}
+
+/// Sends the bytes `start..end` of `file`, until a read fails or the client disconnects. Blocks.
+fn send_chunks(
+    file: &OpenFile,
+    start: u64,
+    end: u64,
+    chunks: &mpsc::Sender<std::io::Result<Bytes>>,
+) {
+    let mut position = start;
+    while position < end {
+        // If the file has shrunk, the announced length cannot be sent.
+        let chunk = match file.read_at(position, (end - position).min(CHUNK_BYTES as u64)) {
+            Ok(chunk) if chunk.is_empty() => Err(std::io::ErrorKind::UnexpectedEof.into()),
+            Ok(chunk) => Ok(Bytes::from(chunk)),
+            Err(error) => Err(error),
+        };
+        let n_sent = chunk.as_ref().map_or(0, Bytes::len) as u64;
+        ::metrics::counter!(metrics::FILE_BYTES_TOTAL).increment(n_sent);
+        let has_failed = chunk.is_err();
+        if chunks.blocking_send(chunk).is_err() || has_failed {
+            return;
+        }
+        position += n_sent;
+    }
 }
 
 /// Replaces the characters that cannot stand in a quoted string of a header by `_`.
@@ -251,7 +261,7 @@ pub(crate) async fn debug(
             entries.insert(host_path.clone(), host_path);
         }
     }
-    json_answer(&parameters, &json!(entries))
+    json_response(&parameters, &json!(entries))
 }
 
 #[cfg(test)]
@@ -280,8 +290,8 @@ mod tests {
 
     #[test]
     fn modes_are_written_as_ls_writes_them() {
-        assert_eq!(mode(0o100_644), "-rw-r--r--");
-        assert_eq!(mode(0o040_755), "drwxr-xr-x");
-        assert_eq!(mode(0o120_777), "lrwxrwxrwx");
+        assert_eq!(format_mode(0o100_644), "-rw-r--r--");
+        assert_eq!(format_mode(0o040_755), "drwxr-xr-x");
+        assert_eq!(format_mode(0o120_777), "lrwxrwxrwx");
     }
 }

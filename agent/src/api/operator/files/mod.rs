@@ -41,8 +41,7 @@ pub(super) struct FileBrowser {
     log: Option<PathBuf>,
     /// Most bytes of one read.
     read_bytes_max: u64,
-    /// Checks the caller's permissions.
-    reader: FileAuthorizer,
+    authorizer: FileAuthorizer,
 }
 
 /// The reason that a file cannot be listed or read.
@@ -61,7 +60,7 @@ pub(super) enum FileError {
     #[error("'{0}' is a directory")]
     IsDirectory(String),
     #[error("'{0}' is neither a file nor a directory")]
-    NoFile(String),
+    NotRegularFile(String),
     #[error("'{0}' matches more than {ENTRIES_MAX} sandboxes; give more of the id")]
     TooManySandboxes(String),
     #[error("'{path}' cannot be read: {source}")]
@@ -93,7 +92,7 @@ impl From<FileError> for HttpError {
             FileError::InvalidPath(PathError::Unknown(_))
             | FileError::NoLog
             | FileError::Missing(_) => StatusCode::NOT_FOUND,
-            FileError::Denied(_) | FileError::Outside(_) | FileError::NoFile(_) => {
+            FileError::Denied(_) | FileError::Outside(_) | FileError::NotRegularFile(_) => {
                 StatusCode::FORBIDDEN
             }
             FileError::Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
@@ -121,7 +120,7 @@ impl FileBrowser {
             work_dir: operator.paths.root().to_owned(),
             log: operator.operator_flags.external_log_file.clone(),
             read_bytes_max: operator.operator_flags.files_read_max,
-            reader: FileAuthorizer::new(operator, caller).await?,
+            authorizer: FileAuthorizer::new(operator, caller).await?,
         })
     }
 
@@ -136,7 +135,7 @@ impl FileBrowser {
             self.open(path)?;
             return Ok(Vec::new());
         };
-        let sandbox = self.sandbox(path, &sandbox)?;
+        let sandbox = self.open_sandbox(path, &sandbox)?;
         let io_error = |error| FileError::from_io(path, error);
         if !sandbox.metadata(&within).map_err(io_error)?.is_dir() {
             return Ok(Vec::new());
@@ -154,7 +153,7 @@ impl FileBrowser {
                 continue;
             };
             let entry_path = Path::new(path).join(&name);
-            infos.push(info(&entry_path, &metadata, &mut names));
+            infos.push(file_info(&entry_path, &metadata, &mut names));
         }
         infos.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(infos)
@@ -164,13 +163,15 @@ impl FileBrowser {
     pub(super) fn open(&self, path: &str) -> Result<OpenFile, FileError> {
         match VirtualPath::parse(path, &self.work_dir)? {
             VirtualPath::Log => {
-                self.reader.authorize_log()?;
+                self.authorizer.authorize_log()?;
                 let log = self.log.as_ref().ok_or(FileError::NoLog)?;
                 OpenFile::single(require_regular_file(path, File::open(log))?, path)
             }
             VirtualPath::Sandbox { sandbox, within } => {
-                let dir = self.sandbox(path, &sandbox)?;
-                OpenFile::output(path, &within, |location| open_in(&dir, location, path))
+                let dir = self.open_sandbox(path, &sandbox)?;
+                OpenFile::with_rotated_files(path, &within, |location| {
+                    open_in(&dir, location, path)
+                })
             }
         }
     }
@@ -185,8 +186,7 @@ impl FileBrowser {
     ) -> Result<FileChunk, FileError> {
         let file = self.open(path)?;
         let size = file.size();
-        // `first` is the lowest offset that rotation has kept.
-        let offset = offset.unwrap_or(size).max(file.first());
+        let offset = offset.unwrap_or(size).max(file.first_kept_offset());
         let bytes = length.unwrap_or(u64::MAX).min(self.read_bytes_max);
         let data = file.read_at(offset, bytes);
         let data = data.map_err(|error| FileError::from_io(path, error))?;
@@ -195,11 +195,11 @@ impl FileBrowser {
     }
 
     /// Opens a sandbox, if the caller may. There is no other way to its files.
-    fn sandbox(&self, path: &str, sandbox: &Sandbox) -> Result<Dir, FileError> {
+    fn open_sandbox(&self, path: &str, sandbox: &Sandbox) -> Result<Dir, FileError> {
         let io_error = |error| FileError::from_io(path, error);
         let mut location = match sandbox {
             Sandbox::At(location) => location.clone(),
-            Sandbox::OfAnyAgent(run) => self.newest(run).map_err(io_error)?,
+            Sandbox::OfAnyAgent(run) => self.find_newest_run(run).map_err(io_error)?,
         };
         // The link `latest` is read only once, since a moment later it may lead to the run of another user.
         if location.symlink_metadata().map_err(io_error)?.is_symlink() {
@@ -207,13 +207,13 @@ impl FileBrowser {
         }
         let dir = Dir::open_ambient_dir(&location, ambient_authority()).map_err(io_error)?;
         let uid = dir.dir_metadata().map_err(io_error)?.uid();
-        self.reader.authorize_sandbox(&location, uid)?;
+        self.authorizer.authorize_sandbox(&location, uid)?;
         Ok(dir)
     }
 
-    /// The directory of that run below the agent that ran it last. A work directory has had more than
-    /// one agent only when an operator made it so.
-    fn newest(&self, run: &Path) -> io::Result<PathBuf> {
+    /// Looks for `run` below the directory of each agent id that this work directory has had, and returns the most
+    /// recently modified match.
+    fn find_newest_run(&self, run: &Path) -> io::Result<PathBuf> {
         let agents = std::fs::read_dir(self.work_dir.join("slaves"))?;
         let runs = agents.flatten().filter_map(|agent| {
             let location = agent.path().join(run);
@@ -235,7 +235,7 @@ fn open_in(dir: &Dir, within: &Path, path: &str) -> Result<File, FileError> {
         return Err(FileError::IsDirectory(path.to_owned()));
     }
     if !metadata.is_file() {
-        return Err(FileError::NoFile(path.to_owned()));
+        return Err(FileError::NotRegularFile(path.to_owned()));
     }
     let mut options = OpenOptions::new();
     // Opening a FIFO would block.
@@ -248,9 +248,10 @@ fn open_in(dir: &Dir, within: &Path, path: &str) -> Result<File, FileError> {
 fn require_regular_file(path: &str, file: io::Result<File>) -> Result<File, FileError> {
     let io_error = |error| FileError::from_io(path, error);
     let file = file.map_err(io_error)?;
-    match file.metadata().map_err(io_error)?.is_file() {
-        true => Ok(file),
-        false => Err(FileError::NoFile(path.to_owned())),
+    if file.metadata().map_err(io_error)?.is_file() {
+        Ok(file)
+    } else {
+        Err(FileError::NotRegularFile(path.to_owned()))
     }
 }
 
@@ -277,7 +278,7 @@ impl NameCache {
     }
 }
 
-fn info(path: &Path, metadata: &Metadata, names: &mut NameCache) -> v1::FileInfo {
+fn file_info(path: &Path, metadata: &Metadata, names: &mut NameCache) -> v1::FileInfo {
     let seconds = metadata.mtime();
     v1::FileInfo {
         path: path.to_string_lossy().into_owned(),
@@ -310,7 +311,7 @@ mod tests {
             work_dir: work_dir.to_owned(),
             log: None,
             read_bytes_max: 4,
-            reader: FileAuthorizer::default(),
+            authorizer: FileAuthorizer::default(),
         }
     }
 

@@ -15,12 +15,12 @@ use super::FileError;
 use crate::shim::protocol::offsets::Offsets;
 
 /// Files that are rotated when they are full.
-const ROTATED: [&str; 2] = ["stdout", "stderr"];
+const ROTATED_FILE_NAMES: [&str; 2] = ["stdout", "stderr"];
 /// Read limit for the index of a rotated output.
 const OFFSETS_BYTES_MAX: u64 = 64 * 1024;
 /// Attempts to open files that are being renamed, and the pause between them.
-const TRIES: u32 = 10;
-const RENAMED_INTERVAL: Duration = Duration::from_millis(5);
+const OPEN_ATTEMPTS_MAX: u32 = 10;
+const OPEN_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// An open file, or all kept files of a rotated output.
 #[derive(Debug)]
@@ -46,30 +46,32 @@ impl OpenFile {
 
     /// Opens the file at `within` by means of `open`; for a rotated output, all of its remaining files. `path` only
     /// names the file in errors.
-    pub(super) fn output(
+    pub(super) fn with_rotated_files(
         path: &str,
         within: &Path,
         open: impl Fn(&Path) -> Result<File, FileError>,
     ) -> Result<Self, FileError> {
         let name = within.file_name().and_then(|name| name.to_str());
-        let name = name.filter(|name| ROTATED.contains(name));
+        let name = name.filter(|name| ROTATED_FILE_NAMES.contains(name));
         let mut incomplete = None;
-        for _ in 0..TRIES {
+        for _ in 0..OPEN_ATTEMPTS_MAX {
             let offsets = name.and_then(|name| read_offsets(&within.with_file_name(name), &open));
             // Any other file, or an output without a readable index, ends the attempts.
             let (Some(name), Some(offsets)) = (name, offsets) else {
                 break;
             };
-            let (candidate, is_complete) = collect(&offsets, |n| {
-                open(&within.with_file_name(Offsets::rotated(name, n))).ok()
+            let parts = open_indexed_parts(&offsets, |n| {
+                open(&within.with_file_name(Offsets::rotated_file_name(name, n))).ok()
             });
-            if let Some(file) = candidate {
+            if !parts.is_empty() {
+                let is_complete = parts.len() == offsets.newest_first().count();
+                let file = Self { parts };
                 if is_complete {
                     return Ok(file);
                 }
                 incomplete = Some(file);
             }
-            std::thread::sleep(RENAMED_INTERVAL);
+            std::thread::sleep(OPEN_RETRY_INTERVAL);
         }
         match incomplete {
             // Files that are still missing after the retries were deleted, not renamed.
@@ -79,7 +81,7 @@ impl OpenFile {
     }
 
     /// Returns the first readable offset: above 0 when older files were removed.
-    pub(in crate::api::operator) fn first(&self) -> u64 {
+    pub(in crate::api::operator) fn first_kept_offset(&self) -> u64 {
         self.parts.first().map_or(0, |part| part.begin)
     }
 
@@ -114,7 +116,7 @@ impl FilePart {
     }
 }
 
-/// Reads a file from an offset on, without moving it for others.
+/// Reads a file from an offset on, without changing the file's position.
 struct OffsetReader<'a> {
     file: &'a File,
     offset: u64,
@@ -132,7 +134,7 @@ fn read_offsets(
     output: &Path,
     open: &impl Fn(&Path) -> Result<File, FileError>,
 ) -> Option<Offsets> {
-    let name = Offsets::file(output.file_name()?.to_str()?);
+    let name = Offsets::index_file_name(output.file_name()?.to_str()?);
     let file = open(&output.with_file_name(name)).ok()?;
     let mut text = String::new();
     let mut part = file.take(OFFSETS_BYTES_MAX);
@@ -140,19 +142,20 @@ fn read_offsets(
     Offsets::parse(&text)
 }
 
-/// Opens the files of the index from the newest back, until one is missing or has another inode. Returns those that
-/// were opened, if any, and whether they are all.
-fn collect(offsets: &Offsets, open: impl Fn(usize) -> Option<File>) -> (Option<OpenFile>, bool) {
+/// Opens the files of the index from the newest back, until one is missing or has another inode. Returns the opened
+/// files, oldest first.
+fn open_indexed_parts(offsets: &Offsets, open: impl Fn(usize) -> Option<File>) -> Vec<FilePart> {
     let mut parts: Vec<FilePart> = Vec::new();
-    let mut is_complete = true;
     for (n, begin) in offsets.newest_first().enumerate() {
-        let file = open(n).filter(|file| file.metadata().is_ok_and(|it| it.ino() == begin.inode));
+        let file = open(n).filter(|file| {
+            file.metadata()
+                .is_ok_and(|metadata| metadata.ino() == begin.inode)
+        });
         let part = file.and_then(|file| FilePart::new(file, begin.offset).ok());
         let newer_begin = parts.last().map(|newer| newer.begin);
         // Bytes written after a file's rotation are ignored. A truncated file would leave a gap, and ends the list.
         let part = part.filter(|part| newer_begin.is_none_or(|offset| part.end >= offset));
         let Some(part) = part else {
-            is_complete = false;
             break;
         };
         parts.push(FilePart {
@@ -161,8 +164,7 @@ fn collect(offsets: &Offsets, open: impl Fn(usize) -> Option<File>) -> (Option<O
         });
     }
     parts.reverse();
-    let has_parts = !parts.is_empty();
-    (has_parts.then_some(OpenFile { parts }), is_complete)
+    parts
 }
 
 #[cfg(test)]
@@ -174,7 +176,7 @@ mod tests {
         let open = |path: &Path| {
             File::open(folder.join(path)).map_err(|e| FileError::from_io("stdout", e))
         };
-        OpenFile::output("stdout", output, open).expect("a file")
+        OpenFile::with_rotated_files("stdout", output, open).expect("a file")
     }
 
     fn read(file: &OpenFile, offset: u64, bytes: u64) -> String {
@@ -195,7 +197,7 @@ mod tests {
         offsets.rotate(4, inode("stdout"), 1);
         std::fs::write(path(".stdout.offsets"), offsets.text()).expect("written");
         let both = open(folder.path());
-        assert_eq!((both.first(), both.size()), (0, 8));
+        assert_eq!((both.first_kept_offset(), both.size()), (0, 8));
         assert_eq!(read(&both, 2, 4), "2345");
         assert_eq!(read(&both, 6, u64::MAX), "67");
         assert_eq!(read(&both, 8, 1), "");
@@ -203,7 +205,7 @@ mod tests {
         // Without the older one the rest is where it was.
         std::fs::remove_file(path("stdout.1")).expect("removed");
         let rest = open(folder.path());
-        assert_eq!((rest.first(), rest.size()), (4, 8));
+        assert_eq!((rest.first_kept_offset(), rest.size()), (4, 8));
         assert_eq!(read(&rest, 5, 9), "567");
         // With an index that another process wrote, the file is read as it is.
         std::fs::write(path(".stdout.offsets"), "9999 1\n").expect("written");

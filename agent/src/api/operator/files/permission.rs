@@ -16,7 +16,7 @@ use crate::state::model::{self, user_or_default};
 pub(super) struct FileAuthorizer {
     caller: Caller,
     /// The user of each executor that the agent remembers, by its sandbox.
-    users: BTreeMap<PathBuf, String>,
+    users_by_sandbox: BTreeMap<PathBuf, String>,
 }
 
 impl FileAuthorizer {
@@ -24,19 +24,22 @@ impl FileAuthorizer {
         operator: &OperatorContext,
         caller: &Caller,
     ) -> Result<Self, HttpError> {
-        let mut users = BTreeMap::new();
+        let mut users_by_sandbox = BTreeMap::new();
         if !caller.may_all(Action::AccessSandboxes) {
             for framework in
                 model::frameworks(&operator.view().await?, &operator.paths).into_values()
             {
                 for executor in framework.executors.into_iter().chain(framework.completed) {
                     let user = user_or_default(executor.user(), &framework.info);
-                    users.insert(executor.directory, user);
+                    users_by_sandbox.insert(executor.directory, user);
                 }
             }
         }
         let caller = caller.clone();
-        Ok(Self { caller, users })
+        Ok(Self {
+            caller,
+            users_by_sandbox,
+        })
     }
 
     pub(super) fn authorize_log(&self) -> Result<(), AccessDenied> {
@@ -45,18 +48,21 @@ impl FileAuthorizer {
 
     /// Whether a search shows this sandbox, whose directory belongs to `owner`.
     pub(super) fn may_list(&self, sandbox: &Path, owner: &str) -> bool {
-        let user = self.users.get(sandbox).map_or(owner, String::as_str);
+        let user = self
+            .users_by_sandbox
+            .get(sandbox)
+            .map_or(owner, String::as_str);
         self.caller.may(Action::AccessSandboxes, Some(user))
     }
 
-    /// `sandbox` is the directory that was opened, not a link to it. A sandbox is kept longer than its executor is
-    /// remembered; then its owner `uid` counts.
+    /// `sandbox` is the directory that was opened, not a link to it. If the agent has forgotten its executor, the ACL
+    /// is checked for `uid`, the owner of the directory.
     pub(super) fn authorize_sandbox(&self, sandbox: &Path, uid: u32) -> Result<(), AccessDenied> {
         if self.caller.may_all(Action::AccessSandboxes) {
             return Ok(());
         }
         let user = self
-            .users
+            .users_by_sandbox
             .get(sandbox)
             .cloned()
             .unwrap_or_else(|| user_name(Some(uid)));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use cap_std::fs::{Metadata, MetadataExt as _};
 use regency_wire::v1;
 
-use super::{ENTRIES_MAX, FileBrowser, FileError, NameCache, info};
+use super::{ENTRIES_MAX, FileBrowser, FileError, NameCache, file_info};
 use crate::containerizer::gc::sandboxes::folders;
 
 /// The path `/frameworks/FRAMEWORK/executors/EXECUTOR`. A `*` at its end matches any rest of an id.
@@ -64,9 +64,12 @@ impl FileBrowser {
                         Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                         metadata => Metadata::from_just_metadata(metadata.map_err(io_error)?),
                     };
-                    if self.reader.may_list(&sandbox, &names.user(metadata.uid())) {
+                    if self
+                        .authorizer
+                        .may_list(&sandbox, &names.user(metadata.uid()))
+                    {
                         let relative_path = sandbox.strip_prefix(&agent).unwrap_or(&sandbox);
-                        matches.push(info(
+                        matches.push(file_info(
                             &Path::new("/").join(relative_path),
                             &metadata,
                             &mut names,

@@ -74,15 +74,15 @@ impl VirtualPath {
             return Ok(Self::Log);
         }
         if let Ok(relative) = path.strip_prefix(work_dir.join("containers")) {
-            let parts: Vec<&str> = parts(relative).ok_or_else(malformed)?;
+            let parts: Vec<&str> = component_names(relative).ok_or_else(malformed)?;
             let (container, within) = parts.split_first().ok_or_else(unknown)?;
             return Ok(Self::Sandbox {
                 sandbox: Sandbox::At(work_dir.join("containers").join(container)),
-                within: joined(within),
+                within: relative_path(within),
             });
         }
         if let Ok(relative) = path.strip_prefix(work_dir.join("slaves")) {
-            let parts: Vec<&str> = parts(relative).ok_or_else(malformed)?;
+            let parts: Vec<&str> = component_names(relative).ok_or_else(malformed)?;
             let (agent, run) = parts.split_first().ok_or_else(unknown)?;
             let (run, within) = split_run(run).ok_or_else(unknown)?;
             let agent = work_dir.join("slaves").join(agent);
@@ -91,7 +91,7 @@ impl VirtualPath {
                 within,
             });
         }
-        let parts: Vec<&str> = parts(path).ok_or_else(malformed)?;
+        let parts: Vec<&str> = component_names(path).ok_or_else(malformed)?;
         let (run, within) = split_run(&parts).ok_or_else(unknown)?;
         Ok(Self::Sandbox {
             sandbox: Sandbox::OfAnyAgent(run),
@@ -101,7 +101,7 @@ impl VirtualPath {
 }
 
 /// The names in a path; `None` if one is not UTF-8.
-fn parts(path: &Path) -> Option<Vec<&str>> {
+fn component_names(path: &Path) -> Option<Vec<&str>> {
     let parts = path.components().filter_map(|part| match part {
         Component::Normal(part) => Some(part.to_str()),
         _ => None,
@@ -114,7 +114,7 @@ fn split_run(parts: &[&str]) -> Option<(PathBuf, PathBuf)> {
     let (run, within) = parts.split_at_checked(RUN_PARTS)?;
     match run {
         ["frameworks", _, "executors", _, "runs", _] => {
-            Some((run.iter().collect(), joined(within)))
+            Some((run.iter().collect(), relative_path(within)))
         }
         [
             "frameworks",
@@ -132,14 +132,14 @@ fn split_run(parts: &[&str]) -> Option<(PathBuf, PathBuf)> {
                 "runs",
                 "latest",
             ];
-            let within = Path::new("tasks").join(task).join(joined(within));
+            let within = Path::new("tasks").join(task).join(relative_path(within));
             Some((run.iter().collect(), within))
         }
         _ => None,
     }
 }
 
-fn joined(parts: &[&str]) -> PathBuf {
+fn relative_path(parts: &[&str]) -> PathBuf {
     if parts.is_empty() {
         return PathBuf::from(".");
     }

@@ -1,0 +1,320 @@
+//! One attempt to attach: a stream to one master, from the agent's first message until either side ends it.
+//!
+//! The *driver*, the agent's event loop, gets the master's messages as events, and may ask to leave the stream. A
+//! *leader watch* is an idle stream to another master, on which that master names a new leader in a *hint*.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use bytes::Bytes;
+use regency_agent_core::StreamNo;
+use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
+use regency_rpc::proto::regency::agent::v1::master_message::Message;
+use regency_rpc::proto::regency::agent::v1::refused::Reason;
+use regency_rpc::{AddressError, AgentChannel, Arrivals};
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout_at;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::leader_watch::{LeaderHint, WatchScope};
+use super::masters::{MasterList, Target};
+use super::outbound::OUTBOUND_MAX;
+use super::search::{self, LeaderSearch};
+use super::timeouts::REGISTRATION_TIMEOUT;
+use super::transfer::TransferMonitor;
+use super::{Event, Leave};
+
+/// The longest wait that a master can ask for.
+const DELAY_MAX: Duration = Duration::from_secs(30);
+
+/// The outcome of one attempt to attach.
+#[derive(Default)]
+pub(super) struct AttemptOutcome {
+    /// Whether the master confirmed the attachment.
+    pub(super) was_attached: bool,
+    /// Whether the master replied that it is not the leader.
+    pub(super) is_follower: bool,
+    /// Whether the master belongs to the same cluster as the agent.
+    pub(super) is_own_cluster: bool,
+    /// Whether the master failed to answer in time.
+    pub(super) timed_out: bool,
+    /// The retry delay that the leader requested, if any.
+    pub(super) retry_after: Option<Duration>,
+    /// The period over which the leader wants its agents to spread their reconnects.
+    pub(super) reattach_spread: Duration,
+    /// Why the attempt ended, for the log.
+    pub(super) reason: Option<String>,
+    /// The address to try next, from a refusal or from the driver.
+    pub(super) redirect: Option<String>,
+    /// The hint of another master that ended the attempt.
+    pub(super) new_leader_hint: Option<LeaderHint>,
+}
+
+impl AttemptOutcome {
+    fn note_leave_request(&mut self, leave: Option<Leave>) {
+        if let Some(leave) = leave {
+            self.reason = Some(leave.why);
+            self.redirect = leave.hint;
+        }
+    }
+
+    /// Records what a message of the master says about where and when to reconnect.
+    fn note_message(&mut self, message: &Message) {
+        let delay = |ms| Duration::from_millis(ms).min(DELAY_MAX);
+        match message {
+            Message::Refused(refused) => {
+                self.is_follower = refused.reason() == Reason::NotLeader;
+                self.reason = Some(refused.message.clone());
+                // The driver's `Leave` names the leader too, but may come late.
+                self.redirect =
+                    Some(refused.leader_address.clone()).filter(|hint| !hint.is_empty());
+                self.retry_after = Some(delay(refused.retry_after_ms)).filter(|d| !d.is_zero());
+            }
+            Message::Attached(attached) => {
+                self.reattach_spread = delay(attached.reattach_spread_ms)
+            }
+            Message::PingSchedule(schedule) => {
+                self.reattach_spread = delay(schedule.reattach_spread_ms)
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The master that one attempt calls, and the state that the attempt updates.
+pub(super) struct AttemptContext<'a> {
+    pub(super) address: &'a str,
+    pub(super) target: &'a Target,
+    /// Tells the leader watches which masters to watch during the attempt.
+    pub(super) scope: &'a watch::Sender<Option<WatchScope>>,
+    /// The period over which agents spread their reconnects, from the last attachment.
+    pub(super) reattach_spread: Duration,
+    /// Learns the addresses in this master's pings.
+    pub(super) known_masters: &'a mut MasterList,
+    pub(super) channel: Result<AgentChannel, AddressError>,
+    pub(super) answer_timeout: Duration,
+}
+
+/// Runs one stream to its end, or until `next_hint` names another leader. Reports its opening and closing as events.
+pub(super) async fn run_attempt(
+    master: AttemptContext<'_>,
+    stream: StreamNo,
+    events: &mpsc::Sender<Event>,
+    leave_requests: &mut mpsc::Receiver<Leave>,
+    search: &mut LeaderSearch,
+    next_hint: impl Future<Output = LeaderHint>,
+) -> AttemptOutcome {
+    let mut attempt = AttemptOutcome::default();
+    let (outbound, inbound) = mpsc::channel(OUTBOUND_MAX);
+    // The first message must wait in the channel already: a master answers nothing before it.
+    if events.send(Event::Opened(stream, outbound)).await.is_err() {
+        return attempt;
+    }
+    let exchange = exchange_messages(
+        master,
+        stream,
+        inbound,
+        events,
+        leave_requests,
+        &mut attempt,
+        search,
+    );
+    let outcome = tokio::select! {
+        biased;
+        outcome = exchange => outcome.map(|()| None),
+        hint = next_hint => Ok(Some(hint)),
+    };
+    match outcome {
+        Ok(None) => {}
+        Ok(Some(hint)) => {
+            attempt.reason = Some(format!(
+                "another master names {} as the leader of term {}",
+                hint.target, hint.term
+            ));
+            attempt.new_leader_hint = Some(hint);
+        }
+        Err(error) => attempt.reason = Some(error.to_string()),
+    }
+    // The driver is gone when this fails.
+    let _ = events.send(Event::Closed(stream)).await;
+    attempt
+}
+
+/// Sends the agent's first message and waits for the answer. Then passes the master's messages to the driver, until
+/// either side ends the stream. Records the outcome in `attempt`.
+async fn exchange_messages(
+    master: AttemptContext<'_>,
+    stream: StreamNo,
+    mut outbound: mpsc::Receiver<rpc::AgentMessage>,
+    events: &mpsc::Sender<Event>,
+    leave_requests: &mut mpsc::Receiver<Leave>,
+    attempt: &mut AttemptOutcome,
+    search: &mut LeaderSearch,
+) -> anyhow::Result<()> {
+    let channel = master.channel?;
+    let arrivals = Arrivals::default();
+    let mut client = AgentAttachmentClient::new(arrivals.count_responses(channel))
+        .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
+    // An address that the agent learnt from masters may belong to another cluster by now.
+    let is_learnt = master.target.is_learnt;
+    let mut is_unanswered = false;
+    let mut timeout_error = |timeout: Duration| {
+        is_unanswered = true;
+        anyhow!("no answer within {timeout:?}")
+    };
+    let answer = async {
+        let started_at = tokio::time::Instant::now();
+        let call_deadline = started_at + master.answer_timeout;
+        let mut request = timeout_at(call_deadline, outbound.recv())
+            .await
+            .map_err(|_| timeout_error(master.answer_timeout))?
+            .context("the agent left the stream")?;
+        let mut own_cluster = Bytes::new();
+        let mut answer_timeout = master.answer_timeout;
+        if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
+            attach.own_cluster_only = is_learnt;
+            own_cluster = attach.cluster_id.clone();
+            if attach.agent_id.is_empty() {
+                // A new agent opens no leader watches: thousands of new agents would open three streams each.
+                answer_timeout = REGISTRATION_TIMEOUT;
+                attach.registration_timeout_ms = REGISTRATION_TIMEOUT.as_millis() as u64;
+            } else {
+                master.scope.send_replace(Some(WatchScope {
+                    cluster: own_cluster.clone(),
+                    term_min: attach.highest_term,
+                    targets: master.known_masters.other_masters(master.target),
+                    pending_master: Some(master.target.clone()),
+                    reattach_spread: master.reattach_spread,
+                }));
+            }
+        }
+        let call = client.attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)));
+        let answer = timeout_at(call_deadline, call)
+            .await
+            .map_err(|_| timeout_error(master.answer_timeout))?
+            .map_err(|status| anyhow!(search::describe_error(&status)))?;
+        // This master is alive, so the watches stop. If it is slow to decide, it is a busy leader.
+        master.scope.send_replace(None);
+        search::check_grpc(&answer)?;
+        let mut inbound = answer.into_inner();
+        let first = timeout_at(started_at + answer_timeout, inbound.message())
+            .await
+            .map_err(|_| timeout_error(answer_timeout))?
+            .map_err(|status| anyhow!(search::describe_error(&status)))?;
+        anyhow::Ok((inbound, first, own_cluster))
+    };
+    let (mut inbound, mut message, own_cluster) = tokio::select! {
+        answer = answer => {
+            attempt.timed_out = is_unanswered;
+            answer?
+        }
+        leave = wait_for_leave(stream, leave_requests) => {
+            attempt.note_leave_request(leave);
+            return Ok(());
+        }
+    };
+    if let Some(first) = &message {
+        attempt.is_own_cluster = !own_cluster.is_empty() && first.cluster_id == own_cluster;
+        // Masters of earlier releases ignore `own_cluster_only`.
+        if is_learnt && !attempt.is_own_cluster {
+            bail!(
+                "this master is not of the agent's cluster; to join its cluster, name it in --master"
+            );
+        }
+    }
+    let mut transfer = TransferMonitor::default();
+    while let Some(envelope) = message {
+        if let Some(Message::Ping(ping)) = &envelope.message {
+            master.known_masters.learn_members(&ping.member_addresses);
+        }
+        let is_attached = matches!(envelope.message, Some(Message::Attached(_)));
+        if let Some(message) = &envelope.message {
+            attempt.note_message(message);
+            transfer.note_message(message, tokio::time::Instant::now());
+        }
+        if changes_watches(&envelope) {
+            let scope = Some(WatchScope {
+                // A copy, which does not keep the buffer of the stream.
+                cluster: Bytes::copy_from_slice(&envelope.cluster_id),
+                term_min: envelope.term.saturating_add(1),
+                targets: master.known_masters.other_masters(master.target),
+                pending_master: None,
+                reattach_spread: attempt.reattach_spread,
+            });
+            if *master.scope.borrow() != scope {
+                master.scope.send_replace(scope);
+            }
+        }
+        if events
+            .send(Event::Received(stream, envelope))
+            .await
+            .is_err()
+        {
+            return Ok(());
+        }
+        if is_attached && !attempt.was_attached {
+            attempt.was_attached = true;
+            search.log_attached(master.address);
+        }
+        let mut report_bytes = || {
+            if transfer.take_due_report(tokio::time::Instant::now()) {
+                // A driver whose queue is full has messages of this stream to read.
+                let _ = events.try_send(Event::Receiving(stream));
+            }
+        };
+        report_bytes();
+        tokio::select! {
+            // Once the agent leaves the stream, the master's pending messages no longer matter.
+            biased;
+            leave = wait_for_leave(stream, leave_requests) => {
+                attempt.note_leave_request(leave);
+                return Ok(());
+            }
+            next = arrivals.observe(inbound.message(), report_bytes) => {
+                message = next.map_err(|status| anyhow!(search::describe_error(&status)))?;
+            }
+        }
+    }
+    // A refusal ends the stream; the leave request that it triggers names the actual leader.
+    attempt.note_leave_request(wait_for_late_leave(stream, leave_requests).await);
+    Ok(())
+}
+
+/// Whether a message may change what the leader watches depend on: the term, the masters, or `reattach_spread`.
+fn changes_watches(message: &rpc::MasterMessage) -> bool {
+    match &message.message {
+        Some(Message::Attached(_) | Message::PingSchedule(_)) => true,
+        Some(Message::Ping(ping)) => !ping.member_addresses.is_empty(),
+        _ => false,
+    }
+}
+
+/// Waits until the driver requests to close `stream`.
+async fn wait_for_leave(
+    stream: StreamNo,
+    leave_requests: &mut mpsc::Receiver<Leave>,
+) -> Option<Leave> {
+    loop {
+        match leave_requests.recv().await {
+            Some(leave) if leave.stream == stream => return Some(leave),
+            // A request for a stream that has already ended.
+            Some(_) => {}
+            None => return None,
+        }
+    }
+}
+
+/// The driver answers a refusal with a [`Leave`]; it may still be under way when the stream ends.
+async fn wait_for_late_leave(
+    stream: StreamNo,
+    leave_requests: &mut mpsc::Receiver<Leave>,
+) -> Option<Leave> {
+    const LATE_LEAVE_TIMEOUT: Duration = Duration::from_millis(100);
+    tokio::time::timeout(LATE_LEAVE_TIMEOUT, wait_for_leave(stream, leave_requests))
+        .await
+        .ok()
+        .flatten()
+}
