@@ -118,12 +118,11 @@ fn read_resources(list: &[v1::Resource], role: Option<&str>) -> Result<Resources
         }
         _ => {}
     }
-    let has_provider = |entry: &regency_resources::Resource| entry.key.provider_id.is_some();
     if let Some(entry) = allocated
         .resources
         .entries()
         .iter()
-        .find(|e| has_provider(e))
+        .find(|entry| entry.key.provider_id.is_some())
     {
         return Err(OperationError::ProviderResource(Box::new(entry.clone())));
     }

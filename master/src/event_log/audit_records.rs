@@ -5,7 +5,7 @@ use regency_state::model::AuditRecord;
 use regency_telemetry::ClusterEvent;
 
 /// The period whose records are logged again at start-up. It exceeds any delay between a commit and its log line.
-const REPEATED_MS: u64 = 60_000;
+const RELOG_PERIOD_MS: u64 = 60_000;
 
 /// Logs the records that were added between two states, which may be many entries apart.
 pub(crate) fn log(before: &State, after: &State) {
@@ -14,12 +14,15 @@ pub(crate) fn log(before: &State, after: &State) {
         .for_each(log_record);
 }
 
-/// Logs the last records of the state that a master starts with, since it may have died before their lines.
+/// Logs the last records of the state that a master starts with, since it may have died before logging them.
 pub(crate) fn log_recovered(state: &State) {
-    let newest_ms = state.audit_trail().next_back().map_or(0, |it| it.wall.0);
+    let newest_ms = state
+        .audit_trail()
+        .next_back()
+        .map_or(0, |record| record.wall.0);
     for record in state
         .audit_trail()
-        .skip_while(|it| it.wall.0 + REPEATED_MS < newest_ms)
+        .skip_while(|record| record.wall.0 + RELOG_PERIOD_MS < newest_ms)
     {
         log_record(record);
     }
@@ -42,7 +45,7 @@ fn added_records<'a>(before: &State, after: &'a State) -> Vec<&'a AuditRecord> {
     let newest = after
         .audit_trail()
         .rev()
-        .take_while(|it| Some(*it) != last_known);
+        .take_while(|record| Some(*record) != last_known);
     let mut records: Vec<&AuditRecord> = newest.map(AsRef::as_ref).collect();
     records.reverse();
     records

@@ -27,7 +27,7 @@ pub(crate) async fn watch(cx: MasterContext) {
     let mut report_times = ReportTimes::default();
     loop {
         period.tick().await;
-        let Some((leader, now)) = cx.serving().zip(cx.consensus.cluster_time()) else {
+        let (Some(leader), Some(now)) = (cx.serving(), cx.consensus.cluster_time()) else {
             report_times = ReportTimes::default();
             continue;
         };
@@ -39,7 +39,7 @@ pub(crate) async fn watch(cx: MasterContext) {
         let live = cx.live();
         // Each explanation runs the allocator several times.
         let logging = regency_runtime::spawn_blocking(move || {
-            log(&leader.explain_input(live, now), events);
+            log_with_reasons(&leader.explain_input(live, now), events);
         });
         if let Err(error) = logging.await {
             tracing::error!(%error, "cannot explain why frameworks get no offers");
@@ -48,7 +48,7 @@ pub(crate) async fn watch(cx: MasterContext) {
 }
 
 /// Logs the events, adding to each starving framework the reason why it gets no offers.
-fn log(input: &ExplainInput, events: Vec<ClusterEvent>) {
+fn log_with_reasons(input: &ExplainInput, events: Vec<ClusterEvent>) {
     for mut event in events {
         if let ClusterEvent::FrameworkStarving {
             framework_id,
@@ -63,7 +63,8 @@ fn log(input: &ExplainInput, events: Vec<ClusterEvent>) {
     }
 }
 
-/// The time at which each framework and role was last logged. The role is empty for one that declines everything.
+/// The time at which each framework and role was last logged. A framework that declines all offers is stored
+/// with an empty role.
 #[derive(Debug, Default)]
 struct ReportTimes(BTreeMap<(FrameworkId, String), ClusterTime>);
 

@@ -37,18 +37,20 @@ fn push_agent_events(difference: &Difference<'_, Agent>, events: &mut Vec<Cluste
         (Some(old), Some(new)) => (old, new),
         (None, _) => {
             let address = agent.spec.address.clone();
-            return events.push(ClusterEvent::AgentRegistered {
+            events.push(ClusterEvent::AgentRegistered {
                 agent_id,
                 hostname,
                 address,
             });
+            return;
         }
         (_, None) => {
-            return events.push(ClusterEvent::AgentGone {
+            events.push(ClusterEvent::AgentGone {
                 agent_id,
                 hostname,
                 tasks,
             });
+            return;
         }
     };
     match (&old.phase, &new.phase) {
@@ -77,18 +79,20 @@ fn push_agent_events(difference: &Difference<'_, Agent>, events: &mut Vec<Cluste
     }
     let progress = |agent: &Agent| agent.drain.as_ref().map(|drain| drain.progress);
     if progress(old) != progress(new) && new.drain.is_some() {
-        events.push(match new.is_draining() {
-            true => ClusterEvent::AgentDraining {
+        events.push(if new.is_draining() {
+            ClusterEvent::AgentDraining {
                 agent_id,
                 hostname,
                 tasks,
-            },
-            false => ClusterEvent::AgentDrained { agent_id, hostname },
+            }
+        } else {
+            ClusterEvent::AgentDrained { agent_id, hostname }
         });
     } else if old.deactivated != new.deactivated {
-        events.push(match new.deactivated {
-            true => ClusterEvent::AgentDeactivated { agent_id, hostname },
-            false => ClusterEvent::AgentReactivated { agent_id, hostname },
+        events.push(if new.deactivated {
+            ClusterEvent::AgentDeactivated { agent_id, hostname }
+        } else {
+            ClusterEvent::AgentReactivated { agent_id, hostname }
         });
     }
 }
@@ -115,9 +119,9 @@ fn framework_event(difference: &Difference<'_, Framework>, after: &State) -> Opt
             .to_owned(),
         });
     };
-    let stream = old.and_then(|old| old.stream());
+    let old_stream = old.and_then(|old| old.stream());
     match new.phase {
-        FrameworkPhase::Subscribed { stream: new_stream } if stream != Some(new_stream) => {
+        FrameworkPhase::Subscribed { stream: new_stream } if old_stream != Some(new_stream) => {
             let roles: Vec<&str> = new.spec.roles.iter().map(String::as_str).collect();
             Some(ClusterEvent::FrameworkSubscribed {
                 framework_id,
@@ -125,7 +129,7 @@ fn framework_event(difference: &Difference<'_, Framework>, after: &State) -> Opt
                 roles: roles.join(","),
             })
         }
-        FrameworkPhase::Disconnected { .. } if stream.is_some() => {
+        FrameworkPhase::Disconnected { .. } if old_stream.is_some() => {
             Some(ClusterEvent::FrameworkDisconnected {
                 framework_id,
                 name,

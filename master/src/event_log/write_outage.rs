@@ -23,7 +23,7 @@ pub(crate) async fn watch(consensus: Consensus) {
         let cause = consensus
             .cluster_id()
             .and_then(|_| consensus.write_outage());
-        if let Some(event) = due_event(&mut outage, cause, Instant::now()) {
+        if let Some(event) = update_outage(&mut outage, cause, Instant::now()) {
             event.log();
         }
     }
@@ -37,13 +37,14 @@ struct Outage {
 }
 
 /// Updates the current outage, and returns the event to log, if one is due. `cause` is `None` while writes work.
-fn due_event(
+fn update_outage(
     current_outage: &mut Option<Outage>,
     cause: Option<String>,
     now: Instant,
 ) -> Option<ClusterEvent> {
     let duration_seconds = |outage: Outage| now.saturating_duration_since(outage.since).as_secs();
     let Some(reason) = cause else {
+        // The end of an outage is logged only if the outage itself was.
         let past_outage = current_outage
             .take()
             .filter(|past_outage| past_outage.logged_at.is_some())?;
@@ -80,7 +81,7 @@ mod tests {
         let mut known = None;
         let mut at = |seconds: u64, cause: Option<&str>| {
             let now = begin + Duration::from_secs(seconds);
-            due_event(&mut known, cause.map(str::to_owned), now)
+            update_outage(&mut known, cause.map(str::to_owned), now)
         };
         let outage = |reason: &str, lasting_seconds| {
             Some(ClusterEvent::WriteOutage {

@@ -20,11 +20,11 @@ pub struct LimitFlags {
     pub disk_reserve_bytes: u64,
 
     /// Maximum size of one write (Raft proposal); a larger call is refused with 413.
-    #[arg(long, default_value_t = 4 * MIB, value_name = "BYTES", value_parser = bytes(4 * KIB, 16 * MIB))]
+    #[arg(long, default_value_t = 4 * MIB, value_name = "BYTES", value_parser = bytes_between(4 * KIB, 16 * MIB))]
     pub max_proposal_bytes: u64,
 
     /// Maximum total size of the writes in flight; further ones wait, and are refused after `--lease-wait`.
-    #[arg(long, default_value_t = 64 * MIB, value_name = "BYTES", value_parser = bytes(MIB, 4096 * MIB))]
+    #[arg(long, default_value_t = 64 * MIB, value_name = "BYTES", value_parser = bytes_between(MIB, 4096 * MIB))]
     pub max_in_flight_bytes: u64,
 
     /// Time that a write may wait for its commit before its outcome is reported as unknown.
@@ -40,11 +40,11 @@ pub struct LimitFlags {
     pub read_timeout: Duration,
 
     /// Size of the in-memory cache of log entries, from which followers are served without disk reads.
-    #[arg(long, default_value_t = 32 * MIB, value_name = "BYTES", value_parser = bytes(MIB, 65536 * MIB))]
+    #[arg(long, default_value_t = 32 * MIB, value_name = "BYTES", value_parser = bytes_between(MIB, 65536 * MIB))]
     pub log_cache_bytes: u64,
 
     /// Maximum size of the entries in one append message to a follower.
-    #[arg(long, default_value_t = MIB, value_name = "BYTES", value_parser = bytes(4 * KIB, 32 * MIB))]
+    #[arg(long, default_value_t = MIB, value_name = "BYTES", value_parser = bytes_between(4 * KIB, 32 * MIB))]
     pub max_append_bytes: u64,
 
     /// Number of log entries between snapshots. A snapshot of more than 1 MiB also waits until the log has grown by its
@@ -68,7 +68,7 @@ pub struct LimitFlags {
 
     /// Maximum size of the entries in the log. Above it, a snapshot is written and the oldest entries are purged,
     /// however few remain.
-    #[arg(long, default_value_t = 1024 * MIB, value_name = "BYTES", value_parser = bytes(64 * MIB, u64::MAX))]
+    #[arg(long, default_value_t = 1024 * MIB, value_name = "BYTES", value_parser = bytes_between(64 * MIB, u64::MAX))]
     pub log_max_bytes: u64,
 
     /// Number of log entries between comparisons of the masters' state hashes; use the same on all masters.
@@ -86,7 +86,7 @@ pub struct LimitFlags {
     pub max_effect_batches: u64,
 }
 
-fn bytes(min: u64, max: u64) -> clap::builder::RangedU64ValueParser<u64> {
+fn bytes_between(min: u64, max: u64) -> clap::builder::RangedU64ValueParser<u64> {
     clap::value_parser!(u64).range(min..=max)
 }
 
@@ -96,15 +96,15 @@ impl LimitFlags {
     pub fn log(&self, engine: EngineKind) -> LogConfig {
         LogConfig {
             engine,
-            cache_bytes_max: size(self.log_cache_bytes),
+            cache_bytes_max: saturating_usize(self.log_cache_bytes),
             snapshot_every_entries: self.snapshot_every_entries,
             keep_entries: self.log_keep_entries,
             bytes_max: self.log_max_bytes,
-            append_bytes_max: size(self.max_append_bytes),
+            append_bytes_max: saturating_usize(self.max_append_bytes),
             state_hash_every_entries: self.state_hash_every_entries,
             disk_reserve_bytes: self.disk_reserve_bytes,
             feature_level_max: self.feature_level_max,
-            snapshots_kept: size(self.snapshots_kept),
+            snapshots_kept: saturating_usize(self.snapshots_kept),
             ..LogConfig::default()
         }
     }
@@ -128,18 +128,18 @@ impl LimitFlags {
             anyhow::ensure!(!time.is_zero(), "{flag} is 0; give it a time such as 500ms");
         }
         Ok(Limits {
-            proposal_bytes_max: size(self.max_proposal_bytes),
-            in_flight_bytes_max: size(self.max_in_flight_bytes),
+            proposal_bytes_max: saturating_usize(self.max_proposal_bytes),
+            in_flight_bytes_max: saturating_usize(self.max_in_flight_bytes),
             propose_timeout: self.propose_timeout,
             lease_wait: self.lease_wait,
             read_timeout: self.read_timeout,
-            effect_batches_max: size(self.max_effect_batches),
+            effect_batches_max: saturating_usize(self.max_effect_batches),
             ..Limits::default()
         })
     }
 }
 
-fn size(value: u64) -> usize {
+fn saturating_usize(value: u64) -> usize {
     usize::try_from(value).unwrap_or(usize::MAX)
 }
 

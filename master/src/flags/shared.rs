@@ -143,10 +143,10 @@ fn comparable_value(
             flags.domain.as_ref()?.fault_domain.as_ref()?.region.name
         ),
         "offer_constraints_re2_max_mem" => flags.offers.offer_constraints_re2_max_mem.to_string(),
-        "fair_sharing_excluded_resource_names" | "adopt_agents_of" => sorted(text?, ","),
+        "fair_sharing_excluded_resource_names" | "adopt_agents_of" => sorted_list(text?, ","),
         "min_allocatable_resources" => {
-            let sets: Vec<_> = text?.split('|').map(|set| sorted(set, ";")).collect();
-            sorted(&sets.join("|"), "|")
+            let sets: Vec<_> = text?.split('|').map(|set| sorted_list(set, ";")).collect();
+            sorted_list(&sets.join("|"), "|")
         }
         _ if BY_PRESENCE.contains(&name) => text.map(|_| "set".to_owned())?,
         _ => match humantime::parse_duration(text?) {
@@ -156,7 +156,7 @@ fn comparable_value(
     })
 }
 
-fn sorted(list: &str, separator: &str) -> String {
+fn sorted_list(list: &str, separator: &str) -> String {
     let items: BTreeSet<_> = list.split(separator).map(str::trim).collect();
     Vec::from_iter(items).join(separator)
 }
