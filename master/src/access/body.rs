@@ -42,8 +42,6 @@ pub(crate) async fn read(
     let (head, body) = request.into_parts();
     let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
     let path = head.uri.path();
-    // `layout` describes the Mesos message in the body, if it is one. A large body needs one of `actions`; with `None`
-    // it needs no permission.
     let (layout, actions) = match path.strip_prefix("/master").unwrap_or(path) {
         // Without authentication, ACLs apply to the principal in the body, which is not read yet.
         "/api/v1/scheduler" => (
@@ -53,12 +51,8 @@ pub(crate) async fn read(
         "/api/v1" | "/api/v1/" | "/api/v1/operator" => {
             (Some(master::Call::LAYOUT), Some(OPERATOR_ACTIONS))
         }
-        _ if route == RouteAccess::PeerCluster && caller.peer_cluster().is_some() => (None, None),
-        _ if route == RouteAccess::Secrets => (None, Some(&[Action::ManageSecrets][..])),
-        _ if route == RouteAccess::Workload => (None, Some(FRAMEWORK_ACTIONS)),
-        // The web UI's editor of apps posts to these paths.
-        _ if path.starts_with("/ui/actions/") => (None, Some(FRAMEWORK_ACTIONS)),
-        _ => (None, Some(OPERATOR_ACTIONS)),
+        // Other bodies are not Mesos calls, so they have no message layout.
+        _ => (None, actions_for_large_body(route, path, &caller)),
     };
     let (bytes_max, limited_by) = match route {
         RouteAccess::AgentJoin => (SIGNING_REQUEST_BYTES_MAX, "the limit of signing requests"),
@@ -72,4 +66,20 @@ pub(crate) async fn read(
         rights: actions.map(|actions| (&caller, actions)),
     };
     access.run_with_body(rule, head, body, next).await
+}
+
+/// The actions of which the caller needs one to send a large body; `None` if it needs no permission.
+fn actions_for_large_body(
+    route: RouteAccess,
+    path: &str,
+    caller: &Caller,
+) -> Option<&'static [Action]> {
+    match route {
+        RouteAccess::PeerCluster if caller.peer_cluster().is_some() => None,
+        RouteAccess::Secrets => Some(&[Action::ManageSecrets]),
+        RouteAccess::Workload => Some(FRAMEWORK_ACTIONS),
+        // The web UI's editor of apps posts to these paths.
+        _ if path.starts_with("/ui/actions/") => Some(FRAMEWORK_ACTIONS),
+        _ => Some(OPERATOR_ACTIONS),
+    }
 }

@@ -51,9 +51,10 @@ pub(crate) fn authorize_command(
             }
             // A priority affects all other pools, so changing it needs the permission for all quotas.
             let priority = |config: &RoleConfig| config.pool.unwrap_or_default().priority;
-            match priority(before) == priority(after) {
-                true => Ok(()),
-                false => caller.authorize_all(Action::UpdateQuotas),
+            if priority(before) == priority(after) {
+                Ok(())
+            } else {
+                caller.authorize_all(Action::UpdateQuotas)
             }
         }
         Command::UpdateWeights(c) => authorize_each(
@@ -64,14 +65,15 @@ pub(crate) fn authorize_command(
         Command::UpdateMaintenance(_) => authorize_action(Action::UpdateMaintenanceSchedules),
         Command::StartMaintenance(_) => authorize_action(Action::StartMaintenances),
         Command::StopMaintenance(_) => authorize_action(Action::StopMaintenances),
-        Command::DrainAgent(c) if c.mark_gone => [Action::DrainAgents, Action::MarkAgentsGone]
-            .into_iter()
-            .try_for_each(authorize_action),
+        Command::DrainAgent(c) if c.mark_gone => {
+            authorize_action(Action::DrainAgents)?;
+            authorize_action(Action::MarkAgentsGone)
+        }
         Command::DrainAgent(_) => authorize_action(Action::DrainAgents),
         Command::DeactivateAgent(_) => authorize_action(Action::DeactivateAgents),
         Command::ReactivateAgent(_) => authorize_action(Action::ReactivateAgents),
         Command::MarkAgentGone(_) => authorize_action(Action::MarkAgentsGone),
-        Command::KillTask(c) if is_own_task(caller, state, &c.task) => Ok(()),
+        Command::KillTask(c) if may_end_task_otherwise(caller, state, &c.task) => Ok(()),
         Command::KillTask(_) => {
             caller.authorize(Action::AdministerCluster, Some(operation::KILL_TASKS))
         }
@@ -80,7 +82,7 @@ pub(crate) fn authorize_command(
 }
 
 /// Whether the caller could also end a task by other means: through its app or job, as its scheduler, or by a teardown.
-fn is_own_task(caller: &Caller, state: &State, key: &TaskKey) -> bool {
+fn may_end_task_otherwise(caller: &Caller, state: &State, key: &TaskKey) -> bool {
     let Some(framework) = state.framework(&key.framework) else {
         return false;
     };
@@ -95,7 +97,12 @@ fn is_own_task(caller: &Caller, state: &State, key: &TaskKey) -> bool {
         return is_scheduler || is_allowed(Action::TeardownFrameworks, owner.unwrap_or_default());
     }
     // Completed tasks count, so that a kill just after the task's end is not reported as a denial.
-    let completed_task = || framework.completed_tasks.iter().find(|it| it.key == *key);
+    let completed_task = || {
+        framework
+            .completed_tasks
+            .iter()
+            .find(|task| task.key == *key)
+    };
     state.task(key).or_else(completed_task).is_some_and(|task| {
         let info = crate::query::task::info(task);
         let user = task_user(&info, &framework.spec.user);
@@ -129,7 +136,7 @@ pub(crate) fn authorize_operation(
     caller: &Caller,
     operation: &ResourceOperation,
 ) -> Result<(), AccessDenied> {
-    let by_role = |action, resources: &Resources| {
+    let authorize_for_roles = |action, resources: &Resources| {
         authorize_each(
             caller,
             action,
@@ -139,10 +146,16 @@ pub(crate) fn authorize_operation(
         )
     };
     match operation {
-        ResourceOperation::Reserve(resources) => by_role(Action::ReserveResources, resources),
-        ResourceOperation::Create(resources) => by_role(Action::CreateVolumes, resources),
+        ResourceOperation::Reserve(resources) => {
+            authorize_for_roles(Action::ReserveResources, resources)
+        }
+        ResourceOperation::Create(resources) => {
+            authorize_for_roles(Action::CreateVolumes, resources)
+        }
         ResourceOperation::GrowVolume { volume, .. }
-        | ResourceOperation::ShrinkVolume { volume, .. } => by_role(Action::ResizeVolumes, volume),
+        | ResourceOperation::ShrinkVolume { volume, .. } => {
+            authorize_for_roles(Action::ResizeVolumes, volume)
+        }
         ResourceOperation::Unreserve(resources) => {
             let reservers = resources
                 .iter()
@@ -169,8 +182,8 @@ fn authorize_reservation_update(
     source: &Resources,
     resources: &Resources,
 ) -> Result<(), AccessDenied> {
-    let before = reservations(source);
-    let after = reservations(resources);
+    let before = reservation_stack(source);
+    let after = reservation_stack(resources);
     let n_common = before
         .iter()
         .zip(after)
@@ -191,7 +204,7 @@ fn authorize_reservation_update(
 }
 
 /// The reservation stack of the first resource. The state refuses an operation whose resources have different stacks.
-fn reservations(resources: &Resources) -> &[Reservation] {
+fn reservation_stack(resources: &Resources) -> &[Reservation] {
     resources
         .entries()
         .first()

@@ -22,7 +22,7 @@ pub(crate) async fn authenticate(
 ) -> Result<Response, AccessDenied> {
     let (mut head, body) = request.into_parts();
     let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
-    let realm = realm(
+    let realm = realm_of_request(
         |realm| access.authenticates(realm),
         route,
         &head.method,
@@ -52,7 +52,7 @@ pub(crate) fn agent_name(head: &Parts) -> Option<&str> {
 }
 
 /// The realm of a request. `authenticates` tells whether a realm requires authentication.
-fn realm(
+fn realm_of_request(
     authenticates: impl Fn(Realm) -> bool,
     route: RouteAccess,
     method: &Method,
@@ -110,7 +110,7 @@ mod tests {
     fn writes_to_apps_and_jobs_need_authentication_if_any_way_to_start_tasks_does() {
         for closed in [Realm::Scheduler, Realm::ReadOnly, Realm::ReadWrite] {
             let of = |method| {
-                realm(
+                realm_of_request(
                     |realm| realm == closed,
                     RouteAccess::Workload,
                     &method,

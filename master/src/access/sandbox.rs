@@ -93,7 +93,7 @@ fn executor_users(
 ) -> BTreeSet<String> {
     let completed = state.completed_frameworks().map(|ended| &ended.framework);
     let mut frameworks = state.frameworks().map(AsRef::as_ref).chain(completed);
-    let Some(framework) = frameworks.find(|it| it.id.as_str() == framework) else {
+    let Some(framework) = frameworks.find(|known| known.id.as_str() == framework) else {
         return BTreeSet::new();
     };
     let task_keys = state
@@ -106,19 +106,21 @@ fn executor_users(
         .chain(&framework.completed_tasks)
         .filter(|task| task.agent == *agent && executor_id(task) == executor);
     let default_user = &framework.spec.user;
-    let user = |task: &Task| {
-        let info = query::task::info(task);
-        let executor = match (state.executor_of(task), &info.executor) {
-            (_, None) => return Some(task_user(&info, default_user).to_owned()),
-            (Some(running), _) => &query::executor::info(running),
-            (None, Some(executor_info)) if executor_info.r#type() == Type::Default => executor_info,
-            // The custom executor has ended, so its command and user are no longer in the state.
-            (None, Some(_)) => return None,
-        };
-        Some(executor_user(executor, default_user).to_owned())
-    };
     tasks
-        .map(|task| user(task))
+        .map(|task| sandbox_user(state, task, default_user))
         .collect::<Option<_>>()
         .unwrap_or_default()
+}
+
+/// The user that a task's executor runs as, if the state still has it.
+fn sandbox_user(state: &State, task: &Task, default_user: &str) -> Option<String> {
+    let info = query::task::info(task);
+    let executor = match (state.executor_of(task), &info.executor) {
+        (_, None) => return Some(task_user(&info, default_user).to_owned()),
+        (Some(running), _) => &query::executor::info(running),
+        (None, Some(executor_info)) if executor_info.r#type() == Type::Default => executor_info,
+        // The custom executor has ended, so its command and user are no longer in the state.
+        (None, Some(_)) => return None,
+    };
+    Some(executor_user(executor, default_user).to_owned())
 }

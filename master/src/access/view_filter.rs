@@ -8,6 +8,7 @@ use regency_auth::{AccessDenied, Action, Caller};
 use regency_state::model::{Executor, Framework, OwnedId, Task};
 use regency_state::{State, Visibility};
 use regency_types::FrameworkId;
+use regency_wire::v1::Resource;
 use regency_wire::v1::master::Event;
 
 use super::permissions::{executor_user, framework_user, task_user};
@@ -69,7 +70,7 @@ impl ViewFilter {
     }
 
     /// Requires all view permissions, for a response that may name any framework or role and cannot be filtered.
-    pub(crate) fn require_all(&self) -> Result<(), AccessDenied> {
+    pub(crate) fn authorize_unfiltered_view(&self) -> Result<(), AccessDenied> {
         WORKLOAD_ACTIONS
             .into_iter()
             .chain([self.role_action()])
@@ -116,19 +117,24 @@ impl ViewFilter {
             let owner = input.state.owner(&OwnedId::Framework(id.clone()));
             owner.is_some() && owner == self.caller.principal()
         };
-        let ids = input.state.frameworks().map(|it| it.id.clone());
+        let ids = input
+            .state
+            .frameworks()
+            .map(|framework| framework.id.clone());
         input.status_frameworks = Some(ids.filter(is_own).collect());
     }
 
     /// The event as this caller may see it.
-    pub(crate) fn event(
+    pub(crate) fn visible_event(
         &self,
         operator_event: &OperatorEvent,
         owner: Option<&EventOwner>,
     ) -> Option<Event> {
         let is_visible = owner.is_none_or(|owner| self.shows_event(operator_event, owner));
-        let mut event = is_visible.then(|| operator_event.event())?;
-        // Resources that are reserved for a hidden role, or allocated to one, are removed from a new agent.
+        if !is_visible {
+            return None;
+        }
+        let mut event = operator_event.event();
         if let Some(added) = &mut event.agent_added {
             let agent = &mut added.agent;
             for resources in [
@@ -137,20 +143,20 @@ impl ViewFilter {
                 &mut agent.allocated_resources,
                 &mut agent.offered_resources,
             ] {
-                resources.retain(|resource| {
-                    let reserved = resource
-                        .reservations
-                        .last()
-                        .map(|reservation| reservation.role());
-                    let allocated = resource.allocation_info.as_ref().map(|info| info.role());
-                    reserved
-                        .into_iter()
-                        .chain(allocated)
-                        .all(|role| self.role(role))
-                });
+                resources.retain(|resource| self.shows_resource(resource));
             }
         }
         Some(event)
+    }
+
+    /// A resource is hidden if it is reserved for a hidden role, or allocated to one.
+    fn shows_resource(&self, resource: &Resource) -> bool {
+        let reserved = resource
+            .reservations
+            .last()
+            .map(|reservation| reservation.role());
+        let allocated = resource.allocation_info.as_ref().map(|info| info.role());
+        reserved.is_none_or(|role| self.role(role)) && allocated.is_none_or(|role| self.role(role))
     }
 
     /// Whether the caller may see the framework of an event, and its task if it has one.

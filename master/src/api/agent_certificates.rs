@@ -1,6 +1,8 @@
 //! The route at which agents get certificates. It authenticates its callers itself: by a join token, at the leader, or by
 //! an agent's certificate, at any master.
 
+use std::sync::Arc;
+
 use axum::Json;
 use regency_api::tokens::{CertificateRequest, IssuedCertificate};
 use regency_auth::{Action, SecretDigest};
@@ -10,7 +12,14 @@ use regency_tls::{Identity, Transport};
 use regency_workload::Error;
 
 use super::workload::{RequestContext, WorkloadError, commit_audit_record};
-use crate::tokens;
+use crate::leader::Leader;
+use crate::tokens::{self, StoredToken};
+
+/// An agent's use of a join token, which the leader records in the audit log.
+struct TokenJoin {
+    leader: Arc<Leader>,
+    token: StoredToken,
+}
 
 /// Signs the certificate signing request (CSR) in the body.
 pub(super) async fn issue(
@@ -18,31 +27,7 @@ pub(super) async fn issue(
 ) -> Result<Json<IssuedCertificate>, WorkloadError> {
     let CertificateRequest { csr, token } = request.typed_body()?;
     let cx = &request.cx;
-    let forbidden = |reason: &str| Error::Forbidden(reason.to_owned());
-    // `name` is the agent's name, if its credential has one. `joining` is set if the agent uses a join token: the
-    // leader then commits an audit record that names the token.
-    let (name, joining) = match (request.head.extensions.get(), token) {
-        (Some(Transport::Tls(_)), Some(token)) => {
-            let leader = request.leader().await?;
-            let token = tokens::verify(
-                &leader.state().state,
-                &SecretDigest::new(token.as_bytes()),
-                cx.clock.wall(),
-            )
-            .filter(|it| it.join);
-            let token = token.ok_or_else(|| {
-                forbidden("the join token is unknown, expired or revoked; see 'regency token list'")
-            })?;
-            (token.principal.clone(), Some((leader, token)))
-        }
-        (Some(Transport::Tls(Some(Identity::Agent(name)))), None) => (Some(name.clone()), None),
-        _ => {
-            return Err(forbidden(
-                "this needs TLS, and a join token or the certificate of an agent",
-            )
-            .into());
-        }
-    };
+    let (name, token_join) = authenticate(&request, token).await?;
     let csr = SigningRequest::parse(&csr).map_err(|reason| Error::invalid("/csr", reason))?;
     let name = name.unwrap_or_else(|| csr.derived_name());
     let hosts = csr.hosts.join(",");
@@ -54,7 +39,7 @@ pub(super) async fn issue(
         .agent_ca_dir
         .clone()
         .ok_or_else(|| Error::Conflict("this master has no --agent-ca-dir".to_owned()))?;
-    if let Some((leader, token)) = joining {
+    if let Some(TokenJoin { leader, token }) = token_join {
         commit_audit_record(
             &leader,
             Some(&name),
@@ -72,4 +57,28 @@ pub(super) async fn issue(
     Ok(Json(IssuedCertificate {
         certificate: certificate.map_err(WorkloadError::unavailable)?,
     }))
+}
+
+/// Checks the agent's join token, or else its certificate. Returns the agent's name, if that credential has one.
+async fn authenticate(
+    request: &RequestContext,
+    token: Option<String>,
+) -> Result<(Option<String>, Option<TokenJoin>), WorkloadError> {
+    let forbidden = |reason: &str| Error::Forbidden(reason.to_owned());
+    match (request.head.extensions.get(), token) {
+        (Some(Transport::Tls(_)), Some(text)) => {
+            let leader = request.require_leader().await?;
+            let digest = SecretDigest::new(text.as_bytes());
+            let token = tokens::verify(&leader.state().state, &digest, request.cx.clock.wall())
+                .filter(|token| token.join);
+            let token = token.ok_or_else(|| {
+                forbidden("the join token is unknown, expired or revoked; see 'regency token list'")
+            })?;
+            Ok((token.principal.clone(), Some(TokenJoin { leader, token })))
+        }
+        (Some(Transport::Tls(Some(Identity::Agent(name)))), None) => Ok((Some(name.clone()), None)),
+        _ => {
+            Err(forbidden("this needs TLS, and a join token or the certificate of an agent").into())
+        }
+    }
 }

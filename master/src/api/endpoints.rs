@@ -40,7 +40,7 @@ const BARRIER_RETRY: Duration = Duration::from_millis(100);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn get(request: RequestContext) -> Result<Response, WorkloadError> {
-    let follows = request.parameters.flag("follow", false)?;
+    let follows = request.parameters.bool_or("follow", false)?;
     let app = request.parameters.text("app").map(|id| PathId::new(&id));
     let app = app
         .transpose()
@@ -51,7 +51,7 @@ pub(super) async fn get(request: RequestContext) -> Result<Response, WorkloadErr
         )
         .into());
     }
-    let sees_all = authorize(&request, app.is_some())?;
+    let scope = authorize(&request, app.is_some())?;
     let index = request.read_barrier().await?;
     if follows {
         return follow(request, index).await;
@@ -61,7 +61,10 @@ pub(super) async fn get(request: RequestContext) -> Result<Response, WorkloadErr
         let Some(app) = app else {
             return Ok(Json(snapshot(cx).list()).into_response());
         };
-        let rights: &dyn Rights = if sees_all { &Unrestricted } else { rights };
+        let rights: &dyn Rights = match scope {
+            EndpointScope::All => &Unrestricted,
+            EndpointScope::VisibleApp => rights,
+        };
         // Fails if the app is unknown, or hidden from the caller.
         cx.services.catalog(&cx.consensus).app(&app, rights)?;
         Ok(Json(snapshot(cx).list_of_app(&app)).into_response())
@@ -69,20 +72,29 @@ pub(super) async fn get(request: RequestContext) -> Result<Response, WorkloadErr
     response.await?
 }
 
-/// Returns whether the caller may see all endpoints. A list is never filtered: its reader would take it for complete.
-fn authorize(request: &RequestContext, names_app: bool) -> Result<bool, WorkloadError> {
+/// The endpoints that a caller may read.
+enum EndpointScope {
+    All,
+    /// Only those of the app that the request names, if the caller may see that app.
+    VisibleApp,
+}
+
+/// A list is refused rather than filtered, because its reader would take it for complete.
+fn authorize(request: &RequestContext, names_app: bool) -> Result<EndpointScope, WorkloadError> {
     // A caller with an agent's certificate needs only the right to register.
-    match agent_name(&request.head) {
-        Some(name) => request
+    if let Some(name) = agent_name(&request.head) {
+        request
             .cx
             .access
             .caller(Some(name))
-            .authorize(Action::RegisterAgents, None)?,
-        None if may_view_all_endpoints(&request.rights.0) => {}
-        None if names_app => return Ok(false),
-        None => request.rights.0.authorize(Action::ViewEndpoints, None)?,
+            .authorize(Action::RegisterAgents, None)?;
+    } else if !may_view_all_endpoints(request.caller()) {
+        if names_app {
+            return Ok(EndpointScope::VisibleApp);
+        }
+        request.caller().authorize(Action::ViewEndpoints, None)?;
     }
-    Ok(true)
+    Ok(EndpointScope::All)
 }
 
 async fn follow(request: RequestContext, index: u64) -> Result<Response, WorkloadError> {
@@ -148,7 +160,7 @@ pub(super) async fn publish(cx: MasterContext) {
 }
 
 /// Completes when this master may have missed entries, because it has no contact with a leader or applies them late.
-async fn fall_behind(cx: MasterContext) {
+async fn wait_until_behind(cx: MasterContext) {
     loop {
         sleep(HEARTBEAT_INTERVAL).await;
         let barrier = async {
@@ -165,7 +177,7 @@ async fn fall_behind(cx: MasterContext) {
 /// Publishes changes until no follower is left, or this master falls behind, so that followers switch to another
 /// master.
 async fn publish_while_followed(cx: &MasterContext) {
-    let mut lag = pin!(fall_behind(cx.clone()));
+    let mut lag = pin!(wait_until_behind(cx.clone()));
     let mut states = cx.consensus.state();
     let mut last_line = Instant::now();
     while cx.endpoints.n_followers() > 0 {

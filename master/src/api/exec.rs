@@ -36,178 +36,6 @@ const ID_BYTES_MAX: usize = 64;
 /// The size limit of agent responses that are not streams.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// Requires Mesos' permissions for sessions, and also the permission to run such a task. Otherwise ACLs that predate
-/// sessions would open every task to every tenant.
-fn authorize(caller: &Caller, task: &RunAs) -> Result<(), WorkloadError> {
-    WorkloadRights(caller.clone())
-        .authorize(Some(task))
-        .map_err(Error::from)?;
-    // If the masters learned of a task only from its agent, they lack the names of its secrets. The caller then needs
-    // the right to use all secrets.
-    let has_unknown_secrets = task
-        .secrets
-        .iter()
-        .any(|name| name == crate::secrets::delivery::UNKNOWN_NAME);
-    if has_unknown_secrets {
-        caller.authorize_all(Action::UseSecrets)?;
-    }
-    let actions = [
-        Action::LaunchNestedContainerSessionsUnderParentWithUser,
-        Action::LaunchNestedContainerSessionsAsUser,
-        Action::AttachContainersInput,
-    ];
-    Ok(actions
-        .into_iter()
-        .try_for_each(|action| caller.authorize(action, Some(&task.user)))?)
-}
-
-/// The container of a session that the caller may use.
-struct SessionContainer<'a> {
-    request: &'a RequestContext,
-    agent_address: String,
-    container_id: Value,
-    run_as: RunAs,
-}
-
-impl<'a> SessionContainer<'a> {
-    fn find(request: &'a RequestContext, session: &Session) -> Result<Self, WorkloadError> {
-        check_session_id(&session.id)?;
-        let state = &request.cx.consensus.state().get().state.clone();
-        let key = session
-            .framework
-            .parse()
-            .ok()
-            .zip(session.task.parse().ok())
-            .map(|(framework, task)| TaskKey { framework, task });
-        let task = key
-            .and_then(|it| state.task(&it))
-            .map(|it| (it, run_as(state, it)));
-        // A task that the caller may not see is reported as unknown.
-        let (task, run_as) = task
-            .filter(|(_, it)| request.rights.may_view(Some(it)))
-            .ok_or_else(|| Error::unknown("Running task", &session.task))?;
-        authorize(&request.rights.0, &run_as)?;
-        let parent = TaskStatus::decode(task.status.clone())
-            .ok()
-            .and_then(|it| it.container_status?.container_id);
-        // A task is STARTING while its init steps run, so a member may already have a container.
-        let is_in_init = session.member.is_some() && task.state == TaskState::Starting;
-        let has_container =
-            is_in_init || matches!(task.state, TaskState::Running | TaskState::Killing);
-        let running = parent
-            .zip(state.agent(&task.agent))
-            .filter(|_| has_container);
-        let (parent, agent) = running.ok_or_else(|| {
-            Error::Conflict(format!(
-                "task {} has no running container; it is {}",
-                session.task,
-                task.state.name()
-            ))
-        })?;
-        let mut parent = json!(parent);
-        if let Some(name) = &session.member {
-            check_member(&info(task), name)?;
-            parent = json!({"value": members::nested_container_id(name), "parent": parent});
-        }
-        Ok(Self {
-            request,
-            agent_address: agent.spec.address.clone(),
-            container_id: json!({"value": format!("exec-{}", session.id), "parent": parent}),
-            run_as,
-        })
-    }
-
-    /// Encodes an agent call for this container.
-    fn call(&self, name: &str, mut fields: Value) -> Bytes {
-        fields["container_id"] = self.container_id.clone();
-        json!({"type": name.to_uppercase(), name: fields})
-            .to_string()
-            .into()
-    }
-
-    async fn send(
-        &self,
-        content_type: &'static str,
-        body: Bytes,
-        timeout: Duration,
-    ) -> Result<Body, WorkloadError> {
-        let head = Request::post("/")
-            .header(CONTENT_TYPE, content_type)
-            .header("message-content-type", JSON)
-            .header("accept", JSON);
-        let (mut head, ()) = head
-            .body(())
-            .expect("the headers are constants")
-            .into_parts();
-        self.request
-            .rights
-            .0
-            .set_forwarded_principal(&mut head.headers);
-        let response = self
-            .request
-            .cx
-            .http
-            .for_agents()
-            .forward(&self.agent_address, "/api/v1", &head, body, timeout)
-            .await
-            .map_err(bad_gateway)?;
-        let status = response.status();
-        let body = Body::new(response.into_body());
-        match status {
-            StatusCode::OK => Ok(body),
-            StatusCode::UNAUTHORIZED => Err(bad_gateway(
-                "it requires authentication, which masters can pass on only over TLS",
-            )),
-            _ if status.is_client_error() => Err(WorkloadError::Status(
-                status,
-                format!("the agent refuses: {}", read_text(body).await?),
-            )),
-            _ => Err(bad_gateway(read_text(body).await?)),
-        }
-    }
-}
-
-fn check_session_id(id: &str) -> Result<(), Error> {
-    let has_valid_length = (1..=ID_BYTES_MAX).contains(&id.len());
-    if has_valid_length && id.bytes().all(|it| it.is_ascii_alphanumeric()) {
-        return Ok(());
-    }
-    Err(Error::invalid(
-        "/session/id",
-        format!("got '{id:.80}', expected 1 to {ID_BYTES_MAX} letters and digits"),
-    ))
-}
-
-fn check_member(task: &TaskInfo, name: &str) -> Result<(), Error> {
-    let names: Vec<&str> = task.members().iter().map(|it| it.name.as_str()).collect();
-    if names.contains(&name) {
-        return Ok(());
-    }
-    let list = match names.is_empty() {
-        true => "none".to_owned(),
-        false => names.join(", "),
-    };
-    Err(Error::NotFound(format!(
-        "the task has no init step or sidecar '{name:.80}'; it has {list}"
-    )))
-}
-
-fn bad_gateway(reason: impl std::fmt::Display) -> WorkloadError {
-    WorkloadError::Status(
-        StatusCode::BAD_GATEWAY,
-        format!("the call of the task's agent failed: {reason}"),
-    )
-}
-
-async fn read_text(body: Body) -> Result<String, WorkloadError> {
-    Ok(String::from_utf8_lossy(
-        &axum::body::to_bytes(body, RESPONSE_BYTES_MAX)
-            .await
-            .map_err(bad_gateway)?,
-    )
-    .into_owned())
-}
-
 pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadError> {
     let ExecRequest {
         session,
@@ -218,7 +46,7 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
     let program = command
         .first()
         .ok_or_else(|| Error::invalid("/command", "is empty"))?;
-    let leader = match request.leader().await {
+    let leader = match request.require_leader().await {
         // A plain redirect: after `NotLeader` a follower would retry the request, and the command could run twice.
         Err(WorkloadError::NotLeader(leader, uri)) => return Ok(redirect(&leader, &uri)),
         other => other?,
@@ -235,19 +63,19 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
     // Without the arguments, which may hold passwords.
     let object = format!("{} {program:.200}", session.task);
     commit_audit_record(&leader, request.rights.principal(), "exec", object).await?;
-    let variables = Vec::from_iter(term.map(|it| json!({"name": "TERM", "value": it})));
+    let variables = Vec::from_iter(term.map(|term| json!({"name": "TERM", "value": term})));
     let mut fields = json!({"command": {"shell": false, "value": program, "arguments": command, "environment": {"variables": variables}}});
     if let Some(size) = window {
         fields["container"] = json!({"type": "MESOS", "tty_info": {"window_size": size}});
     }
     let output = target
-        .send(
+        .send_to_agent(
             JSON,
-            target.call("launch_nested_container_session", fields),
+            target.encode_call("launch_nested_container_session", fields),
             AGENT_TIMEOUT,
         )
         .await?;
-    let caller = request.rights.0.clone();
+    let caller = request.caller().clone();
     let task = target.run_as;
     // The output ends when the caller loses access. The session keeps its permit for as long as the output lasts.
     let revocation = async move {
@@ -281,13 +109,13 @@ pub(super) async fn input(request: RequestContext) -> Result<Json<Value>, Worklo
         messages
             .into_iter()
             .flatten()
-            .map(|it| json!({"type": "PROCESS_IO", "process_io": it})),
+            .map(|message| json!({"type": "PROCESS_IO", "process_io": message})),
     );
     let records: Vec<_> = parts
-        .map(|it| recordio::frame(&target.call("attach_container_input", it)))
+        .map(|part| recordio::frame(&target.encode_call("attach_container_input", part)))
         .collect();
     let body = target
-        .send(RECORDIO, records.concat().into(), INPUT_TIMEOUT)
+        .send_to_agent(RECORDIO, records.concat().into(), INPUT_TIMEOUT)
         .await?;
     read_text(body).await?;
     Ok(Json(json!({})))
@@ -295,14 +123,191 @@ pub(super) async fn input(request: RequestContext) -> Result<Json<Value>, Worklo
 
 pub(super) async fn wait(request: RequestContext) -> Result<Json<ExecExit>, WorkloadError> {
     let target = SessionContainer::find(&request, &request.typed_body()?)?;
-    let call = target.call("wait_nested_container", json!({}));
-    let body = target.send(JSON, call, AGENT_TIMEOUT).await?;
+    let call = target.encode_call("wait_nested_container", json!({}));
+    let body = target.send_to_agent(JSON, call, AGENT_TIMEOUT).await?;
     let text = read_text(body).await?;
     let response: Value = serde_json::from_str(&text).map_err(bad_gateway)?;
     let wait_status = response["wait_nested_container"]["exit_status"].as_i64();
     Ok(Json(ExecExit {
         status: wait_status.map(shell_status),
     }))
+}
+
+/// Requires Mesos' permissions for sessions, and also the permission to run such a task. Otherwise ACLs that predate
+/// sessions would open every task to every tenant.
+fn authorize(caller: &Caller, task: &RunAs) -> Result<(), WorkloadError> {
+    WorkloadRights(caller.clone())
+        .authorize(Some(task))
+        .map_err(Error::from)?;
+    // If the masters learned of a task only from its agent, they lack the names of its secrets. The caller then needs
+    // the right to use all secrets.
+    let has_unknown_secrets = task
+        .secrets
+        .iter()
+        .any(|name| name == crate::secrets::delivery::UNKNOWN_NAME);
+    if has_unknown_secrets {
+        caller.authorize_all(Action::UseSecrets)?;
+    }
+    let actions = [
+        Action::LaunchNestedContainerSessionsUnderParentWithUser,
+        Action::LaunchNestedContainerSessionsAsUser,
+        Action::AttachContainersInput,
+    ];
+    for action in actions {
+        caller.authorize(action, Some(&task.user))?;
+    }
+    Ok(())
+}
+
+/// The container of a session that the caller may use.
+struct SessionContainer<'a> {
+    request: &'a RequestContext,
+    agent_address: String,
+    container_id: Value,
+    run_as: RunAs,
+}
+
+impl<'a> SessionContainer<'a> {
+    fn find(request: &'a RequestContext, session: &Session) -> Result<Self, WorkloadError> {
+        check_session_id(&session.id)?;
+        let state = &request.cx.consensus.state().get().state.clone();
+        let key = match (session.framework.parse(), session.task.parse()) {
+            (Ok(framework), Ok(task)) => Some(TaskKey { framework, task }),
+            _ => None,
+        };
+        let task = key
+            .and_then(|key| state.task(&key))
+            .map(|task| (task, run_as(state, task)));
+        // A task that the caller may not see is reported as unknown.
+        let (task, run_as) = task
+            .filter(|(_, run_as)| request.rights.may_view(Some(run_as)))
+            .ok_or_else(|| Error::unknown("Running task", &session.task))?;
+        authorize(request.caller(), &run_as)?;
+        let parent = TaskStatus::decode(task.status.clone())
+            .ok()
+            .and_then(|status| status.container_status?.container_id);
+        // A task is STARTING while its init steps run, so a member may already have a container.
+        let member_may_run = session.member.is_some() && task.state == TaskState::Starting;
+        let has_container =
+            member_may_run || matches!(task.state, TaskState::Running | TaskState::Killing);
+        let not_running = || {
+            Error::Conflict(format!(
+                "task {} has no running container; it is {}",
+                session.task,
+                task.state.name()
+            ))
+        };
+        if !has_container {
+            return Err(not_running().into());
+        }
+        let parent = parent.ok_or_else(not_running)?;
+        let agent = state.agent(&task.agent).ok_or_else(not_running)?;
+        let mut parent = json!(parent);
+        if let Some(name) = &session.member {
+            check_member(&info(task), name)?;
+            parent = json!({"value": members::nested_container_id(name), "parent": parent});
+        }
+        Ok(Self {
+            request,
+            agent_address: agent.spec.address.clone(),
+            container_id: json!({"value": format!("exec-{}", session.id), "parent": parent}),
+            run_as,
+        })
+    }
+
+    /// Encodes an agent call for this container.
+    fn encode_call(&self, name: &str, mut fields: Value) -> Bytes {
+        fields["container_id"] = self.container_id.clone();
+        json!({"type": name.to_uppercase(), name: fields})
+            .to_string()
+            .into()
+    }
+
+    async fn send_to_agent(
+        &self,
+        content_type: &'static str,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Body, WorkloadError> {
+        let head = Request::post("/")
+            .header(CONTENT_TYPE, content_type)
+            .header("message-content-type", JSON)
+            .header("accept", JSON);
+        let (mut head, ()) = head
+            .body(())
+            .expect("the headers are constants")
+            .into_parts();
+        self.request
+            .caller()
+            .set_forwarded_principal(&mut head.headers);
+        let response = self
+            .request
+            .cx
+            .http
+            .for_agents()
+            .forward(&self.agent_address, "/api/v1", &head, body, timeout)
+            .await
+            .map_err(bad_gateway)?;
+        let status = response.status();
+        let body = Body::new(response.into_body());
+        match status {
+            StatusCode::OK => Ok(body),
+            StatusCode::UNAUTHORIZED => Err(bad_gateway(
+                "it requires authentication, which masters can pass on only over TLS",
+            )),
+            _ if status.is_client_error() => Err(WorkloadError::Status(
+                status,
+                format!("the agent refuses: {}", read_text(body).await?),
+            )),
+            _ => Err(bad_gateway(read_text(body).await?)),
+        }
+    }
+}
+
+fn check_session_id(id: &str) -> Result<(), Error> {
+    let has_valid_length = (1..=ID_BYTES_MAX).contains(&id.len());
+    if has_valid_length && id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        return Ok(());
+    }
+    Err(Error::invalid(
+        "/session/id",
+        format!("got '{id:.80}', expected 1 to {ID_BYTES_MAX} letters and digits"),
+    ))
+}
+
+fn check_member(task: &TaskInfo, name: &str) -> Result<(), Error> {
+    let names: Vec<&str> = task
+        .members()
+        .iter()
+        .map(|member| member.name.as_str())
+        .collect();
+    if names.contains(&name) {
+        return Ok(());
+    }
+    let list = if names.is_empty() {
+        "none".to_owned()
+    } else {
+        names.join(", ")
+    };
+    Err(Error::NotFound(format!(
+        "the task has no init step or sidecar '{name:.80}'; it has {list}"
+    )))
+}
+
+fn bad_gateway(reason: impl std::fmt::Display) -> WorkloadError {
+    WorkloadError::Status(
+        StatusCode::BAD_GATEWAY,
+        format!("the call of the task's agent failed: {reason}"),
+    )
+}
+
+async fn read_text(body: Body) -> Result<String, WorkloadError> {
+    Ok(String::from_utf8_lossy(
+        &axum::body::to_bytes(body, RESPONSE_BYTES_MAX)
+            .await
+            .map_err(bad_gateway)?,
+    )
+    .into_owned())
 }
 
 /// Converts a status of wait(2) as a shell does: to the exit code, or to 128 plus the signal.

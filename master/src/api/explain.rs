@@ -37,7 +37,7 @@ pub(super) async fn explain(
     let filter = ViewFilter::for_caller(&caller);
     let is_about_task = matches!(query, ExplainQuery::Task { .. });
     // An explanation of offers often names other frameworks and roles.
-    if !is_about_task && let Err(denied) = filter.require_all() {
+    if !is_about_task && let Err(denied) = filter.authorize_unfiltered_view() {
         return denied.into_response();
     }
     let unavailable = |reason: String| text(StatusCode::SERVICE_UNAVAILABLE, reason);

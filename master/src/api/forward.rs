@@ -71,12 +71,7 @@ pub(crate) async fn to_leader(
         return next.run(request).await;
     }
     let (mut head, body) = request.into_parts();
-    let is_write = !head.method.is_safe();
-    if is_write && !head.headers.get(REQUEST_ID).is_some_and(is_request_id) {
-        let id = HeaderValue::from_str(&format!("{:032x}", forwarder.ids.uuid()));
-        head.headers
-            .insert(REQUEST_ID, id.expect("digits are ASCII"));
-    }
+    forwarder.ensure_request_id(&mut head);
     // The extractor applies the same size limit and errors as in a handler.
     let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
         Ok(body) => body,
@@ -98,9 +93,10 @@ pub(crate) async fn to_leader(
             *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
         // Ends the wait for a leader that has a successor. A request that cannot be repeated waits a little longer.
         let replaced = async {
-            match is_repeatable {
-                true => successor.replaced(&leader).await,
-                false => successor.grace_ended(&leader).await,
+            if is_repeatable {
+                successor.wait_until_replaced(&leader).await
+            } else {
+                successor.wait_until_replaced_with_grace(&leader).await
             }
         };
         let result = tokio::select! {
@@ -110,7 +106,7 @@ pub(crate) async fn to_leader(
                 if !is_repeatable || start.elapsed() >= ANSWER_TIMEOUT {
                     return unknown_outcome(&leader, "another master leads now");
                 }
-                count("repeated");
+                count_forwarded("repeated");
                 search_deadline = None;
                 continue;
             }
@@ -119,10 +115,9 @@ pub(crate) async fn to_leader(
             // That master is no longer the leader and did nothing, so the request is retried at the current leader.
             Ok(leader_response) if leader_response.status() == StatusCode::TEMPORARY_REDIRECT => {}
             Ok(leader_response) => {
-                count("answered");
-                // The guard fails the body if its sender is replaced and falls silent.
-                let mut leader_response =
-                    leader_response.map(|body| successor.guard(leader, Body::new(body)));
+                count_forwarded("answered");
+                let mut leader_response = leader_response
+                    .map(|body| successor.fail_body_once_replaced(leader, Body::new(body)));
                 CallName::copy(&response, &mut leader_response);
                 return leader_response;
             }
@@ -132,7 +127,7 @@ pub(crate) async fn to_leader(
             Err(error) => return unknown_outcome(&leader, &error.to_string()),
         }
         if Instant::now() >= deadline {
-            count("unreachable");
+            count_forwarded("unreachable");
             return unavailable(format!(
                 "the leader changes, or {leader} cannot be reached; try again"
             ));
@@ -141,7 +136,7 @@ pub(crate) async fn to_leader(
             () = sleep(RETRY_INTERVAL) => {}
             // A new leader ends the pause early, but only for repeatable requests. The others are the writes of Mesos'
             // API, whose handlers do not wait for an elected leader to begin serving.
-            () = successor.replaced(&leader), if is_repeatable => {}
+            () = successor.wait_until_replaced(&leader), if is_repeatable => {}
         }
     }
 }
@@ -151,7 +146,7 @@ fn is_request_id(value: &HeaderValue) -> bool {
 }
 
 fn unknown_outcome(leader: &str, reason: &str) -> Response<Body> {
-    count("unknown");
+    count_forwarded("unknown");
     unavailable(format!(
         "no answer from the leader at {leader}; the request may have been carried out: {reason}"
     ))
@@ -161,7 +156,7 @@ fn unavailable(reason: String) -> Response<Body> {
     text(StatusCode::SERVICE_UNAVAILABLE, reason)
 }
 
-fn count(result: &'static str) {
+fn count_forwarded(result: &'static str) {
     ::metrics::counter!(metrics::FORWARDED, metrics::RESULT => result).increment(1);
 }
 
@@ -180,7 +175,17 @@ impl Forwarder {
         }
     }
 
-    fn client(&self) -> Http {
+    /// Gives a write a [`REQUEST_ID`], unless the client has sent a valid one.
+    fn ensure_request_id(&self, head: &mut Parts) {
+        let is_write = !head.method.is_safe();
+        if is_write && !head.headers.get(REQUEST_ID).is_some_and(is_request_id) {
+            let id = HeaderValue::from_str(&format!("{:032x}", self.ids.uuid()));
+            head.headers
+                .insert(REQUEST_ID, id.expect("digits are ASCII"));
+        }
+    }
+
+    fn client_for_current_term(&self) -> Http {
         let term = self.leadership.borrow().term;
         let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
         let (client_term, client) = &mut *pool;
@@ -206,7 +211,7 @@ impl Forwarder {
         head.headers.remove(ORIGIN);
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
         let path = path.to_owned();
-        self.client()
+        self.client_for_current_term()
             .forward(leader, &path, &head, body, ANSWER_TIMEOUT)
             .await
     }

@@ -30,7 +30,7 @@ impl CallName {
 
 /// Counts a request as in flight until its response begins, and records that time.
 pub(crate) async fn record_latency(request: Request, next: Next) -> Response {
-    if super::term_watch::is_watch(request.uri()) {
+    if super::term_watch::is_long_poll(request.uri()) {
         return next.run(request).await;
     }
     let _in_flight = REQUESTS.enter();
@@ -38,14 +38,14 @@ pub(crate) async fn record_latency(request: Request, next: Next) -> Response {
     let path = request.extensions().get::<MatchedPath>().cloned();
     let response = next.run(request).await;
     let path = path.as_ref().map(MatchedPath::as_str);
-    let (api, call) = name(path, response.extensions().get());
+    let (api, call) = metric_labels(path, response.extensions().get());
     ::metrics::histogram!(metrics::API_SECONDS, metrics::API => api, metrics::CALL => call)
         .record(start.elapsed());
     response
 }
 
 /// The labels `api` and `call` of a response.
-fn name(route: Option<&str>, call_name: Option<&CallName>) -> (&'static str, String) {
+fn metric_labels(route: Option<&str>, call_name: Option<&CallName>) -> (&'static str, String) {
     const OTHER: &str = "other";
     // The aliases of a route (`/master/state`, `/state.json`, `/state/`) share one label.
     let base_route = route.map(|route| {
@@ -87,7 +87,7 @@ mod tests {
             (Some("/"), None, ("http", "index")),
             (None, None, ("http", "other")),
         ] {
-            let (api, call) = name(route, called);
+            let (api, call) = metric_labels(route, called);
             assert_eq!((api, call.as_str()), expected, "{route:?}");
         }
     }

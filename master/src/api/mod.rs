@@ -89,7 +89,10 @@ pub(crate) fn routers(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
         .route("/master/api/v1/scheduler", any(scheduler::call))
         .route("/", get(index::index))
         .route(openapi::PATH, get(openapi::get))
-        .route("/clusters/{*path}", any(clusters::front::without_peers))
+        .route(
+            "/clusters/{*path}",
+            any(clusters::peer_proxy::without_peers),
+        )
         .route("/ping", get(marathon::ping::handle))
         .merge(native_driver::routes())
         .method_not_allowed_fallback(responses::no_such_method)

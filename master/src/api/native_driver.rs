@@ -30,9 +30,9 @@ const REFUSAL: &str = "this master does not support the native Mesos driver (lib
                        Spark's own jars";
 
 /// The first message of a driver with a credential. Its body names the driver; its sender is a helper actor.
-const AUTHENTICATE: &str = "/master/mesos.internal.AuthenticateMessage";
+const AUTHENTICATE_PATH: &str = "/master/mesos.internal.AuthenticateMessage";
 /// The first messages of drivers: since Mesos 0.23, and before.
-const SUBSCRIBE: [&str; 3] = [
+const SUBSCRIBE_PATHS: [&str; 3] = [
     "/master/mesos.scheduler.Call",
     "/master/mesos.internal.RegisterFrameworkMessage",
     "/master/mesos.internal.ReregisterFrameworkMessage",
@@ -42,7 +42,7 @@ const LIBPROCESS_FROM: HeaderName = HeaderName::from_static("libprocess-from");
 /// Timeout for a driver to accept the message.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Limit of concurrent error messages to drivers.
-static DRIVERS: Semaphore = Semaphore::const_new(16);
+static SEND_PERMITS: Semaphore = Semaphore::const_new(16);
 
 #[derive(prost::Message)]
 struct AuthenticateMessage {
@@ -57,16 +57,16 @@ struct FrameworkErrorMessage {
 }
 
 pub(super) fn routes() -> Router<MasterContext> {
-    let routes = Router::new().route(AUTHENTICATE, post(refuse));
-    SUBSCRIBE
+    let routes = Router::new().route(AUTHENTICATE_PATH, post(refuse));
+    SUBSCRIBE_PATHS
         .into_iter()
         .fold(routes, |routes, path| routes.route(path, post(refuse)))
 }
 
 async fn refuse(State(cx): State<MasterContext>, request: Request) -> Response<Body> {
     let peer = request.extensions().get::<PeerAddr>().copied();
-    let mut sender = sender(request.headers());
-    if sender.is_some() && request.uri().path() == AUTHENTICATE {
+    let mut sender = sender_pid(request.headers());
+    if sender.is_some() && request.uri().path() == AUTHENTICATE_PATH {
         let body = match Bytes::from_request(request, &()).await {
             Ok(body) => body,
             Err(error) => return error.into_response(),
@@ -82,7 +82,7 @@ async fn refuse(State(cx): State<MasterContext>, request: Request) -> Response<B
 }
 
 /// Returns the sender of a message, as libprocess determines it (`3rdparty/libprocess/src/process.cpp`, `parse`).
-fn sender(headers: &HeaderMap) -> Option<String> {
+fn sender_pid(headers: &HeaderMap) -> Option<String> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let user_agent = || text(USER_AGENT)?.strip_prefix("libprocess/");
     text(LIBPROCESS_FROM).or_else(user_agent).map(str::to_owned)
@@ -90,10 +90,11 @@ fn sender(headers: &HeaderMap) -> Option<String> {
 
 /// Sends the refusal to a driver, and logs it; returns the result for the metric.
 async fn send_error(http: &Http, master: &str, peer: SocketAddr, driver: &str) -> &'static str {
-    let Ok(_permit) = DRIVERS.try_acquire() else {
+    let Ok(_permit) = SEND_PERMITS.try_acquire() else {
         return "too_many";
     };
-    let Some((id, address)) = address(driver).filter(|(_, address)| is_same_host(peer, *address))
+    let Some((id, address)) =
+        parse_driver_pid(driver).filter(|(_, address)| is_same_host(peer, *address))
     else {
         tracing::warn!(
             driver,
@@ -135,7 +136,7 @@ async fn send_error(http: &Http, master: &str, peer: SocketAddr, driver: &str) -
 }
 
 /// Id and address of a driver's actor, `scheduler-UUID@IP:PORT` or `scheduler(1)@IP:PORT`.
-fn address(pid: &str) -> Option<(&str, SocketAddr)> {
+fn parse_driver_pid(pid: &str) -> Option<(&str, SocketAddr)> {
     let (id, address) = pid.rsplit_once('@')?;
     let is_id_character = |c: char| c.is_ascii_alphanumeric() || "-_.()".contains(c);
     let is_scheduler = id.starts_with("scheduler") && id.chars().all(is_id_character);
@@ -175,7 +176,8 @@ mod tests {
             (v4, "scheduler(1)", false),
         ] {
             let peer = peer.parse().expect("an address");
-            let is_notified = address(pid).is_some_and(|(_, address)| is_same_host(peer, address));
+            let is_notified =
+                parse_driver_pid(pid).is_some_and(|(_, address)| is_same_host(peer, address));
             assert_eq!(is_notified, expect, "{pid} from {peer}");
         }
     }
@@ -189,7 +191,7 @@ mod tests {
         ] {
             let name = HeaderName::from_static(name);
             let headers = HeaderMap::from_iter([(name, value.parse().expect("a header"))]);
-            assert_eq!(sender(&headers).as_deref(), expect, "{value}");
+            assert_eq!(sender_pid(&headers).as_deref(), expect, "{value}");
         }
     }
 

@@ -38,16 +38,16 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 });
 
 /// A guard that counts in [`N_JOBS`].
-struct Job;
+struct CountedJob;
 
-impl Job {
+impl CountedJob {
     fn begin() -> Self {
         N_JOBS.fetch_add(1, Relaxed);
         Self
     }
 }
 
-impl Drop for Job {
+impl Drop for CountedJob {
     fn drop(&mut self) {
         N_JOBS.fetch_sub(1, Relaxed);
     }
@@ -68,7 +68,7 @@ pub(crate) async fn spawn_on_read_pool<T: Send + 'static>(
     if regency_runtime::simulated() {
         return regency_runtime::spawn_blocking(work).await;
     }
-    let job = Job::begin();
+    let job = CountedJob::begin();
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(move || {
         let _job = job;
         work()
@@ -85,12 +85,12 @@ pub(crate) async fn respond_on_read_pool(
 ) -> Response<Body> {
     spawn_on_read_pool(build).await.unwrap_or_else(|error| {
         tracing::error!(%error, "cannot encode response");
-        not_encoded()
+        encoding_failed()
     })
 }
 
 /// The response in place of one that could not be built.
-pub(crate) fn not_encoded() -> Response<Body> {
+pub(crate) fn encoding_failed() -> Response<Body> {
     text(
         StatusCode::INTERNAL_SERVER_ERROR,
         "the answer could not be made",

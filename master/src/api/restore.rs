@@ -14,9 +14,9 @@ use regency_jobs::RunKey;
 use regency_services::PathId;
 use regency_services::restore::{release_writes, released_apps};
 use regency_state::{AtomicBatch, Command, FEATURE_LEVEL_ORPHANS};
+use regency_workload::Error;
 use regency_workload::restore::{self, DrainRelease, HoldRelease};
 use regency_workload::store::Store;
-use regency_workload::{Error, Rights as _};
 
 use super::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::access::audit;
@@ -25,7 +25,7 @@ use crate::write_queue::{Change, PlanBase};
 type Reply = Result<Json<RestoreChanges>, WorkloadError>;
 
 pub(super) async fn release(request: RequestContext) -> Reply {
-    request.rights.authorize(None).map_err(Error::from)?;
+    request.authorize_cluster_administrator()?;
     let body: ReleaseRequest = request.typed_body()?;
     let apps: Vec<PathId> = body
         .apps
@@ -33,9 +33,12 @@ pub(super) async fn release(request: RequestContext) -> Reply {
         .map(|app| PathId::new(app).map_err(|_| Error::unknown("App", app)))
         .collect::<Result<_, _>>()?;
     // A request that names apps leaves the drains held, unless it discards them.
-    let drains = match body.discard_drains {
-        true => Some(DrainRelease::Discard),
-        false => apps.is_empty().then_some(DrainRelease::Resume),
+    let drains = if body.discard_drains {
+        Some(DrainRelease::Discard)
+    } else if apps.is_empty() {
+        Some(DrainRelease::Resume)
+    } else {
+        None
     };
     let bytes_max = request.cx.consensus.proposal_bytes_max();
     let write = request.write(Store::Services, move |_, base| {
@@ -63,23 +66,7 @@ fn plan_release(
     });
     let releases_apps = !apps.is_empty() || drains == Some(DrainRelease::Resume);
     if releases_apps {
-        let catalog = base.services();
-        let mut batches =
-            restore::write_batches(release_writes(&catalog, apps)?, bytes_max).into_iter();
-        let writes = batches.next().unwrap_or_default();
-        release.changes.extend(
-            released_apps(&catalog, &writes).into_iter().map(|id| {
-                format!("app {id} is released, and follows its definition in the backup")
-            }),
-        );
-        if !writes.is_empty() {
-            release.changes.push(format!(
-                "{} app(s) can no longer be held by this restore",
-                writes.len()
-            ));
-        }
-        release.writes.extend(writes);
-        release.n_remaining += batches.flatten().count();
+        add_app_releases(&mut release, base, apps, bytes_max)?;
     }
     let scope = drains.map(|mode| match mode {
         DrainRelease::Resume => "everything".to_owned(),
@@ -105,34 +92,63 @@ fn plan_release(
     ))
 }
 
-/// The plan for one part of a change. Only the last part has a receipt, which answers retries with the stored result,
-/// because the client sends the same idempotency key again for what remains.
+/// Adds the releases of as many apps as fit into `bytes_max`, and counts the others as remaining.
+fn add_app_releases(
+    release: &mut HoldRelease,
+    base: &mut PlanBase,
+    apps: &[PathId],
+    bytes_max: usize,
+) -> Result<(), Error> {
+    let catalog = base.services();
+    let mut batches =
+        restore::write_batches(release_writes(&catalog, apps)?, bytes_max).into_iter();
+    let writes = batches.next().unwrap_or_default();
+    release.changes.extend(
+        released_apps(&catalog, &writes)
+            .into_iter()
+            .map(|id| format!("app {id} is released, and follows its definition in the backup")),
+    );
+    if !writes.is_empty() {
+        release.changes.push(format!(
+            "{} app(s) can no longer be held by this restore",
+            writes.len()
+        ));
+    }
+    release.writes.extend(writes);
+    release.n_remaining += batches.flatten().count();
+    Ok(())
+}
+
+/// The plan for one part of a change. Only the last part stores its result for retries, because the client
+/// sends the same idempotency key again for the remaining parts.
 fn partial_plan(
     action: &'static str,
     object: &str,
     change: Change,
-    changes: Vec<String>,
+    descriptions: Vec<String>,
     remaining: usize,
 ) -> WritePlan<RestoreChanges> {
     WritePlan {
-        has_receipt: remaining == 0,
+        stores_result_for_retry: remaining == 0,
         ..WritePlan::new(
             action,
             object,
             change,
-            RestoreChanges { changes, remaining },
+            RestoreChanges {
+                changes: descriptions,
+                remaining,
+            },
         )
     }
 }
 
 pub(super) async fn stop_orphan_run(request: RequestContext) -> Reply {
     request
-        .rights
-        .0
+        .caller()
         .authorize(Action::AdministerCluster, Some(operation::KILL_TASKS))?;
     let key = RunKey {
-        job: request.job()?,
-        id: request.run(),
+        job: request.job_id()?,
+        id: request.run_id(),
     };
     let write = request.write(Store::Jobs, move |_, base| {
         let (transaction, remaining) = base.jobs().stop_orphans(&key)?;
@@ -160,11 +176,10 @@ pub(super) async fn stop_orphan_run(request: RequestContext) -> Reply {
 
 pub(super) async fn destroy_orphan_machine(request: RequestContext) -> Reply {
     request
-        .rights
-        .0
+        .caller()
         .authorize(Action::AdministerCluster, Some(operation::AGENT_GROUPS))?;
     let write = request.write(Store::Scaling, |request, base| {
-        let name = request.path("name");
+        let name = request.path_value("name");
         let report = request.cx.scaling.group_report();
         let order = regency_scaling::request::destroy_orphan(&base.state, &report.status, name)?;
         let changes = vec![format!("destroying machine {name}")];

@@ -25,9 +25,9 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 type Reply<T> = Result<Json<T>, WorkloadError>;
 
 pub(super) async fn autoscale(request: RequestContext) -> Reply<AutoscaleStatus> {
-    request.leader().await?;
+    request.require_leader().await?;
     let cx = &request.cx;
-    let app = request.path("app");
+    let app = request.path_value("app");
     let id = PathId::new(app).map_err(|_| Error::unknown("App", app))?;
     let catalog = cx.services.catalog(&cx.consensus);
     let status = cx
@@ -39,15 +39,24 @@ pub(super) async fn autoscale(request: RequestContext) -> Reply<AutoscaleStatus>
     })?))
 }
 
-/// The report of a round that has seen the log entry `index`.
-pub(super) async fn groups(request: RequestContext, index: u64) -> Reply<GroupList> {
-    request.leader().await?;
+pub(super) async fn list_groups(request: RequestContext) -> Reply<GroupList> {
+    let any_index = 0;
+    groups_as_of(request, any_index).await
+}
+
+/// Waits for a round of the scaler that has seen the log entry `index`, and returns the groups of its report.
+async fn groups_as_of(request: RequestContext, index: u64) -> Reply<GroupList> {
+    request.require_leader().await?;
     let mut reports = request.cx.scaling.last_round.subscribe();
-    let report = reports.wait_for(|it| it.as_ref().is_some_and(|it| it.index >= index));
+    let report = reports.wait_for(|last_report| {
+        last_report
+            .as_ref()
+            .is_some_and(|report| report.index >= index)
+    });
     let report = tokio::time::timeout(ROUND_TIMEOUT, report)
         .await
         .ok()
-        .and_then(|it| it.ok()?.clone());
+        .and_then(|result| result.ok()?.clone());
     let mut status = report
         .ok_or_else(|| WorkloadError::unavailable("the leader has not examined the groups yet"))?
         .status
@@ -80,11 +89,10 @@ async fn change_group(
     plan: impl Fn(&State, &str) -> Result<DocumentWrite, Error> + Send + Sync + 'static,
 ) -> Reply<GroupList> {
     request
-        .rights
-        .0
+        .caller()
         .authorize(Action::AdministerCluster, Some(operation::AGENT_GROUPS))?;
     let write = request.write(Store::Scaling, move |request, base| {
-        let name = request.path("name");
+        let name = request.path_value("name");
         Ok(WritePlan::new(
             action,
             name,
@@ -95,7 +103,7 @@ async fn change_group(
     write.await?;
     let index = request.cx.consensus.state().get().index;
     request.cx.scaling.groups_changed.notify_one();
-    groups(request, index).await
+    groups_as_of(request, index).await
 }
 
 pub(super) async fn set_group(request: RequestContext) -> Reply<GroupList> {
@@ -116,7 +124,7 @@ pub(super) async fn remove_group(request: RequestContext) -> Reply<GroupList> {
     .await
 }
 
-pub(super) async fn drains(request: RequestContext) -> Reply<DrainList> {
+pub(super) async fn list_drains(request: RequestContext) -> Reply<DrainList> {
     request.read_barrier().await?;
     let drains = spawn_on_read_pool(move || {
         let RequestContext { cx, rights, .. } = &request;
@@ -144,13 +152,13 @@ pub(super) async fn drains(request: RequestContext) -> Reply<DrainList> {
 
 pub(super) async fn drain(request: RequestContext) -> Reply<DrainList> {
     let DrainRequest { mark_gone } = request.typed_body()?;
-    request.rights.0.authorize(Action::DrainAgents, None)?;
+    request.caller().authorize(Action::DrainAgents, None)?;
     if mark_gone {
-        request.rights.0.authorize(Action::MarkAgentsGone, None)?;
+        request.caller().authorize(Action::MarkAgentsGone, None)?;
     }
     let write = request.write(Store::Scaling, move |request, base| {
         let state = &base.state;
-        let id = request.path("agent_id");
+        let id = request.path_value("agent_id");
         Error::require_level(
             "a gentle drain",
             FEATURE_LEVEL_AUTOSCALING,
@@ -158,7 +166,7 @@ pub(super) async fn drain(request: RequestContext) -> Reply<DrainList> {
         )?;
         let agent = AgentId::new(id)
             .ok()
-            .filter(|it| state.agent(it).is_some())
+            .filter(|agent| state.agent(agent).is_some())
             .ok_or_else(|| Error::unknown("Agent", id))?;
         let evacuation = Some(if mark_gone {
             Evacuation::Decommission
@@ -169,5 +177,5 @@ pub(super) async fn drain(request: RequestContext) -> Reply<DrainList> {
         Ok(WritePlan::new("drain_agent_gently", id, command, ()))
     });
     write.await?;
-    drains(request).await
+    list_drains(request).await
 }

@@ -63,8 +63,8 @@ async fn handle(
         // Only a subscription is worth waiting for: everything else belongs to a stream that is
         // lost anyway.
         CurrentLeader::Nowhere => {
-            let subscribes =
-                read(caller, method, headers, &body).is_ok_and(|(_, t)| t == Type::Subscribe);
+            let subscribes = decode_call(caller, method, headers, &body)
+                .is_ok_and(|(_, call_type)| call_type == Type::Subscribe);
             if !subscribes {
                 return ("none", responses::no_leader());
             }
@@ -77,8 +77,8 @@ async fn handle(
             }
         }
     };
-    let (call, call_type) = match read(caller, method, headers, &body) {
-        Ok(read) => read,
+    let (call, call_type) = match decode_call(caller, method, headers, &body) {
+        Ok(decoded) => decoded,
         Err(response) => return ("invalid", *response),
     };
     let mut response = tokio::select! {
@@ -89,14 +89,14 @@ async fn handle(
         }
         response = dispatch(cx, caller, &leader, head, call, call_type) => response,
     };
-    let name = label(call_type);
+    let name = metric_label(call_type);
     CallName::attach(&mut response, name);
     (name, response)
 }
 
 /// Decodes and validates a call, or returns the error response. The call is boxed, because each future that it passes
 /// through would otherwise reserve space for a copy.
-fn read(
+fn decode_call(
     caller: &Caller,
     method: &Method,
     headers: &HeaderMap,
@@ -160,12 +160,12 @@ async fn dispatch(
         let stream = cx.ids.stream_id();
         let context = call_context(cx, caller, leader);
         return match Box::pin(scheduler::subscribe(context, stream, content, *call)).await {
-            Ok(events) => streaming(content, stream, Body::from_stream(events)),
+            Ok(events) => event_stream_response(content, stream, Body::from_stream(events)),
             Err(SubscribeError::Refused(reason)) => error_stream(content, stream, &reason),
             Err(SubscribeError::Failed(error)) => error::call_failed(&error, uri),
         };
     }
-    let framework = match framework_of(caller, leader, headers, &call).await {
+    let framework = match require_subscribed_framework(caller, leader, headers, &call).await {
         Ok(framework) => framework,
         Err(response) => return *response,
     };
@@ -199,7 +199,7 @@ async fn dispatch(
 ///
 /// A mismatch is reported only after a read barrier: a deposed leader that was frozen must not report a framework as
 /// unknown.
-async fn framework_of(
+async fn require_subscribed_framework(
     caller: &Caller,
     leader: &Leader,
     headers: &HeaderMap,
@@ -285,10 +285,10 @@ fn find_framework(
 fn error_stream(content: ContentType, stream: StreamId, message: &str) -> Response<Body> {
     let record = recordio::frame(&encode(content, &Event::error(message)));
     let body = futures::stream::once(async { Ok::<_, std::convert::Infallible>(record) });
-    streaming(content, stream, Body::from_stream(body))
+    event_stream_response(content, stream, Body::from_stream(body))
 }
 
-fn streaming(content: ContentType, stream: StreamId, body: Body) -> Response<Body> {
+fn event_stream_response(content: ContentType, stream: StreamId, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     // Exempt from the response budget: `--max-stream-buffer-bytes` bounds the stream, and a disconnected framework
     // may lose its tasks.
@@ -300,7 +300,7 @@ fn streaming(content: ContentType, stream: StreamId, body: Body) -> Response<Bod
     response
 }
 
-fn label(call_type: Type) -> &'static str {
+fn metric_label(call_type: Type) -> &'static str {
     match call_type {
         Type::Subscribe => "subscribe",
         Type::Teardown => "teardown",

@@ -1,7 +1,7 @@
 //! The routes of secrets; [`regency_api::secrets`] has their bodies.
 //!
-//! Values are stored encrypted. The *keyring* has the keys of the master's key file: the first one encrypts, and each
-//! one decrypts what it has encrypted.
+//! Values are stored encrypted. The *keyring* has the keys of the master's key file: the first key encrypts new
+//! values, and the others only decrypt older values.
 //!
 //! A *receipt* is the stored result of a write, with which a retry of the same request is answered.
 
@@ -22,60 +22,31 @@ use crate::secrets::store::{self, StoredSecret};
 
 type Reply = Result<Json<SecretList>, WorkloadError>;
 
-/// The ids of the apps and jobs that use each secret.
-fn users(
-    apps: &regency_services::Catalog,
-    jobs: &regency_jobs::Catalog,
-    rights: &dyn Rights,
-) -> BTreeMap<String, BTreeSet<String>> {
-    let mut users_by_secret = BTreeMap::<_, BTreeSet<_>>::new();
-    let apps = apps.apps(rights).flat_map(|(service, newest)| {
-        // The fallback is an older version from which instances are still started, so it needs its secrets too.
-        let fallback = service
-            .fallback()
-            .map(|it| it.app.run_as())
-            .filter(|it| rights.may_view(Some(it)));
-        fallback
-            .into_iter()
-            .chain([newest.app.run_as()])
-            .map(|run_as| (service.id.as_str(), run_as))
-    });
-    let jobs = jobs
-        .visible_jobs(rights)
-        .map(|it| (it.job.id.as_str(), it.run_as()));
-    for (id, run_as) in apps.chain(jobs) {
-        for name in run_as.secrets {
-            users_by_secret
-                .entry(name)
-                .or_default()
-                .insert(id.to_owned());
-        }
-    }
-    users_by_secret
-}
-
 pub(super) async fn list(request: RequestContext) -> Reply {
-    statuses(request, None).await
+    list_statuses(request, None).await
 }
 
 /// Lists the secrets that the caller may use or manage: all of them, or the one with `selected_name`.
-async fn statuses(request: RequestContext, selected_name: Option<String>) -> Reply {
+async fn list_statuses(request: RequestContext, selected_name: Option<String>) -> Reply {
     request.read_barrier().await?;
     spawn_on_read_pool(move || {
         let RequestContext { cx, rights, .. } = &request;
         let applied = cx.consensus.state().get();
         let keyring = cx.secret_keys.keyring();
-        let mut users = users(
+        let mut users = workloads_by_secret(
             &cx.services.catalog(&cx.consensus),
             &cx.jobs.catalog(),
             rights,
         );
-        let names = store::names(&applied.state)
-            .filter(|name| selected_name.as_ref().is_none_or(|it| it == name));
+        let names = store::names(&applied.state).filter(|name| {
+            selected_name
+                .as_ref()
+                .is_none_or(|selected| selected == name)
+        });
         let visible = names.filter(|name| {
             [Action::UseSecrets, Action::ManageSecrets]
                 .iter()
-                .any(|it| rights.0.may(*it, Some(name)))
+                .any(|action| rights.0.may(*action, Some(name)))
         });
         let secrets = visible.map(|name| {
             let mut status = SecretStatus {
@@ -99,13 +70,41 @@ async fn statuses(request: RequestContext, selected_name: Option<String>) -> Rep
     .await?
 }
 
+/// The ids of the apps and jobs that use each secret.
+fn workloads_by_secret(
+    apps: &regency_services::Catalog,
+    jobs: &regency_jobs::Catalog,
+    rights: &dyn Rights,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let mut ids_by_secret = BTreeMap::<_, BTreeSet<_>>::new();
+    let apps = apps.apps(rights).flat_map(|(service, newest)| {
+        // The fallback is an older version from which instances are still started, so it needs its secrets too.
+        let fallback = service
+            .fallback()
+            .map(|definition| definition.app.run_as())
+            .filter(|run_as| rights.may_view(Some(run_as)));
+        fallback
+            .into_iter()
+            .chain([newest.app.run_as()])
+            .map(|run_as| (service.id.as_str(), run_as))
+    });
+    let jobs = jobs
+        .visible_jobs(rights)
+        .map(|definition| (definition.job.id.as_str(), definition.run_as()));
+    for (id, run_as) in apps.chain(jobs) {
+        for name in run_as.secrets {
+            ids_by_secret.entry(name).or_default().insert(id.to_owned());
+        }
+    }
+    ids_by_secret
+}
+
 /// The name in the path, if it is valid and the caller may manage that secret.
-fn managed_name(request: &RequestContext) -> Result<String, WorkloadError> {
-    let name =
-        secret_name(request.path("name")).map_err(|reason| Error::invalid("/name", reason))?;
+fn authorized_secret_name(request: &RequestContext) -> Result<String, WorkloadError> {
+    let name = secret_name(request.path_value("name"))
+        .map_err(|reason| Error::invalid("/name", reason))?;
     request
-        .rights
-        .0
+        .caller()
         .authorize(Action::ManageSecrets, Some(name))?;
     Ok(name.to_owned())
 }
@@ -120,7 +119,7 @@ fn with_fingerprint(request: &RequestContext, content: &[u8]) -> RequestContext 
 }
 
 pub(super) async fn set(request: RequestContext) -> Reply {
-    let name = managed_name(&request)?;
+    let name = authorized_secret_name(&request)?;
     let cx = &request.cx;
     // The errors of both parsers would quote the value.
     let value = request
@@ -160,21 +159,22 @@ pub(super) async fn set(request: RequestContext) -> Reply {
         },
     );
     let name = write.await?.result;
-    statuses(request, Some(name)).await
+    list_statuses(request, Some(name)).await
 }
 
 pub(super) async fn remove(request: RequestContext) -> Reply {
-    let name = managed_name(&request)?;
-    let force = request.parameters.flag("force", false)?;
+    let name = authorized_secret_name(&request)?;
+    let force = request.parameters.bool_or("force", false)?;
     let write = request.write(Store::Secrets, move |_, base| {
         let writes = vec![store::remove(&base.state, &name)?];
-        match users(&base.services(), &base.jobs(), &Unrestricted).get(&name).filter(|_| !force) {
-            Some(users) => Err(Error::Conflict(format!(
+        let workloads = workloads_by_secret(&base.services(), &base.jobs(), &Unrestricted);
+        if !force && let Some(users) = workloads.get(&name) {
+            return Err(Error::Conflict(format!(
                 "{} app(s) or job(s) use secret '{name}' and could start no more tasks; see 'regency secret list', or add --force",
                 users.len()
-            ))),
-            None => Ok(WritePlan::new("remove_secret", &name, writes, ())),
+            )));
         }
+        Ok(WritePlan::new("remove_secret", &name, writes, ()))
     });
     write.await?;
     list(request).await
@@ -183,8 +183,8 @@ pub(super) async fn remove(request: RequestContext) -> Reply {
 /// Encrypts all secrets with the first key. Each has its own log entry, so a repeated request continues where the
 /// first ended.
 pub(super) async fn reencrypt(request: RequestContext) -> Reply {
-    request.rights.0.authorize_all(Action::ManageSecrets)?;
-    let leader = request.leader().await?;
+    request.caller().authorize_all(Action::ManageSecrets)?;
+    let leader = request.require_leader().await?;
     let cx = &request.cx;
     // After a success the operator removes the old key, so the keys must be those that the file has now.
     cx.secret_keys.reload().await;
@@ -212,7 +212,7 @@ pub(super) async fn reencrypt(request: RequestContext) -> Reply {
             let capacity = request.cx.store_capacity(Store::Secrets, &base.state);
             let writes = vec![store::put(&base.state, &name, &secret, capacity)?];
             Ok(WritePlan {
-                has_receipt: false,
+                stores_result_for_retry: false,
                 ..WritePlan::new("reencrypt_secret", &name, writes, ())
             })
         });

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use regency_api::stores::{StoreAmount, StoreList, StoreSettings, StoreStatus, StoreUser};
 use regency_workload::store::{Store, StoreSize, StoreUsage};
-use regency_workload::{Error, Rights as _, document};
+use regency_workload::{Error, document};
 
 use super::spawn_on_read_pool;
 use super::workload::{RequestContext, WorkloadError, WritePlan};
@@ -19,7 +19,7 @@ type Reply = Result<Json<StoreList>, WorkloadError>;
 
 /// Lists the stores. The leader answers, because its flags determine the capacities.
 pub(super) async fn list(request: RequestContext) -> Reply {
-    request.leader().await?;
+    request.require_leader().await?;
     request.read_barrier().await?;
     Ok(spawn_on_read_pool(move || Json(store_list(&request.cx))).await?)
 }
@@ -68,8 +68,8 @@ pub(super) async fn reset(request: RequestContext) -> Reply {
 
 /// Sets the capacity of the store in the path. Without `settings`, the leader's flags apply again.
 async fn resize(request: RequestContext, settings: Option<StoreSettings>) -> Reply {
-    request.rights.authorize(None).map_err(Error::from)?;
-    let name = request.path("store");
+    request.authorize_cluster_administrator()?;
+    let name = request.path_value("store");
     let unknown = || {
         Error::NotFound(format!(
             "there is no store '{name}'; expected services, jobs or secrets"
@@ -77,14 +77,14 @@ async fn resize(request: RequestContext, settings: Option<StoreSettings>) -> Rep
     };
     let store = [Store::Services, Store::Jobs, Store::Secrets]
         .into_iter()
-        .find(|it| it.name() == name)
+        .find(|store| store.name() == name)
         .ok_or_else(unknown)?;
     let write = request.write(Store::Settings, move |request, base| {
         let current_size = request.cx.store_capacity(store, &base.state).size;
-        let size = settings.map(|it| {
+        let size = settings.map(|settings| {
             StoreSize::new(
-                it.documents.unwrap_or(current_size.documents),
-                it.bytes.unwrap_or(current_size.bytes),
+                settings.documents.unwrap_or(current_size.documents),
+                settings.bytes.unwrap_or(current_size.bytes),
             )
         });
         let writes = vec![store.resize(&base.state, size)?];
@@ -103,15 +103,16 @@ async fn resize(request: RequestContext, settings: Option<StoreSettings>) -> Rep
 }
 
 pub(super) async fn remove_document(request: RequestContext) -> Result<StatusCode, WorkloadError> {
-    request.rights.authorize(None).map_err(Error::from)?;
-    let key = request.path("key").to_owned();
+    request.authorize_cluster_administrator()?;
+    let key = request.path_value("key").to_owned();
     let kind = kind_of(&key).ok_or_else(|| Error::unknown("Document", &key))?;
     let write = request.write(kind.store, move |_, base| {
         let stored = base
             .state
             .document(&key)
             .ok_or_else(|| Error::unknown("Document", &key))?;
-        if (kind.check)(stored).is_ok() {
+        let is_readable = (kind.check)(stored).is_ok();
+        if is_readable {
             return Err(Error::Conflict(format!(
                 "{key} can be read; only an unreadable document is removed by its key"
             )));

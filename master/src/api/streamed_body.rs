@@ -26,6 +26,53 @@ const UNREAD_CHUNKS_MAX: usize = 2;
 /// Interval at which a waiting writer looks whether its thread is needed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Runs `write` on the read pool, and returns the body once its first chunk is ready; `None` if `write` failed before
+/// that. A later failure aborts the body with an error.
+pub(crate) async fn streamed_body(
+    request: &Extensions,
+    write: impl FnOnce(&mut BodyWriter) -> io::Result<()> + Send + 'static,
+) -> Option<Body> {
+    let (sender, mut chunks) = mpsc::unbounded_channel();
+    let n_unread = Arc::new(AtomicUsize::new(0));
+    let mut writer = BodyWriter {
+        buffer: Vec::new(),
+        account: request.get().cloned(),
+        chunks: sender,
+        n_unread: Arc::clone(&n_unread),
+    };
+    let writing = spawn_on_read_pool(move || write(&mut writer).and_then(|()| writer.finish()));
+    regency_runtime::spawn(async move {
+        match writing.await.unwrap_or_else(|panic| Err(panic.into())) {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+                tracing::error!(%error, "cannot encode response");
+            }
+            // Written, or the client has gone.
+            _ => {}
+        }
+    });
+    let first = chunks.recv().await?;
+    if first.is_last {
+        return Some(first.bytes.into());
+    }
+    // `None` means that the writer ended before its last chunk.
+    let consume_chunk = move |chunk: Option<Chunk>| {
+        let chunk = chunk.ok_or_else(|| io::Error::other("the response could not be completed"))?;
+        n_unread.fetch_sub(1, Relaxed);
+        chunk.writer.unpark();
+        io::Result::Ok(chunk.bytes)
+    };
+    // The receiver is dropped after the last chunk, which ends the stream.
+    let rest = stream::unfold(Some(chunks), |chunks| async {
+        let mut chunks = chunks?;
+        let chunk = chunks.recv().await;
+        let has_more = chunk.as_ref().is_some_and(|chunk| !chunk.is_last);
+        Some((chunk, has_more.then_some(chunks)))
+    });
+    Some(Body::from_stream(
+        stream::iter([Some(first)]).chain(rest).map(consume_chunk),
+    ))
+}
+
 struct Chunk {
     bytes: Bytes,
     is_last: bool,
@@ -47,7 +94,10 @@ pub(crate) struct BodyWriter {
 impl BodyWriter {
     fn send(&mut self, is_last: bool) -> io::Result<()> {
         let chunk = Chunk {
-            _charge: self.account.as_ref().map(|it| it.charge(self.buffer.len())),
+            _charge: self
+                .account
+                .as_ref()
+                .map(|account| account.charge(self.buffer.len())),
             bytes: std::mem::take(&mut self.buffer).into(),
             is_last,
             writer: thread::current(),
@@ -99,52 +149,6 @@ impl Write for BodyWriter {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-/// Runs `write` on the read pool, and returns the body once its first chunk is ready; `None` if `write` failed before
-/// that. A later failure aborts the body with an error.
-pub(crate) async fn streamed_body(
-    request: &Extensions,
-    write: impl FnOnce(&mut BodyWriter) -> io::Result<()> + Send + 'static,
-) -> Option<Body> {
-    let (sender, mut chunks) = mpsc::unbounded_channel();
-    let n_unread = Arc::new(AtomicUsize::new(0));
-    let mut writer = BodyWriter {
-        buffer: Vec::new(),
-        account: request.get().cloned(),
-        chunks: sender,
-        n_unread: Arc::clone(&n_unread),
-    };
-    let writing = spawn_on_read_pool(move || write(&mut writer).and_then(|()| writer.finish()));
-    regency_runtime::spawn(async move {
-        match writing.await.unwrap_or_else(|panic| Err(panic.into())) {
-            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                tracing::error!(%error, "cannot encode response");
-            }
-            // Written, or the client has gone.
-            _ => {}
-        }
-    });
-    let first = chunks.recv().await?;
-    if first.is_last {
-        return Some(first.bytes.into());
-    }
-    // `None` means that the writer ended before its last chunk.
-    let take = move |chunk: Option<Chunk>| {
-        let chunk = chunk.ok_or_else(|| io::Error::other("the response could not be completed"))?;
-        n_unread.fetch_sub(1, Relaxed);
-        chunk.writer.unpark();
-        io::Result::Ok(chunk.bytes)
-    };
-    let rest = stream::unfold(Some(chunks), |chunks| async {
-        let mut chunks = chunks?;
-        let chunk = chunks.recv().await;
-        let has_more = chunk.as_ref().is_some_and(|it| !it.is_last);
-        Some((chunk, has_more.then_some(chunks)))
-    });
-    Some(Body::from_stream(
-        stream::iter([Some(first)]).chain(rest).map(take),
-    ))
 }
 
 #[cfg(test)]

@@ -16,11 +16,13 @@ pub(super) const AFTER_TERM: &str = "after_term";
 const HOLD_MAX: Duration = Duration::from_secs(20);
 
 /// Whether a request is a long poll.
-pub(super) fn is_watch(uri: &Uri) -> bool {
+pub(super) fn is_long_poll(uri: &Uri) -> bool {
     uri.path() == regency_api::routes::STATUS
-        && Parameters::from_uri(uri).is_ok_and(|it| it.text(AFTER_TERM).is_some())
+        && Parameters::from_uri(uri).is_ok_and(|parameters| parameters.text(AFTER_TERM).is_some())
 }
 
+/// Returns the status; with `after_term`, once a later term has a leader or `HOLD_MAX` has passed.
+///
 /// Above `--term-watches-max` the status is returned immediately, as by earlier releases, and the client polls.
 pub(super) async fn status_after_term(request: RequestContext) -> Result<Response, WorkloadError> {
     if let Some(text) = request.parameters.text(AFTER_TERM) {
@@ -32,9 +34,9 @@ pub(super) async fn status_after_term(request: RequestContext) -> Result<Respons
         let result = match request
             .cx
             .term_watches
-            .try_acquire(request.rights.0.principal())
+            .try_acquire(request.caller().principal())
         {
-            Some(_slot) => tokio::time::timeout(HOLD_MAX, leader_after(&request.cx, term))
+            Some(_slot) => tokio::time::timeout(HOLD_MAX, wait_for_leader_after(&request.cx, term))
                 .await
                 .map_or("unchanged", |()| "newer_term"),
             None => "over_limit",
@@ -47,9 +49,13 @@ pub(super) async fn status_after_term(request: RequestContext) -> Result<Respons
 }
 
 /// Waits until this master serves, or follows a leader, in a later term; or until it stops.
-async fn leader_after(cx: &MasterContext, term: u64) {
+async fn wait_for_leader_after(cx: &MasterContext, term: u64) {
     let mut leadership = cx.consensus.leadership();
-    while leadership.wait_for(|it| it.term.0 > term).await.is_ok() {
+    while leadership
+        .wait_for(|current| current.term.0 > term)
+        .await
+        .is_ok()
+    {
         let has_leader = !matches!(cx.await_leader().await, CurrentLeader::Nowhere);
         // `has_changed` fails once the sender is gone, which means that this master stops.
         if has_leader || leadership.has_changed().is_err() || cx.leader.has_changed().is_err() {

@@ -12,20 +12,21 @@ use regency_workload::store::Store;
 use super::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::tokens::{self, StoredToken};
 
-/// The caller's principal. It needs one even where writes are open, because a token opens the routes that are not.
-fn administrator(request: &RequestContext) -> Result<&str, WorkloadError> {
-    let caller = &request.rights.0;
+/// Checks that the caller may manage tokens, and returns its principal. An anonymous caller is refused even if writes
+/// need no authentication, because a token gives access to the routes that do.
+fn authorize_administrator(request: &RequestContext) -> Result<&str, WorkloadError> {
+    let caller = request.caller();
     let principal = caller.principal().ok_or_else(|| Error::Forbidden("only an authenticated principal manages tokens; use a client certificate, or an entry of the masters' --credentials or --tokens".to_owned()))?;
     caller.authorize_strictly(Action::AdministerCluster, Some(operation::TOKENS))?;
     Ok(principal)
 }
 
 pub(super) async fn identity(request: RequestContext) -> Json<CallerIdentity> {
-    let caller = &request.rights.0;
+    let caller = request.caller();
     let applied = request.cx.consensus.state().get();
     let token = caller
         .issued_token()
-        .and_then(|it| tokens::verify(&applied.state, it, request.cx.clock.wall()));
+        .and_then(|digest| tokens::verify(&applied.state, digest, request.cx.clock.wall()));
     Json(CallerIdentity {
         principal: caller.principal().map(str::to_owned),
         token: token.map(StoredToken::status),
@@ -33,7 +34,7 @@ pub(super) async fn identity(request: RequestContext) -> Json<CallerIdentity> {
 }
 
 pub(super) async fn list(request: RequestContext) -> Result<Json<TokenList>, WorkloadError> {
-    administrator(&request)?;
+    authorize_administrator(&request)?;
     request.read_barrier().await?;
     let applied = request.cx.consensus.state().get();
     Ok(Json(TokenList {
@@ -44,9 +45,9 @@ pub(super) async fn list(request: RequestContext) -> Result<Json<TokenList>, Wor
 }
 
 pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>, WorkloadError> {
-    let author = administrator(&request)?;
+    let author = authorize_administrator(&request)?;
     let cx = &request.cx;
-    request.leader().await?;
+    request.require_leader().await?;
     // rand's default generator is a cryptographic one, seeded by the kernel (documentation of `rand::rngs::ThreadRng`).
     let token = format!(
         "{ISSUED_TOKEN_PREFIX}{:032x}{:032x}",
@@ -94,7 +95,7 @@ pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>
             "this request has already created the token {id}, whose text is not stored; if you lack it, revoke it and create another"
         )).into());
     }
-    let warning = principal_warning(&request.rights.0, &status);
+    let warning = principal_warning(request.caller(), &status);
     Ok(Json(CreatedToken {
         token,
         warning,
@@ -104,16 +105,19 @@ pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>
 
 /// A token for an unknown principal is not refused, because it may be made before its ACLs.
 fn principal_warning(caller: &Caller, token: &TokenStatus) -> Option<String> {
-    let principal = token.principal.as_deref().filter(|_| !token.join)?;
-    (!caller.acls()?.names_principal(principal)).then(|| {
-        format!("no ACL names the principal '{principal}', so it may do only what everybody may")
-    })
+    let principal = token.principal.as_deref()?;
+    if token.join || caller.acls()?.names_principal(principal) {
+        return None;
+    }
+    Some(format!(
+        "no ACL names the principal '{principal}', so it may do only what everybody may"
+    ))
 }
 
 pub(super) async fn revoke(request: RequestContext) -> Result<Json<TokenStatus>, WorkloadError> {
-    administrator(&request)?;
+    authorize_administrator(&request)?;
     let write = request.write(Store::Tokens, |request, base| {
-        let token = tokens::find(&base.state, request.path("id"))?;
+        let token = tokens::find(&base.state, request.path_value("id"))?;
         let writes = vec![token.removal(&base.state)];
         Ok(WritePlan::new(
             "revoke_token",

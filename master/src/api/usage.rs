@@ -10,8 +10,10 @@ use axum::Json;
 use regency_api::names;
 use regency_api::usage::{AgentUsage, Consumption, TaskUsage, Usage};
 use regency_auth::Action;
+use regency_resources::Resources;
 use regency_state::State;
 use regency_state::model::Agent;
+use regency_types::AgentId;
 use regency_workload::{Error, Rights};
 
 use super::workload::{RequestContext, WorkloadError};
@@ -26,29 +28,11 @@ const MIB: f64 = 1024.0 * 1024.0;
 
 pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, WorkloadError> {
     request
-        .rights
-        .0
+        .caller()
         .authorize(Action::GetEndpoints, Some(CONTAINERS))?;
     let cx = &request.cx;
-    let agent_name = request.parameters.all("agent").next();
     let state = cx.consensus.state().get().state.clone();
-    let selected = match agent_name {
-        Some(name) => names::resolve(state.agents(), |it| {
-            names::match_agent(name, it.id.as_str(), &it.spec.hostname)
-        }),
-        None => state.agents().collect(),
-    };
-    let ids: Vec<_> = selected.into_iter().map(|it| it.id.clone()).collect();
-    if let Some(name) = agent_name.filter(|_| ids.is_empty()) {
-        return Err(Error::unknown("Agent", name).into());
-    }
-    if ids.len() > AGENTS_MAX {
-        return Err(Error::Parameter(format!(
-            "there are {} agents, and one request measures {AGENTS_MAX}; name an agent",
-            ids.len()
-        ))
-        .into());
-    }
+    let ids = select_agents(&state, request.parameters.all("agent").next())?;
     let _permit = cx.agent_files.requests.try_acquire().map_err(|_| {
         WorkloadError::unavailable(
             "as many requests to agents as --agent-file-requests-max allows are in progress",
@@ -57,7 +41,7 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
     let first = BTreeMap::from_iter(read_all(&cx.http, &state, CONTAINERS, ids).await);
     let responsive_agents: Vec<_> = first
         .iter()
-        .filter(|(_, it)| it.is_ok())
+        .filter(|(_, reading)| reading.is_ok())
         .map(|(id, _)| id.clone())
         .collect();
     // The use of the whole machines is read during the pause between the two readings.
@@ -88,6 +72,30 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
     }))
 }
 
+/// The agents that match `agent_name`; without a name, all agents.
+fn select_agents(state: &State, agent_name: Option<&str>) -> Result<Vec<AgentId>, WorkloadError> {
+    let selected = match agent_name {
+        Some(name) => names::resolve(state.agents(), |agent| {
+            names::match_agent(name, agent.id.as_str(), &agent.spec.hostname)
+        }),
+        None => state.agents().collect(),
+    };
+    let ids: Vec<_> = selected.into_iter().map(|agent| agent.id.clone()).collect();
+    if let Some(name) = agent_name
+        && ids.is_empty()
+    {
+        return Err(Error::unknown("Agent", name).into());
+    }
+    if ids.len() > AGENTS_MAX {
+        return Err(Error::Parameter(format!(
+            "there are {} agents, and one request measures {AGENTS_MAX}; name an agent",
+            ids.len()
+        ))
+        .into());
+    }
+    Ok(ids)
+}
+
 /// The usage of an agent's tasks, from the first and the second reading. A container is left out if the caller may see
 /// none of its tasks, or if either reading lacks it.
 fn agent_usage(
@@ -96,45 +104,24 @@ fn agent_usage(
     readings: Result<[Vec<Container>; 2], StatisticsError>,
     rights: &dyn Rights,
 ) -> AgentUsage {
-    // The resources of each container, by the ids of its framework and executor: those of the executor and its tasks. A
-    // task without an executor has a container under its own id.
-    let mut allocations = BTreeMap::new();
-    let visible_tasks = agent
-        .tasks
-        .iter()
-        .filter_map(|key| state.task(key))
-        .filter(|task| rights.may_view(Some(&run_as(state, task))));
-    for task in visible_tasks {
-        let id = task
-            .executor
-            .as_ref()
-            .map_or(task.key.task.as_str(), |it| it.executor.as_str());
-        let executor_resources = || {
-            state
-                .executor_of(task)
-                .map(|it| it.resources.clone())
-                .unwrap_or_default()
-        };
-        *allocations
-            .entry((task.key.framework.as_str(), id))
-            .or_insert_with(executor_resources) += &task.resources;
-    }
+    let allocations = resources_by_container(state, agent, rights);
     let error = readings.as_ref().err().map(ToString::to_string);
     let readings = readings.unwrap_or_default();
     let [first, second] = readings.each_ref().map(|containers| {
-        BTreeMap::from_iter(
-            containers
-                .iter()
-                .map(|it| ((&*it.framework_id, &*it.executor_id), &it.statistics)),
-        )
+        BTreeMap::from_iter(containers.iter().map(|container| {
+            (
+                (&*container.framework_id, &*container.executor_id),
+                &container.statistics,
+            )
+        }))
     });
     let tasks = allocations
         .into_iter()
         .filter_map(|(key @ (framework, id), resources)| {
-            let (old, new) = first
+            let old = first.get(&key)?;
+            let new = second
                 .get(&key)
-                .zip(second.get(&key))
-                .filter(|(old, new)| new.timestamp > old.timestamp)?;
+                .filter(|new| new.timestamp > old.timestamp)?;
             let cpu_seconds = (new.cpu_seconds()? - old.cpu_seconds()?).max(0.0);
             let elapsed_seconds = new.timestamp - old.timestamp;
             let total = Consumption {
@@ -151,9 +138,13 @@ fn agent_usage(
         });
     let tasks: Vec<_> = tasks.collect();
     let total = Consumption {
-        cpus_used: tasks.iter().fold(0.0, |sum, it| sum + it.total.cpus_used),
+        cpus_used: tasks
+            .iter()
+            .fold(0.0, |sum, task| sum + task.total.cpus_used),
         cpus: agent.total.scalar("cpus").to_f64(),
-        mem_used: tasks.iter().fold(0.0, |sum, it| sum + it.total.mem_used),
+        mem_used: tasks
+            .iter()
+            .fold(0.0, |sum, task| sum + task.total.mem_used),
         mem: agent.total.scalar("mem").to_f64(),
     };
     AgentUsage {
@@ -164,4 +155,35 @@ fn agent_usage(
         error,
         machine: None,
     }
+}
+
+/// The resources of each container's executor and visible tasks, by framework id and executor id. A task without an
+/// executor has a container under its own id.
+fn resources_by_container<'a>(
+    state: &'a State,
+    agent: &'a Agent,
+    rights: &dyn Rights,
+) -> BTreeMap<(&'a str, &'a str), Resources> {
+    let mut allocations = BTreeMap::new();
+    let visible_tasks = agent
+        .tasks
+        .iter()
+        .filter_map(|key| state.task(key))
+        .filter(|task| rights.may_view(Some(&run_as(state, task))));
+    for task in visible_tasks {
+        let id = task
+            .executor
+            .as_ref()
+            .map_or(task.key.task.as_str(), |key| key.executor.as_str());
+        let executor_resources = || {
+            state
+                .executor_of(task)
+                .map(|executor| executor.resources.clone())
+                .unwrap_or_default()
+        };
+        *allocations
+            .entry((task.key.framework.as_str(), id))
+            .or_insert_with(executor_resources) += &task.resources;
+    }
+    allocations
 }

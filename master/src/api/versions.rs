@@ -9,7 +9,7 @@ use super::spawn_on_read_pool;
 use super::workload::{RequestContext, WorkloadError};
 
 pub(super) async fn list(request: RequestContext) -> Result<Json<VersionList>, WorkloadError> {
-    let app = request.path("app");
+    let app = request.path_value("app");
     let id = PathId::new(app).map_err(|_| Error::unknown("App", app))?;
     request.read_barrier().await?;
     spawn_on_read_pool(move || {

@@ -49,7 +49,9 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 /// Completes when a term that this master led ends.
 async fn deposed(mut leader: LeaderWatch) {
     let has_led = leader.wait_for(Option::is_some).await.is_ok();
-    if !has_led || leader.wait_for(Option::is_none).await.is_err() {
+    let is_deposed = has_led && leader.wait_for(Option::is_none).await.is_ok();
+    if !is_deposed {
+        // The sender was dropped, so no further change of leadership is reported.
         std::future::pending().await
     }
 }

@@ -11,7 +11,7 @@ use regency_wire::path;
 use super::doubt::{HeldRequests, hold_in_doubt};
 use crate::access::route::RouteAccess;
 use crate::access::{body, realm};
-use crate::api::clusters::front;
+use crate::api::clusters::peer_proxy;
 use crate::api::operator::{self, EventHub};
 use crate::api::{self, ApiRoutes};
 use crate::context::MasterContext;
@@ -27,9 +27,10 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
     let ApiRoutes { local, forwarded } = api::routers(&cx, events);
     let peers = Some(Arc::clone(&cx.clusters)).filter(|it| it.flags.peer_clusters.is_some());
     let has_pages = cx.ui.ui != UiMode::Off;
-    let pages = match has_pages {
-        true => web::routes(web::WebState::new(cx.clone(), forwarded.clone())),
-        false => Router::new(),
+    let pages = if has_pages {
+        web::routes(web::WebState::new(cx.clone(), forwarded.clone()))
+    } else {
+        Router::new()
     };
     let routes = local
         .merge(forwarded)
@@ -46,35 +47,36 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         outer_router = outer_router.layer(map_request(api::overview_for_browsers));
     }
     if let Some(peers) = peers.clone() {
-        outer_router = outer_router.layer(from_fn_with_state(peers, front::route));
+        outer_router = outer_router.layer(from_fn_with_state(peers, peer_proxy::check_and_forward));
     }
     outer_router = outer_router
         .layer(from_fn_with_state((access.clone(), body_max), body::read))
         .layer(from_fn_with_state(access, realm::authenticate))
-        .layer(map_request(prepare));
+        .layer(map_request(prepare_for_access_control));
     match peers {
-        Some(_) => outer_router.layer(map_request(front::strip_prefix)),
+        Some(_) => outer_router.layer(map_request(peer_proxy::strip_prefix)),
         None => outer_router,
     }
 }
 
 /// Prepares a request for access control. The three steps share one layer, because each layer clones all those inside
 /// it for every request (`Route` in axum's `src/routing/route.rs`).
-async fn prepare(request: Request) -> Request {
-    classify(normalize_path(drop_agent_stream(request)))
+async fn prepare_for_access_control(request: Request) -> Request {
+    attach_route_access(normalize_path(drop_agent_stream(request)))
 }
 
 /// Drops the endless body of an agent that connected to the wrong port, so that it gets the 404 by which it
 /// recognizes the mistake.
 fn drop_agent_stream(request: Request) -> Request {
-    match request.uri().path().starts_with("/regency.agent.") {
-        true => request.map(|_| Body::empty()),
-        false => request,
+    if request.uri().path().starts_with("/regency.agent.") {
+        request.map(|_| Body::empty())
+    } else {
+        request
     }
 }
 
 /// Attaches the class of a request's route, for the layers of access control.
-fn classify(mut request: Request) -> Request {
+fn attach_route_access(mut request: Request) -> Request {
     let path = request.uri().path();
     let access = match api::routes::find(request.method(), path) {
         Ok(route_match) => route_match.route.access,

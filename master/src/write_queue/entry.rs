@@ -13,11 +13,11 @@ use regency_types::ClusterTime;
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
 use regency_workload::stable_ports;
 
-/// The limits of a shared entry. A larger change has one of its own.
+/// The limits of a shared entry. A larger change gets an entry of its own.
 const WRITES_MAX: usize = 2_000;
 const BYTES_MAX: usize = 1 << 20;
 /// The *heads*: every change of apps rewrites the first document, and every change of jobs the second.
-const HEADS: [&str; 2] = ["services/head", "jobs/head"];
+const HEAD_DOCUMENT_KEYS: [&str; 2] = ["services/head", "jobs/head"];
 
 /// What one request commits.
 #[derive(Debug, Clone, Default)]
@@ -79,7 +79,7 @@ impl PlanBase {
     }
 
     /// The catalog of apps as the plan last read it, without the plan's own change.
-    pub(crate) fn planned_services(&self) -> regency_services::Catalog {
+    pub(crate) fn services_before_change(&self) -> regency_services::Catalog {
         self.services.clone()
     }
 
@@ -154,7 +154,7 @@ impl EntryDraft {
         };
         let is_same_port =
             earlier.key.starts_with(stable_ports::KIND.prefix) && earlier.value == write.value;
-        !is_same_port && !HEADS.contains(&&*write.key)
+        !is_same_port && !HEAD_DOCUMENT_KEYS.contains(&&*write.key)
     }
 
     pub(super) fn add(&mut self, change: Change) {

@@ -40,19 +40,19 @@ pub(crate) enum WriteFailure {
     Panicked,
 }
 
-type Reply = oneshot::Sender<Result<PlanBase, WriteFailure>>;
+type VerdictSender = oneshot::Sender<Result<PlanBase, WriteFailure>>;
 
 struct QueuedWrite {
     plan: Box<dyn Fn(&mut PlanBase) -> Change + Send>,
-    reply: Reply,
+    reply: VerdictSender,
 }
 
 /// One queue for each engine, and one for all other writes.
 #[derive(Debug)]
 pub(crate) struct WriteQueues {
-    source: BaseSource,
+    source: PlanBaseSource,
     /// Each request holds a clone until its verdict, so the reference count gives the number of waiting requests.
-    waiting: Arc<()>,
+    waiter_token: Arc<()>,
     services: mpsc::Sender<QueuedWrite>,
     jobs: mpsc::Sender<QueuedWrite>,
     settings: mpsc::Sender<QueuedWrite>,
@@ -60,18 +60,19 @@ pub(crate) struct WriteQueues {
 
 /// The handles from which the newest base is read.
 #[derive(Debug, Clone)]
-struct BaseSource {
+struct PlanBaseSource {
     consensus: Consensus,
     services: Arc<Services>,
     jobs: Arc<Jobs>,
 }
 
-impl BaseSource {
+impl PlanBaseSource {
     fn newest(&self) -> Result<PlanBase, WriteFailure> {
         let not_leader = WriteFailure::Proposal(ProposeError::NotLeader { leader: None });
         // The catalogs are read before the state, because they can advance to it but not go back.
+        let (_, services) = self.services.feed.newest();
         Ok(PlanBase {
-            services: self.services.feed.newest().1,
+            services,
             jobs: self.jobs.last_catalog(),
             state: self.consensus.state().get().state.clone(),
             now: self.consensus.cluster_time().ok_or(not_leader)?,
@@ -85,14 +86,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl WriteQueues {
     pub(crate) fn start(consensus: &Consensus, services: &Arc<Services>, jobs: &Arc<Jobs>) -> Self {
-        let source = BaseSource {
+        let source = PlanBaseSource {
             consensus: consensus.clone(),
             services: Arc::clone(services),
             jobs: Arc::clone(jobs),
         };
         let start = |engine| {
             let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
-            regency_runtime::spawn(serve(source.clone(), engine, receiver));
+            regency_runtime::spawn(commit_queued_writes(source.clone(), engine, receiver));
             sender
         };
         Self {
@@ -101,12 +102,12 @@ impl WriteQueues {
             // This queue has no engine to lock, so it gets a mutex of its own.
             settings: start(Arc::new(tokio::sync::Mutex::new(()))),
             source,
-            waiting: Arc::default(),
+            waiter_token: Arc::default(),
         }
     }
 
     pub(crate) fn n_waiting(&self) -> usize {
-        Arc::strong_count(&self.waiting) - 1
+        Arc::strong_count(&self.waiter_token) - 1
     }
 
     /// Commits a plan's change. Returns the plan's result, which may be an error, and the state right after the change.
@@ -115,7 +116,7 @@ impl WriteQueues {
         store: Store,
         plan: impl Fn(&mut PlanBase) -> (Change, T) + Send + 'static,
     ) -> Result<(T, PlanBase), WriteFailure> {
-        let _waiting = Arc::clone(&self.waiting);
+        let _waiting = Arc::clone(&self.waiter_token);
         // A plan runs again if its change does not fit into the current entry. The result of its last run counts.
         let last_result = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&last_result);
@@ -155,8 +156,8 @@ impl WriteQueues {
 
 /// Commits a queue's entries one at a time. The engine is locked from planning to commit, so that its own writes do not
 /// conflict with those of the requests.
-async fn serve(
-    source: BaseSource,
+async fn commit_queued_writes(
+    source: PlanBaseSource,
     engine: Arc<tokio::sync::Mutex<dyn Send>>,
     mut queue: mpsc::Receiver<QueuedWrite>,
 ) {
@@ -178,10 +179,10 @@ async fn serve(
         let planning = regency_runtime::spawn_blocking(move || {
             (plan_entry(&base_source, &mut waiting), waiting)
         });
-        // A panic drops the replies, which their requests report.
+        // A panic drops the senders of all waiting requests, and each request then fails with `Panicked`.
         let (entry, remaining) = planning.await.unwrap_or_default();
         waiting = remaining;
-        let verdict = match entry.draft.into_command() {
+        let entry_verdict = match entry.draft.into_command() {
             None => Ok(()),
             Some(command) => match source.consensus.propose(command).await {
                 Ok(verdict) => verdict.map(drop).map_err(WriteFailure::Outdated),
@@ -189,13 +190,13 @@ async fn serve(
             },
         };
         for (reply, own_verdict) in entry.replies {
-            send(reply, verdict.clone().and(own_verdict));
+            send_verdict(reply, entry_verdict.clone().and(own_verdict));
         }
     }
 }
 
-fn send(reply: Reply, verdict: Result<PlanBase, WriteFailure>) {
-    // Its client may have left.
+fn send_verdict(reply: VerdictSender, verdict: Result<PlanBase, WriteFailure>) {
+    // The client of the request may have disconnected.
     drop(reply.send(verdict));
 }
 
@@ -203,17 +204,17 @@ fn send(reply: Reply, verdict: Result<PlanBase, WriteFailure>) {
 struct PlannedEntry {
     draft: EntryDraft,
     /// Replies that wait for the commit. Even a refusal is valid only if the changes before it are committed.
-    replies: Vec<(Reply, Result<PlanBase, WriteFailure>)>,
+    replies: Vec<(VerdictSender, Result<PlanBase, WriteFailure>)>,
 }
 
 /// Takes as many requests as fit into one entry.
-fn plan_entry(source: &BaseSource, waiting: &mut VecDeque<QueuedWrite>) -> PlannedEntry {
+fn plan_entry(source: &PlanBaseSource, waiting: &mut VecDeque<QueuedWrite>) -> PlannedEntry {
     let mut base = match source.newest() {
         Ok(base) => base,
         Err(failure) => {
-            waiting
-                .drain(..)
-                .for_each(|it| send(it.reply, Err(failure.clone())));
+            for write in waiting.drain(..) {
+                send_verdict(write.reply, Err(failure.clone()));
+            }
             return PlannedEntry::default();
         }
     };
@@ -222,7 +223,7 @@ fn plan_entry(source: &BaseSource, waiting: &mut VecDeque<QueuedWrite>) -> Plann
         source.consensus.proposal_bytes_max(),
     );
     let mut replies = Vec::new();
-    waiting.retain(|it| !it.reply.is_closed());
+    waiting.retain(|write| !write.reply.is_closed());
     while !draft.is_full()
         && let Some(write) = waiting.pop_front()
     {
@@ -230,10 +231,13 @@ fn plan_entry(source: &BaseSource, waiting: &mut VecDeque<QueuedWrite>) -> Plann
         let verdict = match catch_unwind(AssertUnwindSafe(|| (write.plan)(&mut after))) {
             Err(_) => Err(WriteFailure::Panicked),
             Ok(change) if change.is_empty() => Ok(()),
-            Ok(change) if draft.has_room(&change) => after
-                .apply(&change)
-                .map(|()| draft.add(change))
-                .map_err(WriteFailure::Refused),
+            Ok(change) if draft.has_room(&change) => match after.apply(&change) {
+                Ok(()) => {
+                    draft.add(change);
+                    Ok(())
+                }
+                Err(refusal) => Err(WriteFailure::Refused(refusal)),
+            },
             Ok(_) => {
                 // The change does not fit. The request is planned again as the first of the next entry.
                 waiting.push_front(write);
@@ -246,7 +250,7 @@ fn plan_entry(source: &BaseSource, waiting: &mut VecDeque<QueuedWrite>) -> Plann
         }
         if draft.is_empty() {
             // The verdict depends on no uncommitted change, so it need not wait.
-            send(write.reply, verdict);
+            send_verdict(write.reply, verdict);
         } else {
             replies.push((write.reply, verdict));
         }

@@ -13,36 +13,42 @@ use crate::api::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::backups::{KEY, KIND, LastBackup};
 
 /// A backup is recorded if it is this much newer than the last.
-const RESOLUTION: Duration = Duration::from_secs(10);
+const RECORD_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(in crate::api) async fn record(
     request: RequestContext,
 ) -> Result<Json<BackupReport>, WorkloadError> {
     request
-        .rights
-        .0
+        .caller()
         .authorize(Action::AdministerCluster, Some(operation::SNAPSHOTS))?;
     let report: BackupReport = request.typed_body()?;
     let write = request.write(KIND.store, move |request, base| {
-        let principal = request.rights.0.principal();
+        let principal = request.caller().principal();
         let previous_backup = LastBackup::from_state(&base.state);
         let backup =
             LastBackup::after_report(previous_backup, report.saved_ms, request.cx.clock.wall());
         // Reports in quick succession add no entry, so that the snapshots of several masters can be compared.
-        let resolution = RESOLUTION.min(request.cx.backup_age_max / 10);
+        let record_interval = RECORD_INTERVAL.min(request.cx.backup_age_max / 10);
         let needs_record = previous_backup.is_none_or(|previous| {
-            Duration::from_millis(previous.saved_ms.abs_diff(backup.saved_ms)) >= resolution
+            Duration::from_millis(previous.saved_ms.abs_diff(backup.saved_ms)) >= record_interval
         });
-        let writes = Vec::from_iter(
-            needs_record.then(|| document::put(&base.state, KEY.to_owned(), &backup, principal)),
-        );
+        let writes = if needs_record {
+            vec![document::put(
+                &base.state,
+                KEY.to_owned(),
+                &backup,
+                principal,
+            )]
+        } else {
+            Vec::new()
+        };
         let mut plan = WritePlan::new("record_backup", "cluster", writes, backup.saved_ms);
-        // A receipt, which stores the result for a retry, would itself add an entry.
-        plan.has_receipt = needs_record;
-        // Repeated reports of one principal are not audited: a timer would displace all other records.
+        // Storing the result would itself add a log entry.
+        plan.stores_result_for_retry = needs_record;
+        // Repeated reports of one principal are not audited: periodic backups would displace all other records.
         let previous_report = base.state.document(KEY);
         let is_same_reporter =
-            previous_report.is_some_and(|it| it.principal.as_deref() == principal);
+            previous_report.is_some_and(|document| document.principal.as_deref() == principal);
         if is_same_reporter {
             plan.audit = None;
         }

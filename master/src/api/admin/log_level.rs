@@ -39,16 +39,20 @@ pub(crate) async fn record_log_level(
     };
     match cx.leader() {
         CurrentLeader::There(leader) => {
-            if let Err(error) = send(&cx, &leader.http, &caller, authorization, &change).await {
+            if let Err(error) =
+                send_to_leader(&cx, &leader.http, &caller, authorization, &change).await
+            {
                 tracing::warn!(action = ACTION, %error, "audit record may not be committed");
             }
         }
-        CurrentLeader::Here(_) | CurrentLeader::Nowhere => record(&cx, &caller, &change).await,
+        CurrentLeader::Here(_) | CurrentLeader::Nowhere => {
+            record_locally(&cx, &caller, &change).await
+        }
     }
     response
 }
 
-async fn send(
+async fn send_to_leader(
     cx: &MasterContext,
     leader: &str,
     caller: &Caller,
@@ -57,8 +61,9 @@ async fn send(
 ) -> anyhow::Result<()> {
     let (mut head, ()) = axum::http::Request::new(()).into_parts();
     head.method = Method::POST;
-    head.headers
-        .extend(authorization.map(|it| (AUTHORIZATION, it)));
+    if let Some(value) = authorization {
+        head.headers.insert(AUTHORIZATION, value);
+    }
     caller.set_forwarded_principal(&mut head.headers);
     let path = change.path();
     let response = cx
@@ -79,11 +84,11 @@ pub(in crate::api) async fn record_for_follower(
     if !caller.may(Action::GetEndpoints, Some("/logging/toggle")) {
         caller.authorize(Action::SetLogLevel, None)?;
     }
-    record(&cx, &caller, &change).await;
+    record_locally(&cx, &caller, &change).await;
     Ok(StatusCode::ACCEPTED)
 }
 
-async fn record(cx: &MasterContext, caller: &Caller, change: &LogLevelChange) {
+async fn record_locally(cx: &MasterContext, caller: &Caller, change: &LogLevelChange) {
     let duration = humantime::format_duration(Duration::from_millis(change.duration_ms));
     let object = format!(
         "master {}: level {} for {duration}",

@@ -49,24 +49,26 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
     }
     let (members, health) = cx.consensus.health();
     let replication_problems = crate::problems::replication_problems(&cx).into_iter();
-    let mut problems: Vec<String> = replication_problems.map(|it| it.message).collect();
+    let mut problems: Vec<String> = replication_problems
+        .map(|problem| problem.message)
+        .collect();
     let mut notes = cx.consensus.address_notes();
     let overload = cx.leading().and_then(|leader| leader.overload());
     notes.extend(
         overload
-            .filter(|it| !it.is_lasting())
-            .map(|it| it.to_string()),
+            .filter(|overload| !overload.is_lasting())
+            .map(|overload| overload.to_string()),
     );
     notes.extend(stretched_timing_note(&cx));
     let own_node = cx.consensus.node();
-    // Probe the readiness of the other healthy members. One with a `reason` is unhealthy, and is among the problems
-    // already.
-    let others = members.members.iter().zip(&health.members);
-    let others =
-        others.filter(|(member, health)| health.reason.is_none() && member.node != own_node);
-    let others: Vec<(u64, String)> = others
-        .map(|(member, _)| (member.node.0, member.http.clone()))
-        .collect();
+    // Unhealthy members are not probed, because they are among the problems already.
+    let mut others = Vec::new();
+    for (member, member_health) in members.members.iter().zip(&health.members) {
+        let is_healthy = member_health.reason.is_none();
+        if is_healthy && member.node != own_node {
+            others.push((member.node.0, member.http.clone()));
+        }
+    }
     for probe in readiness::probe_all(&cx, &others).await {
         match probe {
             Readiness::Ready => {}
@@ -120,7 +122,7 @@ pub(in crate::api) async fn add(
     if let Err(error) = check_addresses(&add) {
         return error_response(StatusCode::BAD_REQUEST, code::MALFORMED, error.to_string());
     }
-    if let Some(refusal) = require_authorized_leader(&cx, &caller, &uri).await {
+    if let Some(refusal) = refuse_unless_authorized_at_leader(&cx, &caller, &uri).await {
         return refusal;
     }
     let spec = PeerSpec {
@@ -157,7 +159,7 @@ pub(in crate::api) async fn promote(
         Err(response) => return *response,
     };
     let change = MembershipChange {
-        promote: nodes(ids.ids),
+        promote: node_ids(ids.ids),
         ..MembershipChange::default()
     };
     apply_change(&cx, &caller, &uri, &change, ids.force).await
@@ -174,7 +176,7 @@ pub(in crate::api) async fn remove(
         Err(response) => return *response,
     };
     let change = MembershipChange {
-        remove: nodes(ids.ids),
+        remove: node_ids(ids.ids),
         ..MembershipChange::default()
     };
     apply_change(&cx, &caller, &uri, &change, ids.force).await
@@ -207,7 +209,7 @@ pub(in crate::api) async fn transfer_leader(
         Ok(transfer) => transfer,
         Err(response) => return *response,
     };
-    if let Some(refusal) = require_authorized_leader(&cx, &caller, &uri).await {
+    if let Some(refusal) = refuse_unless_authorized_at_leader(&cx, &caller, &uri).await {
         return refusal;
     }
     // Recorded first, because this master cannot propose after the transfer.
@@ -227,7 +229,7 @@ async fn apply_change(
     change: &MembershipChange,
     force: BTreeSet<u64>,
 ) -> Response<Body> {
-    if let Some(refusal) = require_authorized_leader(cx, caller, uri).await {
+    if let Some(refusal) = refuse_unless_authorized_at_leader(cx, caller, uri).await {
         return refusal;
     }
     let object = describe(change);
@@ -237,7 +239,7 @@ async fn apply_change(
     let result = run_to_completion(async move {
         let result = task_cx
             .consensus
-            .change_members(&change, &nodes(force))
+            .change_members(&change, &node_ids(force))
             .await;
         if result.is_ok() {
             audit::record(&task_cx, &caller, "change_members", object).await;
@@ -268,21 +270,22 @@ async fn run_to_completion(
 }
 
 /// The redirect or error response to a change, unless this master leads and the caller is authorized.
-async fn require_authorized_leader(
+async fn refuse_unless_authorized_at_leader(
     cx: &MasterContext,
     caller: &Caller,
     uri: &Uri,
 ) -> Option<Response<Body>> {
-    redirect_unless_leader(cx, uri).await.or_else(|| {
-        let denied = caller
-            .authorize(Action::AdministerCluster, Some(operation::MEMBERS))
-            .err()?;
-        Some(error_response(
+    if let Some(redirection) = redirect_unless_leader(cx, uri).await {
+        return Some(redirection);
+    }
+    match caller.authorize(Action::AdministerCluster, Some(operation::MEMBERS)) {
+        Ok(()) => None,
+        Err(denied) => Some(error_response(
             StatusCode::FORBIDDEN,
             code::UNAUTHORIZED,
             denied.to_string(),
-        ))
-    })
+        )),
+    }
 }
 
 /// The redirect or 503 of a master that does not lead.
@@ -304,7 +307,7 @@ fn change_response(
         Ok(()) => return json(&current_membership(cx)),
         Err(error) => error,
     };
-    let code = match &error {
+    let status = match &error {
         // Leadership was lost, or given away for this change.
         MemberError::NotLeader => {
             let own_node = cx.consensus.node();
@@ -328,7 +331,7 @@ fn change_response(
         | MemberError::InProgress => StatusCode::CONFLICT,
     };
     tracing::info!(%error, path = uri.path(), "membership change failed");
-    error_response(code, error.code(), error.to_string())
+    error_response(status, error.code(), error.to_string())
 }
 
 fn current_membership(cx: &MasterContext) -> Membership {
@@ -374,8 +377,8 @@ fn to_membership(cx: &MasterContext, members: Members, health: &[MemberHealth]) 
                     .map(|reason| reason.to_string()),
                 lasting_ms: health.lasting.map(ms).filter(|_| members.leads),
                 disk: cx.consensus.disk_room(member.node).map(disk_space),
-                feature_level_max: build.as_ref().map(|p| p.feature_level_max),
-                version: build.map(|p| p.version),
+                feature_level_max: build.as_ref().map(|build| build.feature_level_max),
+                version: build.map(|build| build.version),
                 snapshot_sending: cx
                     .consensus
                     .snapshot_sending(member.node)
@@ -386,7 +389,7 @@ fn to_membership(cx: &MasterContext, members: Members, health: &[MemberHealth]) 
     }
 }
 
-fn nodes(ids: BTreeSet<u64>) -> BTreeSet<NodeId> {
+fn node_ids(ids: BTreeSet<u64>) -> BTreeSet<NodeId> {
     ids.into_iter().map(NodeId).collect()
 }
 
@@ -448,10 +451,10 @@ fn no_leader_response() -> Response<Body> {
     error_response(StatusCode::SERVICE_UNAVAILABLE, code::NO_LEADER, message)
 }
 
-fn error_response(code: StatusCode, error: &str, message: String) -> Response<Body> {
-    let error = error.to_owned();
+fn error_response(status: StatusCode, error_code: &str, message: String) -> Response<Body> {
+    let error = error_code.to_owned();
     let mut response = json(&ErrorResponse { error, message });
-    *response.status_mut() = code;
+    *response.status_mut() = status;
     response
 }
 

@@ -43,9 +43,9 @@ async fn missed_heartbeats(cx: &MasterContext, id: u64) {
         tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
         let limit = cx.consensus.timing_in_force().election_max;
         let (members, _) = cx.consensus.health();
-        let member = members.members.iter().find(|it| it.node.0 == id);
+        let member = members.members.iter().find(|member| member.node.0 == id);
         if member
-            .and_then(|it| it.last_contact)
+            .and_then(|member| member.last_contact)
             .is_none_or(|age| age > limit)
         {
             return;

@@ -43,7 +43,7 @@ fn refuse(code: StatusCode, message: String) -> Box<Response<Body>> {
 }
 
 pub(super) async fn proxy(mut request: RequestContext, route: &str) -> Response<Body> {
-    let agent_id = request.path("agent_id").to_owned();
+    let agent_id = request.path_value("agent_id").to_owned();
     agent_file(&request.cx, &agent_id, route, &mut request.head).await
 }
 
@@ -94,9 +94,8 @@ async fn request_from_agent(
         .map(|(_, path)| path)
         .collect();
     for path in &paths {
-        // Such a path names no directory, but asks the agent for a list of sandboxes.
-        if route == "browse" && search::is_query(path) {
-            return client.search(path).await;
+        if route == "browse" && search::is_sandbox_search(path) {
+            return client.search_sandboxes(path).await;
         }
         let access = sandbox::authorize(&caller, &applied.state, &agent.id, path)
             .map_err(|denied| denied.into_response())?;
@@ -108,7 +107,7 @@ async fn request_from_agent(
             // The masters do not know who owns this sandbox, so the agent is asked. With several paths the owners are
             // left unknown, so that one request costs the agent at most one search.
             let users = match paths.len() {
-                1 => client.owners(framework, executor).await?,
+                1 => client.sandbox_owners(framework, executor).await?,
                 _ => BTreeSet::new(),
             };
             sandbox::authorize_users(&caller, &users).map_err(|denied| denied.into_response())?;
@@ -151,18 +150,7 @@ async fn forward(
         let message = format!("agent {agent_id} does not answer: {error}");
         refuse(StatusCode::BAD_GATEWAY, message)
     })?;
-    if answer.status().is_redirection() {
-        let message =
-            format!("agent {agent_id} at {address} answers with a redirect, which is not followed");
-        return Err(refuse(StatusCode::BAD_GATEWAY, message));
-    }
-    if answer.status() == StatusCode::UNAUTHORIZED {
-        let message = format!(
-            "agent {agent_id} requires authentication. Masters pass on a principal over TLS only, and never a secret: \
-             authenticate here and set up --tls, or ask the agent at {address}"
-        );
-        return Err(refuse(StatusCode::BAD_GATEWAY, message));
-    }
+    check_agent_status(answer.status(), agent_id, address)?;
     let bytes_max = limits.answer_bytes_max;
     let length = hyper::body::Body::size_hint(answer.body()).lower();
     if length > bytes_max as u64 {
@@ -184,6 +172,27 @@ async fn forward(
         Ok(Some((data, (body, permit))))
     });
     Ok(Response::from_parts(head, Body::from_stream(chunks)))
+}
+
+/// Turns an agent's redirect or demand for authentication into a 502.
+fn check_agent_status(
+    status: StatusCode,
+    agent_id: &str,
+    address: &str,
+) -> Result<(), Box<Response<Body>>> {
+    if status.is_redirection() {
+        let message =
+            format!("agent {agent_id} at {address} answers with a redirect, which is not followed");
+        return Err(refuse(StatusCode::BAD_GATEWAY, message));
+    }
+    if status == StatusCode::UNAUTHORIZED {
+        let message = format!(
+            "agent {agent_id} requires authentication. Masters pass on a principal over TLS only, and never a secret: \
+             authenticate here and set up --tls, or ask the agent at {address}"
+        );
+        return Err(refuse(StatusCode::BAD_GATEWAY, message));
+    }
+    Ok(())
 }
 
 /// The headers of an agent's response, restricted so that its content cannot run in this master's origin.

@@ -29,7 +29,7 @@ struct SandboxEntry {
 }
 
 /// Whether agents answer this path with a list of sandboxes.
-pub(super) fn is_query(path: &str) -> bool {
+pub(super) fn is_sandbox_search(path: &str) -> bool {
     matches!(
         Vec::from_iter(path.split('/'))[..],
         ["", "frameworks", _, "executors", _]
@@ -38,17 +38,20 @@ pub(super) fn is_query(path: &str) -> bool {
 
 impl AgentFileClient<'_> {
     /// The matching sandboxes that the caller may read. The agent may have no ACLs of its own.
-    pub(super) async fn search(self, path: &str) -> Result<Response<Body>, Box<Response<Body>>> {
+    pub(super) async fn search_sandboxes(
+        self,
+        path: &str,
+    ) -> Result<Response<Body>, Box<Response<Body>>> {
         self.caller
             .authorize_any(&[Action::AccessSandboxes])
             .map_err(|denied| denied.into_response())?;
         let mut sandboxes = self.list(path).await?;
-        sandboxes.retain(|it| self.caller.may(Action::AccessSandboxes, Some(&it.uid)));
+        sandboxes.retain(|sandbox| self.caller.may(Action::AccessSandboxes, Some(&sandbox.uid)));
         Ok(Json(sandboxes).into_response())
     }
 
     /// The owners of an executor's sandboxes; none if the agent refuses the search, as earlier releases do.
-    pub(super) async fn owners(
+    pub(super) async fn sandbox_owners(
         self,
         framework: &str,
         executor: &str,
@@ -57,7 +60,7 @@ impl AgentFileClient<'_> {
             .list(&format!("/frameworks/{framework}/executors/{executor}"))
             .await
         {
-            Ok(sandboxes) => Ok(sandboxes.into_iter().map(|it| it.uid).collect()),
+            Ok(sandboxes) => Ok(sandboxes.into_iter().map(|sandbox| sandbox.uid).collect()),
             Err(response) if response.status().is_client_error() => Ok(BTreeSet::new()),
             Err(response) => Err(response),
         }

@@ -4,7 +4,7 @@
 //! of a job, it is the cluster to which the run was submitted. A home may place the run in a peer, which hosts it as a
 //! *guest*.
 
-pub(crate) mod front;
+pub(crate) mod peer_proxy;
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ pub(super) async fn list(request: RequestContext) -> Result<Json<ClusterList>, W
 pub(super) async fn summary(
     request: RequestContext,
 ) -> Result<Json<ClusterSummary>, WorkloadError> {
-    let leader = request.leader().await?;
+    let leader = request.require_leader().await?;
     Ok(Json(
         spawn_on_read_pool(move || summarize(&request.cx, &leader, &request.rights)).await?,
     ))
@@ -75,7 +75,7 @@ fn summarize(cx: &MasterContext, leader: &Leader, rights: &WorkloadRights) -> Cl
     let state = leader.state().state.clone();
     let agents: Vec<_> = state
         .agents()
-        .filter(|it| it.is_active() && it.evacuation.is_none())
+        .filter(|agent| agent.is_active() && agent.evacuation.is_none())
         .collect();
     let mut total = Quantities::default();
     let mut used = Quantities::default();
@@ -103,11 +103,11 @@ fn cluster_resources(amounts: &Quantities) -> ClusterRoom {
     }
 }
 
-/// Carries out a home's orders for its guests in this cluster, and reports on them.
+/// Starts and stops the runs that the calling peer places in this cluster, and reports their states.
 pub(super) async fn exchange_runs(
     request: RequestContext,
 ) -> Result<Json<PeerResponse>, WorkloadError> {
-    let Some(home) = request.rights.0.peer_cluster().map(str::to_owned) else {
+    let Some(home) = request.caller().peer_cluster().map(str::to_owned) else {
         return Err(Error::Forbidden(
             "only the masters of a peer cluster place runs; give a job the field 'clusters'"
                 .to_owned(),
@@ -119,7 +119,7 @@ pub(super) async fn exchange_runs(
     })?;
     let outcome = request.write(Store::Jobs, move |context, base| {
         let catalog = base.jobs();
-        let is_authenticated = context.rights.0.principal().is_some();
+        let is_authenticated = context.caller().principal().is_some();
         let answer = context.with_job_context(base, None, |cx| {
             context
                 .cx
@@ -143,7 +143,7 @@ pub(super) async fn exchange_runs(
         Ok(WritePlan {
             change: writes.into(),
             audit: None,
-            has_receipt: false,
+            stores_result_for_retry: false,
             result,
         })
     });

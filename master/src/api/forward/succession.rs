@@ -30,27 +30,28 @@ impl SuccessorWatch {
     }
 
     /// Completes when a later term has a leader other than the one at `address`.
-    pub(super) async fn replaced(&mut self, address: &str) {
+    pub(super) async fn wait_until_replaced(&mut self, address: &str) {
         let term = self.term;
         let has_successor = |leadership: &Leadership| {
             let is_later_term = Some(leadership.term) > term;
             let leader = leadership.leader.as_ref();
-            is_later_term && leader.is_some_and(|it| it.http != address)
+            is_later_term && leader.is_some_and(|leader| leader.http != address)
         };
         let has_stopped = self.leadership.wait_for(has_successor).await.is_err();
         if has_stopped {
+            // This master stops, and will learn of no successor.
             pending::<()>().await;
         }
     }
 
     /// Completes [`REPLACED_GRACE`] after the leader is replaced.
-    pub(super) async fn grace_ended(&mut self, address: &str) {
-        self.replaced(address).await;
+    pub(super) async fn wait_until_replaced_with_grace(&mut self, address: &str) {
+        self.wait_until_replaced(address).await;
         tokio::time::sleep(REPLACED_GRACE).await;
     }
 
     /// Makes a response body fail once its sender is both replaced and silent.
-    pub(super) fn guard(self, address: String, body: Body) -> Body {
+    pub(super) fn fail_body_once_replaced(self, address: String, body: Body) -> Body {
         if body.is_end_stream() {
             return body;
         }
@@ -61,7 +62,7 @@ impl SuccessorWatch {
                 let chunk = tokio::select! {
                     biased;
                     chunk = chunks.next() => chunk.transpose()?,
-                    () = successor.grace_ended(&address) => {
+                    () = successor.wait_until_replaced_with_grace(&address) => {
                         return Err(axum::Error::new(format!("the leader at {address} was replaced during its answer")));
                     }
                 };

@@ -120,7 +120,7 @@ async fn neither_a_campaign_nor_a_reelection_replaces_a_leader() {
     ] {
         publish.send_replace(following(term, leader));
         assert_eq!(
-            successor.replaced("a").now_or_never().is_some(),
+            successor.wait_until_replaced("a").now_or_never().is_some(),
             is_replaced
         );
     }

@@ -17,19 +17,19 @@ use crate::api::workload::{RequestContext, WorkloadError, reply};
 type Reply = Result<Response, WorkloadError>;
 
 pub(in crate::api) async fn create(request: RequestContext) -> Reply {
-    store(&request, Request::Create, StatusCode::CREATED).await
+    store_job(&request, Request::Create, StatusCode::CREATED).await
 }
 
 pub(in crate::api) async fn update(
     request: RequestContext,
     change: fn(JobId, Value) -> Request,
 ) -> Reply {
-    let job = request.job()?;
-    store(&request, |body| change(job, body), StatusCode::OK).await
+    let job = request.job_id()?;
+    store_job(&request, |body| change(job, body), StatusCode::OK).await
 }
 
 /// Responds with the stored job, and with its schedules if the request had any.
-async fn store(
+async fn store_job(
     request: &RequestContext,
     change: impl FnOnce(Value) -> Request,
     status: StatusCode,
@@ -43,14 +43,14 @@ async fn store(
     let Subject::Jobs(applied) = request.write_jobs(change(body)).await? else {
         unreachable!("a request that stores jobs names them");
     };
-    let job = super::id("Job", &applied.jobs[0].id)?;
+    let job = super::parse_id("Job", &applied.jobs[0].id)?;
     let resource = request.view_jobs(|view| view.metronome_job(&job, embed))?;
     Ok(reply::json(status, resource))
 }
 
 pub(in crate::api) async fn remove(request: RequestContext) -> Reply {
     let embed = request.embed()?;
-    let job = request.job()?;
+    let job = request.job_id()?;
     // A retried request finds the job gone, and returns only its id. Any other error also fails the removal below.
     let removed_job = request
         .view_jobs(|view| view.metronome_job(&job, embed))
@@ -60,7 +60,7 @@ pub(in crate::api) async fn remove(request: RequestContext) -> Reply {
 }
 
 pub(in crate::api) async fn create_schedule(request: RequestContext) -> Reply {
-    let job = request.job()?;
+    let job = request.job_id()?;
     let body = request.json()?;
     let name = body["id"].as_str().ok_or_else(|| {
         Error::invalid("/", "must be one schedule: an object with 'id' and 'cron'")
@@ -74,8 +74,8 @@ pub(in crate::api) async fn create_schedule(request: RequestContext) -> Reply {
 }
 
 pub(in crate::api) async fn update_schedule(request: RequestContext) -> Reply {
-    let job = request.job()?;
-    let schedule = request.schedule()?;
+    let job = request.job_id()?;
+    let schedule = request.schedule_id()?;
     let change = Request::UpdateSchedule(job.clone(), schedule.clone(), request.json()?);
     request.write_jobs(change).await?;
     let resource = request.view_jobs(|view| view.metronome_schedules(&job, Some(&schedule)))?;
@@ -83,17 +83,17 @@ pub(in crate::api) async fn update_schedule(request: RequestContext) -> Reply {
 }
 
 pub(in crate::api) async fn remove_schedule(request: RequestContext) -> Result<(), WorkloadError> {
-    let change = Request::RemoveSchedule(request.job()?, request.schedule()?);
+    let change = Request::RemoveSchedule(request.job_id()?, request.schedule_id()?);
     request.write_jobs(change).await.map(drop)
 }
 
 pub(in crate::api) async fn start_run(request: RequestContext) -> Reply {
-    let change = Request::Submit(request.job()?, Submission::default());
+    let change = Request::Submit(request.job_id()?, Submission::default());
     change_run(&request, change, StatusCode::CREATED).await
 }
 
 pub(in crate::api) async fn stop_run(request: RequestContext) -> Reply {
-    let change = Request::Stop(request.job()?, request.run());
+    let change = Request::Stop(request.job_id()?, request.run_id());
     change_run(&request, change, StatusCode::OK).await
 }
 

@@ -19,36 +19,37 @@ use super::spawn_on_read_pool;
 use super::workload::{RequestContext, WorkloadError};
 
 impl RequestContext {
-    pub(super) fn job(&self) -> Result<JobId, Error> {
-        id("Job", self.path("job"))
+    pub(super) fn job_id(&self) -> Result<JobId, Error> {
+        parse_id("Job", self.path_value("job"))
     }
 
-    pub(super) fn schedule(&self) -> Result<JobId, Error> {
-        id("Schedule", self.path("schedule"))
+    pub(super) fn schedule_id(&self) -> Result<JobId, Error> {
+        parse_id("Schedule", self.path_value("schedule"))
     }
 
-    pub(super) fn run(&self) -> RunId {
-        self.path("run").into()
+    pub(super) fn run_id(&self) -> RunId {
+        self.path_value("run").into()
     }
 
     pub(super) fn job_removal(&self) -> Result<Request, Error> {
         Ok(Request::Remove {
-            job: self.job()?,
-            stop_runs: self.parameters.flag("stopCurrentJobRuns", false)?,
+            job: self.job_id()?,
+            stop_runs: self.parameters.bool_or("stopCurrentJobRuns", false)?,
         })
     }
 
     /// The job definition in the body. Its id defaults to the one in the path, and must match it.
     pub(super) fn job_definition(&self) -> Result<Value, Error> {
-        let job = self.job()?;
+        let job = self.job_id()?;
         let mut members = regency_workload::json::object(&self.json()?)?;
-        match members.entry("id").or_insert_with(|| job.as_str().into()) {
-            body_id if body_id == job.as_str() => Ok(members.into()),
-            body_id => Err(Error::invalid(
+        let body_id = members.entry("id").or_insert_with(|| job.as_str().into());
+        if body_id != job.as_str() {
+            return Err(Error::invalid(
                 "/id",
                 format!("is {body_id}, and the path names '{job}'"),
-            )),
+            ));
         }
+        Ok(members.into())
     }
 
     /// Reads a state that has every write that was answered before.
@@ -63,11 +64,11 @@ impl RequestContext {
 
     /// Reads this master's state, such as the result of a write that it has just committed.
     fn view_jobs<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
-        self.cx.jobs.view(&self.rights, Some(&self.rights.0), read)
+        self.cx.jobs.view(&self.rights, Some(self.caller()), read)
     }
 }
 
 /// Parses an id from a path. An invalid id is reported as not found.
-fn id(kind: &str, text: &str) -> Result<JobId, Error> {
+fn parse_id(kind: &str, text: &str) -> Result<JobId, Error> {
     JobId::new(text).map_err(|reason| Error::NotFound(format!("{kind} does not exist: {reason}")))
 }

@@ -21,14 +21,16 @@ const PAGE_MAX: usize = 1_000;
 type Reply<T> = Result<Json<T>, WorkloadError>;
 
 pub(in crate::api) async fn job(request: RequestContext) -> Reply<JobStatus> {
-    let mut status = request.read_jobs(|it, view| view.job(&it.job()?)).await?;
+    let mut status = request
+        .read_jobs(|request, view| view.job(&request.job_id()?))
+        .await?;
     request.add_progress(&mut status.runs).await?;
     Ok(Json(status))
 }
 
 pub(in crate::api) async fn run(request: RequestContext) -> Reply<Run> {
     let mut run = request
-        .read_jobs(|it, view| view.run(&it.job()?, &it.run()))
+        .read_jobs(|request, view| view.run(&request.job_id()?, &request.run_id()))
         .await?;
     request.add_progress(std::slice::from_mut(&mut run)).await?;
     Ok(Json(run))
@@ -36,7 +38,7 @@ pub(in crate::api) async fn run(request: RequestContext) -> Reply<Run> {
 
 pub(in crate::api) async fn workflow(request: RequestContext) -> Reply<Workflow> {
     let mut workflow = request
-        .read_jobs(|it, view| view.workflow(&it.job()?, &it.run()))
+        .read_jobs(|request, view| view.workflow(&request.job_id()?, &request.run_id()))
         .await?;
     request.add_progress(&mut workflow.runs).await?;
     Ok(Json(workflow))
@@ -47,7 +49,7 @@ pub(in crate::api) fn runs(request: &RequestContext, view: &View<'_>) -> Result<
         let Some(text) = request.parameters.text(name) else {
             return Ok(default);
         };
-        let number = text.parse().ok().filter(|it| *it <= max);
+        let number = text.parse().ok().filter(|number| *number <= max);
         number.ok_or_else(|| {
             Error::Parameter(format!(
                 "'{name}' is '{text}'; expected a whole number up to {max}"
@@ -55,23 +57,24 @@ pub(in crate::api) fn runs(request: &RequestContext, view: &View<'_>) -> Result<
         })
     };
     view.runs(
-        &request.job()?,
+        &request.job_id()?,
         number("offset", 0, usize::MAX)?,
         number("limit", PAGE_DEFAULT, PAGE_MAX)?,
     )
 }
 
-pub(in crate::api) fn submission(request: &RequestContext) -> Result<Request, Error> {
-    let job = request.job()?;
-    Ok(match request.body.is_empty() {
-        true => Request::Submit(job, Submission::default()),
-        false => Request::Submit(job, deserialize_with_path(&request.json()?)?),
+pub(in crate::api) fn parse_submission(request: &RequestContext) -> Result<Request, Error> {
+    let job = request.job_id()?;
+    Ok(if request.body.is_empty() {
+        Request::Submit(job, Submission::default())
+    } else {
+        Request::Submit(job, deserialize_with_path(&request.json()?)?)
     })
 }
 
-pub(in crate::api) fn backfill(request: &RequestContext) -> Result<Request, Error> {
+pub(in crate::api) fn parse_backfill(request: &RequestContext) -> Result<Request, Error> {
     Ok(Request::Backfill(
-        request.job()?,
+        request.job_id()?,
         deserialize_with_path(&request.json()?)?,
     ))
 }
@@ -97,7 +100,7 @@ pub(in crate::api) async fn write(
         Subject::Started(keys) => {
             let runs = keys
                 .iter()
-                .map(|it| (it.job.to_string(), it.id.to_string()))
+                .map(|key| (key.job.to_string(), key.id.to_string()))
                 .collect();
             Json(StartedRuns { runs }).into_response()
         }

@@ -26,23 +26,27 @@ pub(in crate::api) async fn list(request: RequestContext) -> Reply<PoolList> {
 }
 
 pub(in crate::api) async fn get(request: RequestContext) -> Reply<Pool> {
-    named_pool(&request, list(request.clone()).await?.0.pools)
+    let Json(PoolList { pools }) = list(request.clone()).await?;
+    select_pool_in_path(&request, pools)
 }
 
-fn named_pool(request: &RequestContext, pools: Vec<Pool>) -> Reply<Pool> {
-    let name = request.path("name");
+fn select_pool_in_path(request: &RequestContext, pools: Vec<Pool>) -> Reply<Pool> {
+    let name = request.path_value("name");
     let pool = pools.into_iter().find(|it| it.name == name);
     Ok(Json(pool.ok_or_else(|| Error::unknown("Pool", name))?))
 }
 
 pub(in crate::api) async fn set(request: RequestContext) -> Reply<Pool> {
     let settings = deserialize_with_path(&request.json()?)?;
-    change(&request, move |base, name, force| {
+    change_pool(&request, move |base, name, force| {
         pools::update(&base.state, name, &settings, force)
     })
     .await?;
     // A caller that may change a pool may also see the result.
-    spawn_on_read_pool(move || named_pool(&request, request.cx.jobs.pools(&request.rights))).await?
+    spawn_on_read_pool(move || {
+        select_pool_in_path(&request, request.cx.jobs.pools(&request.rights))
+    })
+    .await?
 }
 
 pub(in crate::api) async fn remove(request: RequestContext) -> Reply<PoolList> {
@@ -50,32 +54,31 @@ pub(in crate::api) async fn remove(request: RequestContext) -> Reply<PoolList> {
         let catalog = base.jobs();
         pools::removal(&base.state, &catalog, name, force)
     };
-    change(&request, plan).await?;
+    change_pool(&request, plan).await?;
     list(request).await
 }
 
 /// Authorizes and commits a change of the pool in the path. `plan` gets the newest state, the pool's name and the
 /// parameter `force`.
-async fn change(
+async fn change_pool(
     request: &RequestContext,
     plan: impl Fn(&mut PlanBase, &str, bool) -> Result<UpdatePool, Error> + Send + Sync + 'static,
 ) -> Result<(), WorkloadError> {
-    let force = request.parameters.flag("force", false)?;
+    let force = request.parameters.bool_or("force", false)?;
     request
-        .rights
-        .0
-        .authorize(Action::UpdateQuotas, Some(request.path("name")))?;
+        .caller()
+        .authorize(Action::UpdateQuotas, Some(request.path_value("name")))?;
     let rules = WriteRules {
         store: Store::Settings,
-        feature_level: Some(("pools", FEATURE_LEVEL_POOLS)),
+        required_feature: Some(("pools", FEATURE_LEVEL_POOLS)),
         refusal_error: |refusal| match refusal {
             Refusal::QuotaOvercommitted(reason) => Error::Conflict(reason),
             other => Error::invalid("/", other.to_string()),
         },
     };
     let write = request.write(rules, move |request, base| {
-        let command = Command::UpdatePool(plan(base, request.path("name"), force)?);
-        permissions::authorize_command(&request.rights.0, &base.state, &command)
+        let command = Command::UpdatePool(plan(base, request.path_value("name"), force)?);
+        permissions::authorize_command(request.caller(), &base.state, &command)
             .map_err(|denied| Error::Forbidden(denied.to_string()))?;
         let (action, object) = audit::describe(&command);
         Ok(WritePlan::new(action, &object, command, ()))
@@ -90,13 +93,13 @@ pub(in crate::api) async fn list_budgets(request: RequestContext) -> Reply<Budge
 
 pub(in crate::api) async fn set_budget(request: RequestContext) -> Reply<BudgetList> {
     let settings = deserialize_with_path(&request.json()?)?;
-    let change = Request::SetBudget(request.path("principal").to_owned(), settings);
+    let change = Request::SetBudget(request.path_value("principal").to_owned(), settings);
     request.write_jobs(change).await?;
     list_budgets(request).await
 }
 
 pub(in crate::api) async fn remove_budget(request: RequestContext) -> Reply<BudgetList> {
-    let change = Request::RemoveBudget(request.path("principal").to_owned());
+    let change = Request::RemoveBudget(request.path_value("principal").to_owned());
     request.write_jobs(change).await?;
     list_budgets(request).await
 }

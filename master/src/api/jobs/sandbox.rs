@@ -29,6 +29,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 const STDERR_FETCHES_MAX: usize = 4;
 const STDERR_TRIES: u32 = 3;
 const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
+const STDERR_BACKOFF_STEP: Duration = Duration::from_millis(200);
 
 /// A file in the sandbox of an attempt, and its reader.
 struct SandboxFile<'a> {
@@ -90,20 +91,16 @@ impl<'a> SandboxFile<'a> {
 impl RequestContext {
     /// With the parameter `progress`, gives running attempts the last line of their file `progress`.
     pub(super) async fn add_progress(&self, runs: &mut [Run]) -> Result<(), Error> {
-        if !self.parameters.flag("progress", false)? {
+        if !self.parameters.bool_or("progress", false)? {
             return Ok(());
         }
-        let attempts = runs.iter_mut().flat_map(|it| &mut it.attempts);
-        let running = attempts.filter(|it| !it.state.has_ended() && it.started_ms.is_some());
+        let attempts = runs.iter_mut().flat_map(|run| &mut run.attempts);
+        let running =
+            attempts.filter(|attempt| !attempt.state.has_ended() && attempt.started_ms.is_some());
         let reads = running.take(PROGRESS_ATTEMPTS_MAX).map(|attempt| async {
             let agent = attempt.agent_id.as_deref().unwrap_or_default();
-            let file = SandboxFile::new(
-                &self.cx,
-                &self.rights.0,
-                agent,
-                &attempt.task_id,
-                "progress",
-            );
+            let file =
+                SandboxFile::new(&self.cx, self.caller(), agent, &attempt.task_id, "progress");
             let text = timeout(PROGRESS_TIMEOUT, file.tail(PROGRESS_BYTES))
                 .await
                 .ok()
@@ -132,11 +129,12 @@ pub(in crate::api) async fn collect_stderr(cx: MasterContext) {
 async fn fetch_stderr(cx: &MasterContext, request: StderrRequest) {
     let caller = cx.access.caller(request.principal.as_deref());
     let file = SandboxFile::new(cx, &caller, &request.agent, &request.task, "stderr");
-    for n in 0..STDERR_TRIES {
-        sleep(Duration::from_millis(200) * n).await;
+    for n_failures in 0..STDERR_TRIES {
+        sleep(STDERR_BACKOFF_STEP * n_failures).await;
         if let Ok(Some(text)) = timeout(STDERR_TIMEOUT, file.tail(STDERR_BYTES)).await {
             cx.jobs.engine.lock().await.add_stderr(&request.task, &text);
-            return cx.jobs.changed.notify_one();
+            cx.jobs.changed.notify_one();
+            return;
         }
     }
     tracing::debug!(

@@ -55,7 +55,7 @@ impl RequestContext {
     /// Commits a request, unless it is a dry run, and wakes the job engine.
     pub(super) async fn write_jobs(&self, request: Request) -> Result<Subject, WorkloadError> {
         let rules = WriteRules {
-            feature_level: Some(("jobs", FEATURE_LEVEL_TRANSACTIONS)),
+            required_feature: Some(("jobs", FEATURE_LEVEL_TRANSACTIONS)),
             ..Store::Jobs.into()
         };
         let key = self.request_key();
@@ -66,13 +66,13 @@ impl RequestContext {
             .await?;
         self.cx.jobs.changed.notify_one();
         if let Subject::Jobs(applied) = &mut outcome.result {
-            add_warnings(self, applied, &mut outcome.after);
+            add_upstream_warnings(self, applied, &mut outcome.after);
         }
         match outcome.result {
-            Subject::Jobs(applied) if self.parameters.flag("plan", false)? => {
+            Subject::Jobs(applied) if self.parameters.bool_or("plan", false)? => {
                 let context = self.clone();
                 Ok(spawn_on_read_pool(move || {
-                    with_changes(&context, applied, &outcome.after.state)
+                    with_dry_run_details(&context, applied, &outcome.after.state)
                 })
                 .await?)
             }
@@ -90,47 +90,49 @@ fn plan(
     let catalog = base.jobs();
     let Plan { subject, writes } =
         context.with_job_context(base, Some(key), |cx| request.plan(&catalog, cx))?;
-    // Runs and definitions store the digest of their request, which detects most retries. A receipt also detects a
-    // retry that arrives after another client's change.
-    let (object, has_receipt) = match &subject {
-        Subject::Jobs(applied) => (
-            audit::list(applied.jobs.iter().map(|it| &it.id)),
-            context.idempotency_key().is_some(),
-        ),
-        Subject::Started(runs) => (
-            audit::list(runs.iter().map(|it| &it.job)),
-            context.idempotency_key().is_some(),
-        ),
-        Subject::Run(key) => (
-            format!("{} {}", key.job, key.id),
-            !matches!(request, Request::Submit(..)),
-        ),
-        Subject::Job(job) => (job.id.clone(), true),
-        Subject::Backfilled(range) => (
-            format!(
-                "{} from {} to {}",
-                audit::list(request.job()),
-                range.first.local,
-                range.last.local
-            ),
-            true,
-        ),
-        Subject::Budget(principal) => (principal.clone(), true),
-        // No receipt while runs remain: `regency job stop` sends the same key again for them.
-        Subject::Stopped(stopped) => (audit::list(request.job()), stopped.remaining == 0),
-    };
-    // An empty list has passed no ACL, so it must not make the cluster write.
-    let has_receipt = has_receipt && !object.is_empty();
+    let object = audit_object(request, &subject);
+    // An empty list of jobs has passed no ACL, so it must not make the cluster write a receipt.
+    let stores_result_for_retry = needs_receipt(request, &subject, context) && !object.is_empty();
     Ok(WritePlan {
         change: writes.into(),
-        audit: request.audit_action().zip(Some(object)),
-        has_receipt,
+        audit: request.audit_action().map(|action| (action, object)),
+        stores_result_for_retry,
         result: subject,
     })
 }
 
+/// The names of the changed jobs, run or budget, for the audit record.
+fn audit_object(request: &Request, subject: &Subject) -> String {
+    match subject {
+        Subject::Jobs(applied) => audit::list(applied.jobs.iter().map(|job| &job.id)),
+        Subject::Started(runs) => audit::list(runs.iter().map(|run| &run.job)),
+        Subject::Run(key) => format!("{} {}", key.job, key.id),
+        Subject::Job(job) => job.id.clone(),
+        Subject::Backfilled(range) => format!(
+            "{} from {} to {}",
+            audit::list(request.job()),
+            range.first.local,
+            range.last.local
+        ),
+        Subject::Budget(principal) => principal.clone(),
+        Subject::Stopped(_) => audit::list(request.job()),
+    }
+}
+
+/// Runs and definitions store the digest of their request, which detects most retries. A receipt also detects a retry
+/// that arrives after another client's change.
+fn needs_receipt(request: &Request, subject: &Subject, context: &RequestContext) -> bool {
+    match subject {
+        Subject::Jobs(_) | Subject::Started(_) => context.idempotency_key().is_some(),
+        Subject::Run(_) => !matches!(request, Request::Submit(..)),
+        Subject::Job(_) | Subject::Backfilled(_) | Subject::Budget(_) => true,
+        // No receipt while runs remain: `regency job stop` sends the same key again for them.
+        Subject::Stopped(stopped) => stopped.remaining == 0,
+    }
+}
+
 /// Warns of faults in the jobs' upstreams, the apps that they connect to.
-fn add_warnings(context: &RequestContext, applied: &mut Applied, after: &mut PlanBase) {
+fn add_upstream_warnings(context: &RequestContext, applied: &mut Applied, after: &mut PlanBase) {
     let has_stable_ports = after
         .state
         .documents(stable_ports::KIND.prefix)
@@ -142,7 +144,10 @@ fn add_warnings(context: &RequestContext, applied: &mut Applied, after: &mut Pla
     }
     let jobs = after.jobs();
     for job in &mut applied.jobs {
-        if let Some(upstreams) = jobs.upstreams_of(&job.id).filter(|it| !it.is_empty()) {
+        if let Some(upstreams) = jobs
+            .upstreams_of(&job.id)
+            .filter(|upstreams| !upstreams.is_empty())
+        {
             job.warnings = after
                 .services()
                 .job_upstream_faults(upstreams, &context.rights);
@@ -151,7 +156,7 @@ fn add_warnings(context: &RequestContext, applied: &mut Applied, after: &mut Pla
 }
 
 /// Adds the changed fields and a trial placement to the result of a dry run.
-fn with_changes(context: &RequestContext, mut result: Applied, after: &State) -> Subject {
+fn with_dry_run_details(context: &RequestContext, mut result: Applied, after: &State) -> Subject {
     let RequestContext { cx, rights, .. } = context;
     result.plan = cx.jobs.view(rights, None, |view| {
         view.changes(&result, after, &|job| {

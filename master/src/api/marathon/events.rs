@@ -22,7 +22,7 @@ use crate::metrics::services;
 use crate::slots::Slot;
 
 /// A silent stream gets a comment this often, so that proxies keep it open.
-const HEARTBEAT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 struct Subscriber {
     context: RequestContext,
@@ -43,7 +43,7 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
         .cx
         .services
         .streams
-        .try_acquire(context.rights.0.principal());
+        .try_acquire(context.caller().principal());
     let permit = permit.ok_or_else(|| {
         WorkloadError::unavailable("this master has reached --max-service-event-streams")
     })?;
@@ -52,7 +52,7 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
     let (index, catalog) = context.cx.services.feed.newest();
     let commit_index = context.read_barrier().await?;
     // The stream ends when credentials or ACLs change, so that the client is authorized again.
-    let policy_change = context.rights.0.clone().policy_changed();
+    let policy_change = context.caller().clone().policy_changed();
     let now = context.cx.clock.wall();
     let position = last_position.unwrap_or(EventPosition::after_entry(index));
     let mut subscriber = Subscriber {
@@ -62,14 +62,14 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
     };
     let mut first_frames = format!(
         ":\n{}",
-        subscriber.frame(&Event::attached(now), Some(position))
+        subscriber.frame_if_wanted(&Event::attached(now), Some(position))
     );
     match last_position {
         // A new client may be a load balancer, which must learn of these instances before they terminate.
         None => first_frames.extend(
             events::being_killed(&catalog)
                 .iter()
-                .map(|it| subscriber.frame(it, None)),
+                .map(|event| subscriber.frame_if_wanted(event, None)),
         ),
         // A position beyond the log is from before the cluster was restored.
         Some(last_position) if last_position.index > commit_index => {
@@ -77,7 +77,9 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
         }
         Some(_) => {}
     }
-    let rest = stream::unfold(subscriber, |mut it| async { Some((it.next().await?, it)) });
+    let rest = stream::unfold(subscriber, |mut subscriber| async {
+        Some((subscriber.next_frames().await?, subscriber))
+    });
     let frames = stream::iter([first_frames])
         .chain(rest)
         .take_until(policy_change)
@@ -91,8 +93,8 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
 
 impl Subscriber {
     /// The next frames. The stream ends if this master is cut off, so that the client tries another.
-    async fn next(&mut self) -> Option<String> {
-        let deadline = Instant::now() + HEARTBEAT;
+    async fn next_frames(&mut self) -> Option<String> {
+        let deadline = Instant::now() + HEARTBEAT_INTERVAL;
         let mut frames = String::new();
         while frames.is_empty() {
             let cx = &self.context.cx;
@@ -104,13 +106,15 @@ impl Subscriber {
                         .map_or(self.position, |(position, _)| *position);
                     events
                         .iter()
-                        .map(|(position, event)| self.frame(event, Some(*position)))
+                        .map(|(position, event)| self.frame_if_wanted(event, Some(*position)))
                         .collect()
                 }
                 Ok(None) => self.skip_gap(),
                 // There was no event until the heartbeat was due.
-                Err(_) if matches!(cx.await_leader().await, CurrentLeader::Nowhere) => return None,
-                Err(_) => ":\n".to_owned(),
+                Err(_) => match cx.await_leader().await {
+                    CurrentLeader::Nowhere => return None,
+                    CurrentLeader::Here(_) | CurrentLeader::There(_) => ":\n".to_owned(),
+                },
             };
         }
         Some(frames)
@@ -124,12 +128,12 @@ impl Subscriber {
         self.position = EventPosition::after_entry(index);
         events::newest_of_each_app(&catalog)
             .iter()
-            .map(|event| self.frame(event, None))
+            .map(|event| self.frame_if_wanted(event, None))
             .collect()
     }
 
     /// Empty if the client does not want the event, or may not see it.
-    fn frame(&self, event: &Event, position: Option<EventPosition>) -> String {
+    fn frame_if_wanted(&self, event: &Event, position: Option<EventPosition>) -> String {
         let mut kinds = self.context.parameters.all("event_type").peekable();
         let is_wanted = kinds.peek().is_none() || kinds.any(|kind| kind == event.kind);
         if !is_wanted || !event.is_visible(&self.context.rights) {

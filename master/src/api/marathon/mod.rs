@@ -29,9 +29,10 @@ pub(super) async fn abdicate(request: RequestContext) -> Response {
         to_any,
     )
     .await;
-    match response.status().is_success() {
-        true => reply::json(StatusCode::OK, json!({"message": "Leadership abdicated"})),
-        false => response,
+    if response.status().is_success() {
+        reply::json(StatusCode::OK, json!({"message": "Leadership abdicated"}))
+    } else {
+        response
     }
 }
 

@@ -8,24 +8,25 @@ use serde_json::json;
 use super::reply;
 
 pub(in crate::api) async fn handle(headers: HeaderMap) -> Response {
-    match prefers_json(&headers) && !is_metronome_client(&headers) {
-        true => reply::json(StatusCode::OK, json!("pong")),
-        false => "pong".into_response(),
+    if prefers_json(&headers) && !is_metronome_client(&headers) {
+        reply::json(StatusCode::OK, json!("pong"))
+    } else {
+        "pong".into_response()
     }
 }
 
 /// Marathon answers such a request with a JSON string (`ping` in its `SystemResource`).
 fn prefers_json(headers: &HeaderMap) -> bool {
-    let accept = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
-    let first_type = accept.and_then(|it| it.split([',', ';']).next());
-    first_type.is_some_and(|it| it.trim().eq_ignore_ascii_case("application/json"))
+    let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok());
+    let first_type = accept.and_then(|types| types.split([',', ';']).next());
+    first_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("application/json"))
 }
 
 /// Of the Python clients `dcos-metronome` and `marathon`, only the second sends a content type without a body
 /// (`_do_request` in `client.py` of each).
 fn is_metronome_client(headers: &HeaderMap) -> bool {
     let user_agent = headers.get(USER_AGENT);
-    user_agent.is_some_and(|it| it.as_bytes().starts_with(b"python-requests/"))
+    user_agent.is_some_and(|value| value.as_bytes().starts_with(b"python-requests/"))
         && !headers.contains_key(CONTENT_TYPE)
 }
 

@@ -23,38 +23,40 @@ use crate::workload;
 const ROUND_WAIT: Duration = Duration::from_secs(5);
 
 pub(in crate::api) async fn list(context: RequestContext) -> Result<Response, WorkloadError> {
-    let leader = context.leader().await?;
+    let leader = context.require_leader().await?;
     let index = context.read_barrier().await?;
-    let report = match context.catalog().is_used() {
-        true => round_after(&context, index).await?,
-        false => Arc::default(),
+    let report = if context.catalog().is_used() {
+        wait_for_round(&context, index).await?
+    } else {
+        Arc::default()
     };
     let encode = move || {
         reply::json(
             StatusCode::OK,
-            json!({"queue": items(&context, &leader, &report)}),
+            json!({"queue": queue_items(&context, &leader, &report)}),
         )
     };
     Ok(spawn_on_read_pool(encode).await?)
 }
 
 /// Waits for the report of a round that has seen the log entry `index`.
-async fn round_after(
+async fn wait_for_round(
     context: &RequestContext,
     index: u64,
 ) -> Result<Arc<RoundReport>, WorkloadError> {
     let mut rounds = context.cx.services.last_round.subscribe();
-    let next = rounds.wait_for(|report| report.as_ref().is_some_and(|it| it.index >= index));
+    let next =
+        rounds.wait_for(|report| report.as_ref().is_some_and(|report| report.index >= index));
     let report = tokio::time::timeout(ROUND_WAIT, next)
         .await
         .ok()
-        .and_then(|it| it.ok()?.clone());
+        .and_then(|result| result.ok()?.clone());
     report.ok_or_else(|| {
         WorkloadError::unavailable("the service engine is not running; see the log of the leader")
     })
 }
 
-fn items(context: &RequestContext, leader: &Leader, report: &RoundReport) -> Value {
+fn queue_items(context: &RequestContext, leader: &Leader, report: &RoundReport) -> Value {
     let RequestContext {
         cx,
         rights,
@@ -72,11 +74,14 @@ fn items(context: &RequestContext, leader: &Leader, report: &RoundReport) -> Val
         wall: cx.clock.wall(),
     };
     let sees_all = rights.0.may_all(Action::ViewFrameworks) && rights.0.may_all(Action::ViewRoles);
-    let with_offers = sees_all && parameters.all("embed").any(|it| it == "lastUnusedOffers");
+    let with_offers = sees_all
+        && parameters
+            .all("embed")
+            .any(|value| value == "lastUnusedOffers");
     let visible_demands = report
         .waiting
         .queue()
-        .filter(|it| rights.may_view(Some(&it.definition.app.run_as())));
+        .filter(|demand| rights.may_view(Some(&demand.definition.app.run_as())));
     let app_id = parameters.text("id");
     let demands = visible_demands.filter(|demand| {
         let app = &demand.definition.app;
@@ -91,8 +96,8 @@ fn items(context: &RequestContext, leader: &Leader, report: &RoundReport) -> Val
 pub(in crate::api) async fn reset_delay(
     context: RequestContext,
 ) -> Result<Response, WorkloadError> {
-    let app = &context.app()?;
-    context.leader().await?;
+    let app = &context.app_id()?;
+    context.require_leader().await?;
     context.read_barrier().await?;
     let run_as = context.catalog().app(app, &context.rights)?.1.app.run_as();
     context

@@ -27,14 +27,14 @@ pub(in crate::api) enum ReadRequest {
     Apps(Option<PathId>),
     App(PathId),
     AppVersions(PathId),
-    AppAt(PathId, Version),
+    AppAtVersion(PathId, Version),
     /// The tasks of all apps at and below a path.
-    Tasks(PathId),
+    TasksWithin(PathId),
     /// The tasks of one app, which must exist.
-    TasksOf(PathId),
+    TasksOfApp(PathId),
     Group(PathId),
     GroupVersions(PathId),
-    GroupAt(PathId, Version),
+    GroupAtVersion(PathId, Version),
     Deployments,
     Deployment(String),
     Info,
@@ -46,10 +46,10 @@ pub(in crate::api) async fn answer(
     context: RequestContext,
 ) -> Result<Response, WorkloadError> {
     context.read_barrier().await?;
-    Ok(spawn_on_read_pool(move || encode(&context, &context.catalog(), request)).await??)
+    Ok(spawn_on_read_pool(move || build_response(&context, &context.catalog(), request)).await??)
 }
 
-fn encode(
+fn build_response(
     context: &RequestContext,
     catalog: &Catalog,
     request: ReadRequest,
@@ -95,57 +95,68 @@ fn encode(
             json!({"app": app})
         }
         ReadRequest::AppVersions(id) => {
-            let versions = catalog.app(&id, rights)?.0.versions();
-            json!({"versions": versions.map(|it| it.version).collect::<Vec<_>>()})
+            let (service, _) = catalog.app(&id, rights)?;
+            let versions = service.versions();
+            json!({"versions": versions.map(|definition| definition.version).collect::<Vec<_>>()})
         }
-        ReadRequest::AppAt(id, version) => {
+        ReadRequest::AppAtVersion(id, version) => {
             view::app::definition(catalog.app_version(&id, version, rights)?)
         }
-        ReadRequest::Tasks(path) => return tasks(context, catalog, &path),
-        ReadRequest::TasksOf(id) => {
-            return catalog
-                .app(&id, rights)
-                .and_then(|_| tasks(context, catalog, &id));
+        ReadRequest::TasksWithin(path) => return tasks_response(context, catalog, &path),
+        ReadRequest::TasksOfApp(id) => {
+            catalog.app(&id, rights)?;
+            return tasks_response(context, catalog, &id);
         }
-        ReadRequest::Group(id) => match (
-            view::group::status(catalog, &id, rights, embed),
-            id.as_str().strip_suffix("/apps"),
-        ) {
-            // `GROUP/apps` lists the apps of GROUP (`ListApps` of Marathon's `GroupsResource`), unless the whole path
-            // names a group.
-            (Err(_), Some(group)) => {
-                let group = PathId::new(&format!("{group}/"))
-                    .map_err(|error| Error::Parameter(error.to_string()))?;
-                // Called only to fail if there is no such group.
-                view::group::versions(catalog, &group, rights)?;
-                let filter = Filter {
-                    group: Some(group),
-                    ..Filter::default()
-                };
-                return Ok(reply::json(
-                    StatusCode::OK,
-                    view::app::list(catalog, rights, &filter, embed),
-                ));
-            }
-            (group, _) => group?,
-        },
+        ReadRequest::Group(id) => return group_response(context, catalog, &id, embed),
         ReadRequest::GroupVersions(id) => json!(view::group::versions(catalog, &id, rights)?),
-        ReadRequest::GroupAt(id, version) => view::group::at(catalog, &id, version, rights)?,
+        ReadRequest::GroupAtVersion(id, version) => view::group::at(catalog, &id, version, rights)?,
         ReadRequest::Deployments => catalog
             .deployments(rights)
             .iter()
-            .map(|it| view::deployment::status(catalog, it))
+            .map(|deployment| view::deployment::status(catalog, deployment))
             .collect(),
         ReadRequest::Deployment(id) => {
             view::deployment::status(catalog, catalog.deployment(&id, rights)?)
         }
-        ReadRequest::Info => info(context, catalog),
-        ReadRequest::Leader => json!({"leader": leader(context)}),
+        ReadRequest::Info => server_info(context, catalog),
+        ReadRequest::Leader => json!({"leader": leader_address(context)}),
     };
     Ok(reply::json(StatusCode::OK, body))
 }
 
-fn tasks(context: &RequestContext, catalog: &Catalog, path: &PathId) -> Result<Response, Error> {
+/// Responds with the group `id`. If there is no such group and `id` is `GROUP/apps`, lists the apps of GROUP (`ListApps`
+/// of Marathon's `GroupsResource`).
+fn group_response(
+    context: &RequestContext,
+    catalog: &Catalog,
+    id: &PathId,
+    embed: Embed,
+) -> Result<Response, Error> {
+    let rights = &context.rights;
+    let error = match view::group::status(catalog, id, rights, embed) {
+        Ok(status) => return Ok(reply::json(StatusCode::OK, status)),
+        Err(error) => error,
+    };
+    let Some(parent) = id.as_str().strip_suffix("/apps") else {
+        return Err(error);
+    };
+    let group =
+        PathId::new(&format!("{parent}/")).map_err(|error| Error::Parameter(error.to_string()))?;
+    // Called only to fail if there is no such group.
+    view::group::versions(catalog, &group, rights)?;
+    let filter = Filter {
+        group: Some(group),
+        ..Filter::default()
+    };
+    let apps = view::app::list(catalog, rights, &filter, embed);
+    Ok(reply::json(StatusCode::OK, apps))
+}
+
+fn tasks_response(
+    context: &RequestContext,
+    catalog: &Catalog,
+    path: &PathId,
+) -> Result<Response, Error> {
     let apps = catalog
         .apps(&context.rights)
         .filter(|(service, _)| service.id.is_within(path));
@@ -154,7 +165,7 @@ fn tasks(context: &RequestContext, catalog: &Catalog, path: &PathId) -> Result<R
         .is_some_and(|accept| accept.starts_with("text/plain"));
     if wants_text {
         let lines: String = apps
-            .map(|(service, it)| view::task::endpoints(service, it))
+            .map(|(service, definition)| view::task::endpoints(service, definition))
             .collect();
         return Ok(text(StatusCode::OK, lines));
     }
@@ -181,25 +192,25 @@ fn tasks(context: &RequestContext, catalog: &Catalog, path: &PathId) -> Result<R
     ))
 }
 
-fn leader(context: &RequestContext) -> Option<String> {
+fn leader_address(context: &RequestContext) -> Option<String> {
     let leadership = context.cx.consensus.leadership().borrow().clone();
     leadership.leader.map(|leader| leader.http)
 }
 
-fn info(context: &RequestContext, catalog: &Catalog) -> Value {
+fn server_info(context: &RequestContext, catalog: &Catalog) -> Value {
     let cx = &context.cx;
     let scheme = if cx.tls.mode() == Mode::Off {
         "http"
     } else {
         "https"
     };
-    let ui_url = leader(context).map(|address| format!("{scheme}://{address}/"));
+    let ui_url = leader_address(context).map(|address| format!("{scheme}://{address}/"));
     let mut info = json!({
         "name": framework::SERVICES.name,
         "version": MARATHON_VERSION,
         "buildref": format!("regency {}", cx.identity.version),
         "elected": cx.serving().is_some(),
-        "leader": leader(context),
+        "leader": leader_address(context),
         "frameworkId": framework::SERVICES.id(&cx.consensus.state().get().state),
         "marathon_config": {
             "framework_name": framework::SERVICES.name,
@@ -210,7 +221,7 @@ fn info(context: &RequestContext, catalog: &Catalog) -> Value {
             "hostname": cx.identity.hostname,
             "local_port_min": SERVICE_PORTS.start(),
             "local_port_max": SERVICE_PORTS.end(),
-            "master": leader(context),
+            "master": leader_address(context),
             "mesos_leader_ui_url": ui_url,
             "webui_url": ui_url,
             "mesos_role": cx.services.flags.service_role,
@@ -221,7 +232,10 @@ fn info(context: &RequestContext, catalog: &Catalog) -> Value {
     });
     // `setAside` lists the apps on which the engine failed, and unreadable documents. It is sent only on request,
     // because the Python client fails on keys that it does not know.
-    let wants_set_aside = context.parameters.all("embed").any(|it| it == "setAside");
+    let wants_set_aside = context
+        .parameters
+        .all("embed")
+        .any(|value| value == "setAside");
     if wants_set_aside && context.rights.may_view(None) {
         let report = cx.services.last_round.borrow().clone().unwrap_or_default();
         let failed = report

@@ -8,13 +8,13 @@ use super::RequestContext;
 use super::read::ReadRequest;
 
 impl RequestContext {
-    pub(in crate::api) fn app(&self) -> Result<PathId, Error> {
-        path_id(self.path("app"))
+    pub(in crate::api) fn app_id(&self) -> Result<PathId, Error> {
+        path_id(self.path_value("app"))
     }
 
     /// The group in the path; the root group if there is none.
-    pub(in crate::api) fn group(&self) -> Result<PathId, Error> {
-        path_id(self.path("group"))
+    pub(in crate::api) fn group_id(&self) -> Result<PathId, Error> {
+        path_id(self.path_value("group"))
     }
 
     /// A read of one app, or with `GROUP/*` of all in a group.
@@ -23,7 +23,7 @@ impl RequestContext {
         read_app: fn(PathId) -> ReadRequest,
         read_group: fn(PathId) -> ReadRequest,
     ) -> Result<ReadRequest, Error> {
-        let id = self.path("app");
+        let id = self.path_value("app");
         match id.rsplit_once('/').unwrap_or(("", id)) {
             (group, "*") => path_id(group).map(read_group),
             _ => path_id(id).map(read_app),
@@ -31,21 +31,24 @@ impl RequestContext {
     }
 
     pub(in crate::api) fn version(&self) -> Result<Version, Error> {
-        self.path("version")
+        self.path_value("version")
             .parse::<Version>()
             .map_err(|error| Error::Parameter(error.to_string()))
     }
 
     pub(in crate::api) fn update_mode(&self) -> Result<UpdateMode, Error> {
-        Ok(match self.parameters.flag("partialUpdate", true)? {
-            _ if self.head.method == Method::PATCH => UpdateMode::Patch,
-            true => UpdateMode::Merge,
-            false => UpdateMode::Replace,
+        let is_partial = self.parameters.bool_or("partialUpdate", true)?;
+        Ok(if self.head.method == Method::PATCH {
+            UpdateMode::Patch
+        } else if is_partial {
+            UpdateMode::Merge
+        } else {
+            UpdateMode::Replace
         })
     }
 
-    pub(in crate::api) fn kill(&self, tasks: TaskSelection) -> Result<Request, Error> {
-        let flag = |name| self.parameters.flag(name, false);
+    pub(in crate::api) fn kill_request(&self, tasks: TaskSelection) -> Result<Request, Error> {
+        let flag = |name| self.parameters.bool_or(name, false);
         let mode = match (flag("scale")?, flag("wipe")?) {
             (false, false) => KillMode::Replace,
             (true, false) => KillMode::Scale,
@@ -60,10 +63,11 @@ impl RequestContext {
     }
 
     pub(in crate::api) fn deployment_removal(&self) -> Result<Request, Error> {
-        let id = self.path("id").to_owned();
-        Ok(match self.parameters.flag("force", false)? {
-            true => Request::Cancel(id),
-            false => Request::RollBack(id),
+        let id = self.path_value("id").to_owned();
+        Ok(if self.parameters.bool_or("force", false)? {
+            Request::Cancel(id)
+        } else {
+            Request::RollBack(id)
         })
     }
 }

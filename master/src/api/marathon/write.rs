@@ -26,7 +26,7 @@ pub(in crate::api) async fn answer(
     request: Request,
     context: RequestContext,
 ) -> Result<Response, WorkloadError> {
-    let wants_warnings = context.parameters.flag("warnings", false)?;
+    let wants_warnings = context.parameters.bool_or("warnings", false)?;
     let request = Arc::new(request);
     let shared_request = Arc::clone(&request);
     let write = context.write(Store::Services, move |context, base| {
@@ -44,30 +44,35 @@ pub(in crate::api) async fn answer(
             .request_warnings(&deployment, &context.rights)
     });
     if !context.parameters.is_dry_run()? {
-        return Ok(response(&request, &mut after, &deployment, warnings));
+        return Ok(committed_response(
+            &request,
+            &mut after,
+            &deployment,
+            warnings,
+        ));
     }
     let mut body = json!({"steps": view::deployment::steps(&deployment)});
     if let Some(warnings) = warnings {
         body["warnings"] = warnings.into();
     }
-    if context.parameters.flag("plan", false)? {
-        let leader = context.leader().await?;
+    if context.parameters.bool_or("plan", false)? {
+        let leader = context.require_leader().await?;
         body["plan"] =
-            spawn_on_read_pool(move || changes(&context, &leader, after, &deployment)).await?;
+            spawn_on_read_pool(move || dry_run_details(&context, &leader, after, &deployment))
+                .await?;
     }
     Ok(reply::json(StatusCode::OK, body))
 }
 
 /// The changed fields and a trial placement, for a dry run.
-fn changes(
+fn dry_run_details(
     context: &RequestContext,
     leader: &Leader,
     mut after: PlanBase,
     deployment: &Deployment,
 ) -> Value {
     let RequestContext { cx, rights, .. } = context;
-    // The apps before the change, and after it.
-    let catalogs = [&after.planned_services(), &after.services()];
+    let catalogs = [&after.services_before_change(), &after.services()];
     let jobs = after.jobs();
     leader.with_conditions(|conditions| {
         let surroundings = view::plan::Surroundings {
@@ -95,9 +100,9 @@ fn plan(
 ) -> Result<WritePlan<Deployment>, Error> {
     let RequestContext { cx, parameters, .. } = context;
     let forces_by_default = matches!(request, Request::DeleteApp(_));
-    let context = Context {
+    let plan_context = Context {
         rights: &context.rights,
-        force: parameters.flag("force", forces_by_default)?,
+        force: parameters.bool_or("force", forces_by_default)?,
         idempotency_key: context.idempotency_key(),
         request_id: context.header(REQUEST_ID.as_str()),
         defaults: cx.services.flags.defaults(),
@@ -108,16 +113,18 @@ fn plan(
         wall: cx.clock.wall(),
     };
     let catalog = base.services();
-    let Plan { deployment, writes } = request.plan(&catalog, context)?;
+    let Plan { deployment, writes } = request.plan(&catalog, plan_context)?;
     // A retried request writes nothing and skips the check, since its first attempt has changed the version.
-    if let Some(expected_version) = parameters.text("ifVersion").filter(|_| !writes.is_empty()) {
+    if let Some(expected_version) = parameters.text("ifVersion")
+        && !writes.is_empty()
+    {
         request.check_version(&catalog, &expected_version)?;
     }
     Ok(WritePlan {
         change: writes.into(),
         audit: Some(audit_record(request, &deployment)),
-        // No result is stored for a retry: `request.plan` detects one itself.
-        has_receipt: false,
+        // `request.plan` detects a retry itself.
+        stores_result_for_retry: false,
         result: deployment,
     })
 }
@@ -145,7 +152,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
     (action, object)
 }
 
-fn response(
+fn committed_response(
     request: &Request,
     after: &mut PlanBase,
     deployment: &Deployment,
@@ -187,7 +194,9 @@ fn response(
     response
         .headers_mut()
         .insert("marathon-deployment-id", value(&deployment.id));
-    if let Some((kind, id)) = created_in.zip(deployment.scope.first()) {
+    if let Some(kind) = created_in
+        && let Some(id) = deployment.scope.first()
+    {
         *response.status_mut() = StatusCode::CREATED;
         response
             .headers_mut()

@@ -31,7 +31,7 @@ const ERROR: &str = "The request was refused (4XX), an agent failed (502), or th
 
 pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     let mut schemas = Schemas::new();
-    let mut document = json!(describe(&mut schemas));
+    let mut document = json!(describe_api(&mut schemas));
     schemas.add_to(&mut document);
     examples::add_to(&mut document);
     document
@@ -41,7 +41,7 @@ pub(super) async fn get() -> axum::response::Response {
     respond_on_read_pool(|| Json(&*DOCUMENT).into_response()).await
 }
 
-fn describe(schemas: &mut Schemas) -> OpenApi {
+fn describe_api(schemas: &mut Schemas) -> OpenApi {
     let mut paths = Paths::new();
     for section in &TABLE.sections {
         for route in &section.routes {
@@ -50,11 +50,11 @@ fn describe(schemas: &mut Schemas) -> OpenApi {
             paths.add_path_operation(
                 route.path(),
                 vec![method.expect("OpenAPI has it")],
-                operation(route, section.name, schemas),
+                describe_route(route, section.name, schemas),
             );
         }
     }
-    let error = convert(
+    let error = to_openapi_schema(
         schemas
             .outputs
             .subschema_for::<regency_workload::ErrorBody>(),
@@ -74,10 +74,10 @@ fn describe(schemas: &mut Schemas) -> OpenApi {
         let no_scopes: [&str; 0] = [];
         security.push(SecurityRequirement::new(name, no_scopes));
     }
-    let tags = TABLE.sections.iter().map(|it| {
+    let tags = TABLE.sections.iter().map(|section| {
         Tag::builder()
-            .name(it.name)
-            .description(Some(it.description))
+            .name(section.name)
+            .description(Some(section.description))
             .build()
     });
     let mut info = Info::new("Regency", env!("CARGO_PKG_VERSION"));
@@ -91,8 +91,11 @@ fn describe(schemas: &mut Schemas) -> OpenApi {
         .build()
 }
 
-fn operation(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation {
-    let names = route.segments.iter().filter(|it| it.starts_with('{'));
+fn describe_route(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation {
+    let names = route
+        .segments
+        .iter()
+        .filter(|segment| segment.starts_with('{'));
     let in_path = names.map(|name| {
         let text = Object::builder()
             .schema_type(Type::String)
@@ -103,12 +106,12 @@ fn operation(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation {
             .required(Required::True)
             .schema(Some(text))
     });
-    let in_query = route.parameters.iter().map(|it| {
-        let schema = convert((it.schema)(&mut schemas.inputs));
+    let in_query = route.parameters.iter().map(|parameter| {
+        let schema = to_openapi_schema((parameter.schema)(&mut schemas.inputs));
         Parameter::builder()
-            .name(it.name)
+            .name(parameter.name)
             .parameter_in(ParameterIn::Query)
-            .description(Some(it.description))
+            .description(Some(parameter.description))
             .schema(Some(schema))
     });
     let mut operation = Operation::builder()
@@ -119,12 +122,15 @@ fn operation(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation {
     for status in ["4XX", "502", "503"] {
         operation = operation.response(status, Ref::from_response_name("Error"));
     }
-    for status in route.responses.iter().map(|it| it.status) {
-        let types = route.responses.iter().filter(|it| it.status == status);
-        operation = operation.response(status.to_string(), response(types, schemas));
+    for status in route.responses.iter().map(|response| response.status) {
+        let types = route
+            .responses
+            .iter()
+            .filter(|response| response.status == status);
+        operation = operation.response(status.to_string(), describe_responses(types, schemas));
     }
     let body = route.body.map(|schema| {
-        let mut content = Content::new(Some(convert(schema(&mut schemas.inputs))));
+        let mut content = Content::new(Some(to_openapi_schema(schema(&mut schemas.inputs))));
         content.example.clone_from(&route.example);
         RequestBody::builder()
             .required(Some(Required::True))
@@ -135,7 +141,10 @@ fn operation(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation {
 }
 
 /// Describes the responses that have one status. Several schemas of one media type become an `anyOf`.
-fn response<'a>(types: impl Iterator<Item = &'a ResponseType>, schemas: &mut Schemas) -> Response {
+fn describe_responses<'a>(
+    types: impl Iterator<Item = &'a ResponseType>,
+    schemas: &mut Schemas,
+) -> Response {
     let mut alternatives = BTreeMap::<_, Vec<_>>::new();
     for response_type in types {
         let Some(media_type) = response_type.media_type else {
@@ -143,7 +152,7 @@ fn response<'a>(types: impl Iterator<Item = &'a ResponseType>, schemas: &mut Sch
         };
         let value_schema = response_type
             .schema
-            .map(|source| convert(source(&mut schemas.outputs)));
+            .map(|source| to_openapi_schema(source(&mut schemas.outputs)));
         let body_schema = value_schema.map(|schema| wrap_in_field(schema, response_type.field));
         alternatives
             .entry(media_type)
@@ -180,7 +189,7 @@ fn wrap_in_field(schema: RefOr<Schema>, field: Option<&str>) -> RefOr<Schema> {
 }
 
 /// Converts a schema of `schemars` to the type of the OpenAPI builder.
-fn convert(schema: schemars::Schema) -> RefOr<Schema> {
+fn to_openapi_schema(schema: schemars::Schema) -> RefOr<Schema> {
     serde_json::from_value(schema.into())
         .expect("routes have references, lists and primitive types")
 }

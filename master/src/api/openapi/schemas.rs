@@ -19,7 +19,7 @@ impl Schemas {
     pub(super) fn new() -> Self {
         let settings = |path: &'static str| {
             SchemaSettings::draft2020_12()
-                .with(|it| it.definitions_path = path.into())
+                .with(|settings| settings.definitions_path = path.into())
                 .with_transform(RecursiveTransform(simplify))
         };
         Self {
@@ -35,7 +35,7 @@ impl Schemas {
             .inputs
             .take_definitions(apply_transforms)
             .into_iter()
-            .map(|(name, it)| (name + "Input", it));
+            .map(|(name, schema)| (name + "Input", schema));
         document["components"]["schemas"] = inputs
             .chain(self.outputs.take_definitions(apply_transforms))
             .collect();
@@ -51,7 +51,8 @@ fn simplify(schema: &mut Schema) {
     }
     // Generated clients send defaults, and a partial update of an app would reset its other fields.
     // So all defaults are removed, and the description names those that are `true` or a number other than 0.
-    let is_notable = |value: &Value| value.as_f64().is_some_and(|it| it != 0.0) || *value == true;
+    let is_notable =
+        |value: &Value| value.as_f64().is_some_and(|number| number != 0.0) || *value == true;
     if let Some(default) = schema.remove("default").filter(is_notable) {
         let text = schema
             .get("description")
@@ -64,7 +65,7 @@ fn simplify(schema: &mut Schema) {
     }
     // OpenAPI has no unsigned formats, and generators take an unknown one for 32 bits.
     let number_format = schema.get("format").and_then(Value::as_str);
-    if number_format.is_some_and(|it| it.starts_with("uint")) {
+    if number_format.is_some_and(|name| name.starts_with("uint")) {
         schema.insert("format".to_owned(), "int64".into());
     }
     // An enum with documented variants is derived as `oneOf`; make it a plain string enum.

@@ -13,8 +13,7 @@ use regency_wire::v1::master::call::{self, Type};
 use super::OperatorContext;
 use super::authorized::Operator;
 use super::error::OperatorError;
-use super::reply::{bad_request, empty_ok};
-use super::teardown::redirect_unless_leader;
+use super::reply::{bad_request, empty_ok, redirect_unless_leader};
 
 /// Carries out a v1 call about one agent, at the leader.
 pub(super) async fn carry_out<C: OperatorContext>(
@@ -45,7 +44,7 @@ pub(super) async fn carry_out<C: OperatorContext>(
         }
         Ok(Err(Refusal::AgentUnknown(_))) => unknown(),
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }
 

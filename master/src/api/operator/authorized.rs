@@ -32,7 +32,7 @@ pub(super) enum WriteError {
 }
 
 impl WriteError {
-    pub(super) fn answer(self, uri: &Uri) -> Response<Body> {
+    pub(super) fn into_response_for(self, uri: &Uri) -> Response<Body> {
         match self {
             Self::Denied(denied) => denied.into_response(),
             Self::Failed(error) => proposal_failed(&error, uri),
@@ -41,7 +41,8 @@ impl WriteError {
 }
 
 impl<C: OperatorContext> Operator<C> {
-    /// Proposes a command if the caller may; done when it is committed.
+    /// Authorizes a command, proposes it with its audit record, and waits for the commit. The verdict says whether the
+    /// state machine accepted the command.
     pub(super) async fn propose(&self, command: Command) -> Result<Verdict, WriteError> {
         let state = self.cx.state();
         permissions::authorize_command(&self.caller, &state, &command)?;

@@ -16,16 +16,17 @@ use regency_wire::v1::master::call::Type;
 use regency_wire::{ContentType, decode, encode, validate};
 
 use super::authorized::Operator;
-use super::consistency::{filtered_view, parameters, view};
+use super::consistency::{filtered_view, view_for_caller};
 use super::error::OperatorError;
-use super::reply::{body, with_age};
+use super::parameters::parse_query;
+use super::reply::{ok_with_body, with_index_and_age};
 use super::{
     OperatorContext, agents, events, files, logging, maintenance, operations, quota, reads, tasks,
     teardown, weights,
 };
 use crate::access::view_filter::ViewFilter;
 use crate::api::latency::CallName;
-use crate::api::read_pool::not_encoded;
+use crate::api::read_pool::encoding_failed;
 use crate::api::streamed_body::streamed_body;
 use crate::query::v1;
 
@@ -58,13 +59,13 @@ async fn call<C: OperatorContext>(
     let accept = parts.headers.get_all(ACCEPT).iter();
     let response_encoding =
         ContentType::acceptable(accept.filter_map(|value| value.to_str().ok()))?;
-    let answer = answer(&cx, &parts, call, call_type, response_encoding).await;
+    let answer = dispatch(&cx, &parts, call, call_type, response_encoding).await;
     let mut response = answer.into_response();
     CallName::attach(&mut response, call_type.as_str_name());
     Ok(response)
 }
 
-async fn answer<C: OperatorContext>(
+async fn dispatch<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
     call: Call,
@@ -119,7 +120,7 @@ async fn answer<C: OperatorContext>(
         Type::UpdateMaintenanceSchedule | Type::StartMaintenance | Type::StopMaintenance => {
             Ok(maintenance::carry_out(cx, &parts.uri, &call, call_type).await)
         }
-        _ => read(cx, parts, call_type, response_encoding).await,
+        _ => answer_read(cx, parts, call_type, response_encoding).await,
     }
 }
 
@@ -132,7 +133,7 @@ enum BodySize {
     Large,
 }
 
-async fn read<C: OperatorContext>(
+async fn answer_read<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
     call_type: Type,
@@ -152,13 +153,19 @@ async fn read<C: OperatorContext>(
         }
         Type::GetQuota => {
             let filter = ViewFilter::for_quotas(&cx.caller);
-            let view = filtered_view(filter, cx, parts, &parameters(parts)?).await?;
+            let view = filtered_view(filter, cx, parts, &parse_query(parts)?).await?;
             (view, BodySize::Large)
         }
         Type::GetMetrics => (reads::view_with_metrics(cx), BodySize::Small),
-        _ => (view(cx, parts, &parameters(parts)?).await?, BodySize::Large),
+        _ => (
+            view_for_caller(cx, parts, &parse_query(parts)?).await?,
+            BodySize::Large,
+        ),
     };
-    let head = with_age(body(response_encoding.media_type(), Body::empty()), &view);
+    let head = with_index_and_age(
+        ok_with_body(response_encoding.media_type(), Body::empty()),
+        &view,
+    );
     if size == BodySize::Small {
         return Ok(head
             .map(|_| encode(response_encoding, &v1::answer(&view.view(), response_type)).into()));
@@ -168,6 +175,6 @@ async fn read<C: OperatorContext>(
     });
     Ok(match body_stream.await {
         Some(body_stream) => head.map(|_| body_stream),
-        None => not_encoded(),
+        None => encoding_failed(),
     })
 }

@@ -8,14 +8,13 @@
 //! - `X-Regency-Min-Index: N` waits until entry N is applied here. A client that sends the
 //!   highest index it has seen never goes back in time, whichever masters it asks.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::extract::Query;
 use axum::http::request::Parts;
 
 use super::authorized::Operator;
 use super::error::OperatorError;
+use super::parameters::Parameters;
 use super::{OperatorContext, OwnedView};
 use crate::access::view_filter::ViewFilter;
 use crate::api::read_pool::spawn_on_read_pool;
@@ -32,19 +31,8 @@ pub const CONSISTENT_HEADER: &str = "x-regency-consistent";
 /// Longest a request waits for its minimum index.
 pub const MIN_INDEX_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The parameters in a request's query.
-pub(super) type Parameters = BTreeMap<String, String>;
-
-/// Reads the query of a request; of a parameter given twice, the last counts.
-pub(super) fn parameters(parts: &Parts) -> Result<Parameters, OperatorError> {
-    match Query::<Parameters>::try_from_uri(&parts.uri) {
-        Ok(Query(parameters)) => Ok(parameters),
-        Err(error) => Err(OperatorError::Malformed(error.body_text())),
-    }
-}
-
 /// The state that the caller may read, as fresh as the request demands.
-pub(super) async fn view<C: OperatorContext>(
+pub(super) async fn view_for_caller<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
     parameters: &Parameters,
@@ -52,7 +40,7 @@ pub(super) async fn view<C: OperatorContext>(
     filtered_view(ViewFilter::for_caller(&cx.caller), cx, parts, parameters).await
 }
 
-/// Like [`view`], with a given filter.
+/// Like [`view_for_caller`], with a given filter.
 pub(super) async fn filtered_view<C: OperatorContext>(
     filter: ViewFilter,
     cx: &Operator<C>,

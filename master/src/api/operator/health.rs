@@ -67,5 +67,5 @@ fn host_and_port(master: &MasterInfo) -> String {
 }
 
 async fn metrics<C: OperatorContext>(cx: Operator<C>) -> Response<Body> {
-    reply::body(PROMETHEUS, cx.metrics_text(&cx.caller))
+    reply::ok_with_body(PROMETHEUS, cx.metrics_text(&cx.caller))
 }

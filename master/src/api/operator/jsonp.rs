@@ -7,9 +7,9 @@ use axum::http::Response;
 use regency_wire::content::APPLICATION_JSON;
 use serde::Serialize;
 
-use super::consistency::Parameters;
 use super::error::OperatorError;
-use super::reply::body;
+use super::parameters::Parameters;
+use super::reply::ok_with_body;
 
 /// Media type of a JSONP response.
 const JAVASCRIPT: &str = "text/javascript";
@@ -36,7 +36,11 @@ impl JsonpCallback {
     }
 
     pub(super) fn media_type(&self) -> &'static str {
-        self.0.as_ref().map_or(APPLICATION_JSON, |_| JAVASCRIPT)
+        if self.0.is_some() {
+            JAVASCRIPT
+        } else {
+            APPLICATION_JSON
+        }
     }
 
     /// Writes a value as JSON, within the call of the callback if there is one.
@@ -46,21 +50,24 @@ impl JsonpCallback {
         }
         serde_json::to_writer(&mut *out, value)?;
         // Without a semicolon, as Mesos writes it.
-        self.0.as_ref().map_or(Ok(()), |_| out.write_all(b")"))
+        if self.0.is_some() {
+            out.write_all(b")")?;
+        }
+        Ok(())
     }
 
     /// The answer with this JSON.
-    pub(super) fn respond(&self, json: Vec<u8>) -> Response<Body> {
+    pub(super) fn respond_with_encoded(&self, json: Vec<u8>) -> Response<Body> {
         let bytes = match &self.0 {
             None => json,
             Some(name) => [name.as_bytes(), b"(", json.as_slice(), b")"].concat(),
         };
-        body(self.media_type(), bytes)
+        ok_with_body(self.media_type(), bytes)
     }
 
     /// The answer with this value.
     pub(super) fn respond_with(&self, value: &impl Serialize) -> Response<Body> {
-        self.respond(to_json(value))
+        self.respond_with_encoded(to_json(value))
     }
 }
 

@@ -10,8 +10,8 @@ use regency_telemetry::{LogLevelError, LogLevelOverride, log_level};
 use regency_wire::v1::master::call::SetLoggingLevel;
 
 use super::OperatorContext;
-use super::consistency::parameters;
 use super::error::OperatorError;
+use super::parameters::parse_query;
 use super::reply::empty_ok;
 use crate::api::responses::text;
 
@@ -25,7 +25,7 @@ pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
 /// Returns the level, or changes it if both parameters are given.
 fn toggle(caller: &Caller, parts: &Parts) -> Result<Response<Body>, OperatorError> {
     caller.authorize(Action::GetEndpoints, Some("/logging/toggle"))?;
-    let parameters = parameters(parts)?;
+    let parameters = parse_query(parts)?;
     let parameter = |name: &str| parameters.get(name).map(String::as_str);
     let level_override = LogLevelOverride::from_query(parameter("level"), parameter("duration"));
     match level_override.map_err(malformed)? {

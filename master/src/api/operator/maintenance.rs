@@ -21,11 +21,13 @@ use regency_wire::v1::master::call::Type;
 use regency_wire::{json, v1};
 
 use super::authorized::Operator;
-use super::consistency::{parameters, view};
+use super::consistency::view_for_caller;
 use super::error::OperatorError;
 use super::jsonp::{JsonpCallback, to_json};
-use super::reply::{bad_request, empty_ok, not_allowed, with_age};
-use super::teardown::redirect_unless_leader;
+use super::parameters::parse_query;
+use super::reply::{
+    bad_request, empty_ok, not_allowed, redirect_unless_leader, with_index_and_age,
+};
 use super::{OperatorContext, route_with_master_prefix};
 use crate::api::responses::only_post;
 use crate::query::maintenance;
@@ -59,7 +61,7 @@ async fn schedule<C: OperatorContext>(
             }
             let schedule: Schedule = json::from_slice(&bytes)
                 .map_err(|error| OperatorError::Malformed(error.to_string()))?;
-            Ok(propose(&cx, &parts.uri, update(&schedule)).await)
+            Ok(propose(&cx, &parts.uri, update_schedule_command(&schedule)).await)
         }
         _ => Ok(not_allowed(&parts.method, &["GET", "POST"])),
     }
@@ -76,11 +78,11 @@ async fn status<C: OperatorContext>(
 }
 
 async fn down<C: OperatorContext>(cx: Operator<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
-    machines(&cx, &parts, &bytes, start).await
+    handle_machine_list(&cx, &parts, &bytes, start_maintenance_command).await
 }
 
 async fn up<C: OperatorContext>(cx: Operator<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
-    machines(&cx, &parts, &bytes, stop).await
+    handle_machine_list(&cx, &parts, &bytes, stop_maintenance_command).await
 }
 
 async fn read<C: OperatorContext>(
@@ -88,15 +90,15 @@ async fn read<C: OperatorContext>(
     parts: &Parts,
     answer: impl FnOnce(&regency_state::State) -> Vec<u8>,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(parts)?;
+    let parameters = parse_query(parts)?;
     let callback = JsonpCallback::from_parameters(&parameters)?;
-    let view = view(cx, parts, &parameters).await?;
-    let response = callback.respond(answer(&view.state));
-    Ok(with_age(response, &view))
+    let view = view_for_caller(cx, parts, &parameters).await?;
+    let response = callback.respond_with_encoded(answer(&view.state));
+    Ok(with_index_and_age(response, &view))
 }
 
 /// Handles a POST of a list of machines, and proposes what `command` makes of it.
-async fn machines<C: OperatorContext>(
+async fn handle_machine_list<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
     bytes: &[u8],
@@ -127,15 +129,15 @@ pub(super) async fn carry_out<C: OperatorContext>(
     let command = match call_type {
         Type::UpdateMaintenanceSchedule => {
             let part = call.update_maintenance_schedule.as_ref();
-            part.map(|part| update(&part.schedule))
+            part.map(|part| update_schedule_command(&part.schedule))
         }
         Type::StartMaintenance => {
             let part = call.start_maintenance.as_ref();
-            part.map(|part| start(&part.machines))
+            part.map(|part| start_maintenance_command(&part.machines))
         }
         Type::StopMaintenance => {
             let part = call.stop_maintenance.as_ref();
-            part.map(|part| stop(&part.machines))
+            part.map(|part| stop_maintenance_command(&part.machines))
         }
         _ => None,
     };
@@ -162,11 +164,11 @@ async fn propose<C: OperatorContext>(
             empty_ok()
         }
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }
 
-fn update(schedule: &Schedule) -> Result<Command, MachineIdError> {
+fn update_schedule_command(schedule: &Schedule) -> Result<Command, MachineIdError> {
     let windows = schedule.windows.iter().map(|window| {
         let unavailability = &window.unavailability;
         Ok(MaintenanceWindow {
@@ -181,22 +183,22 @@ fn update(schedule: &Schedule) -> Result<Command, MachineIdError> {
     Ok(Command::UpdateMaintenance(UpdateMaintenance { windows }))
 }
 
-fn start(machines: &[v1::MachineId]) -> Result<Command, MachineIdError> {
+fn start_maintenance_command(machines: &[v1::MachineId]) -> Result<Command, MachineIdError> {
     let machines = machine_ids(machines)?;
     Ok(Command::StartMaintenance(StartMaintenance { machines }))
 }
 
-fn stop(machines: &[v1::MachineId]) -> Result<Command, MachineIdError> {
+fn stop_maintenance_command(machines: &[v1::MachineId]) -> Result<Command, MachineIdError> {
     let machines = machine_ids(machines)?;
     Ok(Command::StopMaintenance(StopMaintenance { machines }))
 }
 
 fn machine_ids(machines: &[v1::MachineId]) -> Result<Vec<MachineId>, MachineIdError> {
-    machines.iter().map(machine).collect()
+    machines.iter().map(normalize_machine_id).collect()
 }
 
 /// Normalizes a machine id: the host name in lower case, the IP address in its canonical form.
-fn machine(machine: &v1::MachineId) -> Result<MachineId, MachineIdError> {
+fn normalize_machine_id(machine: &v1::MachineId) -> Result<MachineId, MachineIdError> {
     let non_empty = |part: &Option<String>| part.clone().filter(|text| !text.is_empty());
     let ip = non_empty(&machine.ip).map(|text| {
         let ip = text.parse::<IpAddr>();

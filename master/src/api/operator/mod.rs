@@ -32,6 +32,7 @@ mod live;
 mod logging;
 mod maintenance;
 mod operations;
+mod parameters;
 mod quota;
 mod reads;
 mod reply;

@@ -20,8 +20,8 @@ use regency_wire::v1::{Resource, offer};
 
 use super::authorized::Operator;
 use super::error::OperatorError;
-use super::reply::{bad_request, not_allowed};
-use super::teardown::{form, redirect_unless_leader};
+use super::parameters::parse_form;
+use super::reply::{bad_request, not_allowed, redirect_unless_leader};
 use super::{OperatorContext, route_with_master_prefix};
 use crate::api::responses::{accepted, text};
 use crate::convert::resource_operation;
@@ -39,7 +39,7 @@ static FORMS: [(&str, Type, &str); 4] = [
 pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
     FORMS.iter().fold(router, |router, (path, kind, field)| {
         let handler = move |cx: Operator<C>, parts: Parts, bytes: Bytes| async move {
-            match post(&cx, &parts, bytes, *kind, field).await {
+            match handle_form(&cx, &parts, bytes, *kind, field).await {
                 Ok(response) => response,
                 Err(error) => error.into_response(),
             }
@@ -48,7 +48,7 @@ pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
     })
 }
 
-async fn post<C: OperatorContext>(
+async fn handle_form<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
     bytes: Bytes,
@@ -61,14 +61,14 @@ async fn post<C: OperatorContext>(
     if parts.method != Method::POST {
         return Ok(not_allowed(&parts.method, &["POST"]));
     }
-    let form = form(bytes).await?;
+    let form = parse_form(bytes).await?;
     let agent = required_field(&form, "slaveId")?;
-    let resources = list(field, required_field(&form, field)?)?;
+    let resources = parse_resources(field, required_field(&form, field)?)?;
     let source = match form.get("source") {
-        Some(text) if kind == Type::Reserve => list("source", text)?,
+        Some(text) if kind == Type::Reserve => parse_resources("source", text)?,
         _ => Vec::new(),
     };
-    let operation = operation(kind, resources, source);
+    let operation = build_operation(kind, resources, source);
     Ok(carry_out(cx, &parts.uri, agent, &operation).await)
 }
 
@@ -83,7 +83,7 @@ fn required_field<'a>(
     })
 }
 
-fn list(field: &str, text: &str) -> Result<Vec<Resource>, OperatorError> {
+fn parse_resources(field: &str, text: &str) -> Result<Vec<Resource>, OperatorError> {
     serde_json::from_str(text).map_err(|error| {
         OperatorError::Malformed(format!(
             "Error in parsing '{field}' query parameter in the request body: {error}"
@@ -93,7 +93,11 @@ fn list(field: &str, text: &str) -> Result<Vec<Resource>, OperatorError> {
 
 /// Builds an operation of one of the four kinds in `FORMS`. Only RESERVE has a `source`: the existing reservations that
 /// it replaces.
-fn operation(kind: Type, resources: Vec<Resource>, source: Vec<Resource>) -> offer::Operation {
+fn build_operation(
+    kind: Type,
+    resources: Vec<Resource>,
+    source: Vec<Resource>,
+) -> offer::Operation {
     let mut operation = offer::Operation {
         r#type: Some(kind as i32),
         ..offer::Operation::default()
@@ -113,22 +117,22 @@ pub(super) fn from_call(call: &Call, call_type: CallType) -> Option<(String, off
     Some(match call_type {
         CallType::ReserveResources => {
             let arguments = call.reserve_resources?;
-            let operation = operation(Type::Reserve, arguments.resources, arguments.source);
+            let operation = build_operation(Type::Reserve, arguments.resources, arguments.source);
             (arguments.agent_id.value, operation)
         }
         CallType::UnreserveResources => {
             let arguments = call.unreserve_resources?;
-            let operation = operation(Type::Unreserve, arguments.resources, Vec::new());
+            let operation = build_operation(Type::Unreserve, arguments.resources, Vec::new());
             (arguments.agent_id.value, operation)
         }
         CallType::CreateVolumes => {
             let arguments = call.create_volumes?;
-            let operation = operation(Type::Create, arguments.volumes, Vec::new());
+            let operation = build_operation(Type::Create, arguments.volumes, Vec::new());
             (arguments.agent_id.value, operation)
         }
         CallType::DestroyVolumes => {
             let arguments = call.destroy_volumes?;
-            let operation = operation(Type::Destroy, arguments.volumes, Vec::new());
+            let operation = build_operation(Type::Destroy, arguments.volumes, Vec::new());
             (arguments.agent_id.value, operation)
         }
         CallType::GrowVolume => {
@@ -195,6 +199,6 @@ pub(super) async fn carry_out<C: OperatorContext>(
             text(StatusCode::CONFLICT, refusal.to_string())
         }
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }

@@ -24,11 +24,13 @@ use regency_wire::v1::quota::QuotaRequest;
 use regency_wire::v1::value::Scalar;
 
 use super::authorized::Operator;
-use super::consistency::{filtered_view, parameters};
+use super::consistency::filtered_view;
 use super::error::OperatorError;
 use super::jsonp::JsonpCallback;
-use super::reply::{bad_request, empty_ok, not_allowed, with_age};
-use super::teardown::redirect_unless_leader;
+use super::parameters::parse_query;
+use super::reply::{
+    bad_request, empty_ok, not_allowed, redirect_unless_leader, with_index_and_age,
+};
 use super::{OperatorContext, route_with_master_prefix};
 use crate::access::view_filter::ViewFilter;
 use crate::api::responses::text;
@@ -38,16 +40,16 @@ const METHODS: &[&str] = &["GET", "POST", "DELETE"];
 
 pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
     let without_role = |cx: Operator<C>, parts: Parts, bytes: Bytes| async move {
-        answer(&cx, &parts, &bytes, None).await
+        handle_legacy_endpoint(&cx, &parts, &bytes, None).await
     };
     let with_role = |cx: Operator<C>, Path(role): Path<String>, parts: Parts, bytes: Bytes| async move {
-        answer(&cx, &parts, &bytes, Some(role)).await
+        handle_legacy_endpoint(&cx, &parts, &bytes, Some(role)).await
     };
     let router = route_with_master_prefix(router, "/quota", without_role);
     route_with_master_prefix(router, "/quota/{role}", with_role)
 }
 
-async fn answer<C: OperatorContext>(
+async fn handle_legacy_endpoint<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
     bytes: &[u8],
@@ -75,11 +77,14 @@ async fn show<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(parts)?;
+    let parameters = parse_query(parts)?;
     let callback = JsonpCallback::from_parameters(&parameters)?;
     let view = filtered_view(ViewFilter::for_quotas(&cx.caller), cx, parts, &parameters).await?;
     let json = json::to_vec(&quota_status(&view.view()));
-    Ok(with_age(callback.respond(json), &view))
+    Ok(with_index_and_age(
+        callback.respond_with_encoded(json),
+        &view,
+    ))
 }
 
 async fn set_from_json<C: OperatorContext>(
@@ -116,8 +121,8 @@ pub(super) async fn update<C: OperatorContext>(
     let mut configs = Vec::new();
     for config in arguments.quota_configs {
         let quota = match (
-            amounts("guarantees", &config.role, &config.guarantees),
-            amounts("limits", &config.role, &config.limits),
+            parse_amounts("guarantees", &config.role, &config.guarantees),
+            parse_amounts("limits", &config.role, &config.limits),
         ) {
             (Ok(guarantees), Ok(limits)) => Quota {
                 guarantees: guarantees.into(),
@@ -140,11 +145,11 @@ pub(super) async fn update<C: OperatorContext>(
             empty_ok()
         }
         Ok(Err(refusal)) => invalid(refusal.to_string()),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }
 
-fn amounts(
+fn parse_amounts(
     field: &str,
     role: &str,
     scalars: &BTreeMap<String, Scalar>,
@@ -171,7 +176,7 @@ pub(super) async fn set<C: OperatorContext>(
     let Some(role) = request.role.clone() else {
         return invalid("'role' is not set".to_owned());
     };
-    let guarantee = match guarantee(request) {
+    let guarantee = match parse_guarantee(request) {
         Ok(guarantee) => guarantee,
         Err(error) => return invalid(error.to_string()),
     };
@@ -190,12 +195,12 @@ pub(super) async fn set<C: OperatorContext>(
             text(StatusCode::CONFLICT, reason)
         }
         Ok(Err(refusal)) => invalid(refusal.to_string()),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }
 
 /// The guarantee of a request: plain scalars, each name once.
-fn guarantee(request: &QuotaRequest) -> anyhow::Result<Quantities> {
+fn parse_guarantee(request: &QuotaRequest) -> anyhow::Result<Quantities> {
     let entries = entries_from_wire(&request.guarantee)
         .map_err(|error| anyhow!("'guarantee' is invalid: {error}"))?;
     let mut sum = Quantities::new();
@@ -245,6 +250,6 @@ async fn remove_quota<C: OperatorContext>(
             empty_ok()
         }
         Ok(Err(refusal)) => bad_request(format!("{error_prefix}: {refusal}")),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }

@@ -13,12 +13,13 @@ use regency_auth::Action;
 use regency_telemetry::SystemStats;
 
 use super::authorized::Operator;
-use super::consistency::{Parameters, parameters, view};
+use super::consistency::view_for_caller;
 use super::error::OperatorError;
 use super::jsonp::JsonpCallback;
-use super::reply::{body, with_age};
+use super::parameters::{Parameters, parse_query};
+use super::reply::{ok_with_body, with_index_and_age};
 use super::{OperatorContext, OwnedView, route_with_aliases};
-use crate::api::read_pool::not_encoded;
+use crate::api::read_pool::encoding_failed;
 use crate::api::streamed_body::{BodyWriter, streamed_body};
 use crate::flags::duration::duration;
 use crate::query::legacy::{self, TaskOrder, TasksQuery};
@@ -86,20 +87,21 @@ async fn read<C: OperatorContext>(
     endpoint: Endpoint,
     parts: &Parts,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(parts)?;
+    let parameters = parse_query(parts)?;
     let callback = JsonpCallback::from_parameters(&parameters)?;
     // All but the listings describe the process and do not wait for the state: monitoring must see a master that is not
     // ready.
-    let local = |view: OwnedView, respond: &dyn Fn(&View<'_>) -> Response<Body>| {
-        Ok(with_age(respond(&view.view()), &view))
-    };
     let listing = match endpoint {
         Endpoint::Version => {
-            return local(cx.view(), &|it| callback.respond_with(&legacy::version(it)));
+            let owned = cx.view();
+            let response = callback.respond_with(&legacy::version(&owned.view()));
+            return Ok(with_index_and_age(response, &owned));
         }
         Endpoint::Flags => {
             cx.caller.authorize(Action::ViewFlags, None)?;
-            return local(cx.view(), &|it| callback.respond_with(&legacy::flags(it)));
+            let owned = cx.view();
+            let response = callback.respond_with(&legacy::flags(&owned.view()));
+            return Ok(with_index_and_age(response, &owned));
         }
         Endpoint::MetricsSnapshot => {
             cx.caller
@@ -110,24 +112,24 @@ async fn read<C: OperatorContext>(
                     OperatorError::Malformed(format!("'timeout' is a time, not '{text}': {error}"))
                 })?;
             }
-            return local(view_with_metrics(cx), &|it| {
-                callback.respond_with(&metrics::snapshot(it))
-            });
+            let owned = view_with_metrics(cx);
+            let response = callback.respond_with(&metrics::snapshot(&owned.view()));
+            return Ok(with_index_and_age(response, &owned));
         }
         Endpoint::Listing(listing) => listing,
     };
-    let view = view(cx, parts, &parameters).await?;
-    let head = with_age(body(callback.media_type(), Body::empty()), &view);
+    let view = view_for_caller(cx, parts, &parameters).await?;
+    let head = with_index_and_age(ok_with_body(callback.media_type(), Body::empty()), &view);
     let body_stream = streamed_body(&parts.extensions, move |out| {
-        write(listing, &view.view(), &parameters, &callback, out)
+        write_listing(listing, &view.view(), &parameters, &callback, out)
     });
     Ok(match body_stream.await {
         Some(body_stream) => head.map(|_| body_stream),
-        None => not_encoded(),
+        None => encoding_failed(),
     })
 }
 
-fn write(
+fn write_listing(
     listing: Listing,
     view: &View<'_>,
     parameters: &Parameters,

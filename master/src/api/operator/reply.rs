@@ -2,14 +2,15 @@
 
 use axum::body::Body;
 use axum::http::header::{ALLOW, CONTENT_TYPE};
-use axum::http::{HeaderValue, Method, Response, StatusCode};
+use axum::http::{HeaderValue, Method, Response, StatusCode, Uri};
 
-use super::OwnedView;
+use super::authorized::Operator;
 use super::consistency::{AGE_HEADER, INDEX_HEADER};
-use crate::api::responses::text;
+use super::{LeaderLocation, OperatorContext, OwnedView};
+use crate::api::responses::{no_leader, redirect, text};
 
 /// 200 with a body of this type.
-pub(super) fn body(media_type: &'static str, bytes: impl Into<Body>) -> Response<Body> {
+pub(super) fn ok_with_body(media_type: &'static str, bytes: impl Into<Body>) -> Response<Body> {
     let mut response = Response::new(bytes.into());
     response
         .headers_mut()
@@ -41,6 +42,18 @@ pub(super) fn bad_request(message: impl Into<String>) -> Response<Body> {
     text(StatusCode::BAD_REQUEST, message)
 }
 
+/// The response to a write if this master does not lead; `None` on the leader.
+pub(super) fn redirect_unless_leader<C: OperatorContext>(
+    cx: &Operator<C>,
+    uri: &Uri,
+) -> Option<Response<Body>> {
+    match cx.leader() {
+        LeaderLocation::Here(()) => None,
+        LeaderLocation::There(http) => Some(redirect(&http, uri)),
+        LeaderLocation::Nowhere => Some(no_leader()),
+    }
+}
+
 /// Adds a header with the index of the last log entry that the response reflects.
 pub(super) fn with_index(mut response: Response<Body>, index: u64) -> Response<Body> {
     response
@@ -50,7 +63,7 @@ pub(super) fn with_index(mut response: Response<Body>, index: u64) -> Response<B
 }
 
 /// Adds headers with the log index that the response reflects and its maximum age.
-pub(super) fn with_age(response: Response<Body>, view: &OwnedView) -> Response<Body> {
+pub(super) fn with_index_and_age(response: Response<Body>, view: &OwnedView) -> Response<Body> {
     let mut response = with_index(response, view.index);
     if let Some(age) = view.age {
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);

@@ -88,7 +88,7 @@ fn job_gauges(cx: &MasterContext) -> String {
         .last_round
         .borrow()
         .as_ref()
-        .map_or(0, |it| it.n_queued);
+        .map_or(0, |report| report.n_queued);
     // Only the leader reports its queue.
     let n_queued = cx.serving().map(|_| n_queued);
     metrics::jobs::text(
@@ -133,7 +133,7 @@ fn scaling_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
     let autoscaler = cx.scaling.autoscaler();
     let apps = catalog
         .apps(rights)
-        .filter_map(|(it, _)| Some((it.id.as_str(), autoscaler.status(it)?)));
+        .filter_map(|(service, _)| Some((service.id.as_str(), autoscaler.status(service)?)));
     metrics::scaling::text(
         &apps.take(metrics::scaling::APPS_MAX).collect::<Vec<_>>(),
         &cx.scaling.group_report().status,
@@ -144,8 +144,10 @@ fn problem_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
     let problems = cx
         .leading()
         .map(|leader| problems::current(cx, &leader, rights, rights.sees_frameworks_and_roles()));
-    let series = problems
-        .as_ref()
-        .map(|all| all.iter().map(|it| [&*it.runbook, &*it.subject]).collect());
+    let series = problems.as_ref().map(|all| {
+        all.iter()
+            .map(|problem| [&*problem.runbook, &*problem.subject])
+            .collect()
+    });
     metrics::problems::text(series)
 }

@@ -9,9 +9,9 @@ use axum::routing::any;
 use regency_telemetry::SystemStats;
 
 use super::OperatorContext;
-use super::consistency::parameters;
 use super::error::OperatorError;
 use super::jsonp::JsonpCallback;
+use super::parameters::parse_query;
 
 pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
     let stats = |State(_): State<C>, parts: Parts| async move { stats(&parts) };
@@ -21,7 +21,7 @@ pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
 }
 
 fn stats(parts: &Parts) -> Result<Response<Body>, OperatorError> {
-    let callback = JsonpCallback::from_parameters(&parameters(parts)?)?;
+    let callback = JsonpCallback::from_parameters(&parse_query(parts)?)?;
     let machine = SystemStats::measure().map_err(|error| {
         tracing::warn!(%error, "cannot read system statistics");
         OperatorError::Failed("cannot read system statistics")

@@ -15,12 +15,13 @@ use regency_state::State as ClusterState;
 use regency_state::model::{Agent, AgentPhase, DrainProgress, OwnedId};
 use regency_wire::content::APPLICATION_JSON;
 
-use super::OperatorContext;
 use super::authorized::Operator;
-use super::consistency::{Parameters, parameters, view};
+use super::consistency::view_for_caller;
 use super::error::OperatorError;
 use super::jsonp::to_json;
-use super::reply::{body, with_age};
+use super::parameters::{Parameters, parse_query};
+use super::reply::{ok_with_body, with_index_and_age};
+use super::{OperatorContext, OwnedView};
 use crate::access::permissions::may_view_all_endpoints;
 use crate::api::spawn_on_read_pool;
 
@@ -51,29 +52,15 @@ async fn targets<C: OperatorContext>(
     cx: Operator<C>,
     parts: Parts,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(&parts)?;
-    let kind = kind(&parameters)?;
-    let view = view(&cx, &parts, &parameters).await?;
+    let parameters = parse_query(&parts)?;
+    let kind = parse_kind(&parameters)?;
+    let view = view_for_caller(&cx, &parts, &parameters).await?;
     if kind == Some(TargetKind::Task) {
-        let catalog = cx.services();
-        // A caller that may see all endpoints gets the targets of all tasks, even of those that the ACLs hide from it.
-        let listed_state = match may_view_all_endpoints(&cx.caller) {
-            true => catalog.newest_state().clone(),
-            false => view.state.clone(),
-        };
-        let filtered_state = view.state.clone();
-        let json = spawn_on_read_pool(move || {
-            let targets = listed_state.tasks().flat_map(|task| {
-                let may_view_task = filtered_state.task(&task.key).is_some();
-                scrape_targets(&catalog, task, may_view_task)
-            });
-            to_json(&targets.collect::<Vec<_>>())
-        });
-        let json = json.await.map_err(|error| {
-            tracing::error!(%error, "cannot list tasks");
-            OperatorError::Failed("cannot list the tasks")
-        })?;
-        return Ok(with_age(body(APPLICATION_JSON, json), &view));
+        let json = task_targets_json(&cx, &view).await?;
+        return Ok(with_index_and_age(
+            ok_with_body(APPLICATION_JSON, json),
+            &view,
+        ));
     }
     // Without `kind`, both masters and agents are listed.
     let mut process_targets = Vec::new();
@@ -83,13 +70,38 @@ async fn targets<C: OperatorContext>(
     if kind != Some(TargetKind::Master) {
         process_targets.extend(agent_targets(&view.state));
     }
-    Ok(with_age(
-        body(APPLICATION_JSON, to_json(&process_targets)),
+    Ok(with_index_and_age(
+        ok_with_body(APPLICATION_JSON, to_json(&process_targets)),
         &view,
     ))
 }
 
-fn kind(parameters: &Parameters) -> Result<Option<TargetKind>, OperatorError> {
+async fn task_targets_json<C: OperatorContext>(
+    cx: &Operator<C>,
+    view: &OwnedView,
+) -> Result<Vec<u8>, OperatorError> {
+    let catalog = cx.services();
+    // A caller that may see all endpoints gets the targets of all tasks, even of those that the ACLs hide from it.
+    let listed_state = if may_view_all_endpoints(&cx.caller) {
+        catalog.newest_state().clone()
+    } else {
+        view.state.clone()
+    };
+    let filtered_state = view.state.clone();
+    let json = spawn_on_read_pool(move || {
+        let targets = listed_state.tasks().flat_map(|task| {
+            let may_view_task = filtered_state.task(&task.key).is_some();
+            scrape_targets(&catalog, task, may_view_task)
+        });
+        to_json(&targets.collect::<Vec<_>>())
+    });
+    json.await.map_err(|error| {
+        tracing::error!(%error, "cannot list tasks");
+        OperatorError::Failed("cannot list the tasks")
+    })
+}
+
+fn parse_kind(parameters: &Parameters) -> Result<Option<TargetKind>, OperatorError> {
     match parameters.get("kind").map(String::as_str) {
         None => Ok(None),
         Some("master") => Ok(Some(TargetKind::Master)),
@@ -128,14 +140,14 @@ fn agent_targets(state: &ClusterState) -> impl Iterator<Item = Target> {
             agent_name: state
                 .owner(&OwnedId::Agent(agent.id.clone()))
                 .map(str::to_owned),
-            agent_state: Some(condition(agent).to_owned()),
+            agent_state: Some(agent_state_label(agent).to_owned()),
             agent_faults: Some(agent.spec.faults().collect::<Vec<_>>().join(",")),
             ..TargetLabels::default()
         },
     })
 }
 
-fn condition(agent: &Agent) -> &'static str {
+fn agent_state_label(agent: &Agent) -> &'static str {
     match (&agent.phase, agent.drain_progress()) {
         (AgentPhase::Registered, Some(DrainProgress::Draining)) => "draining",
         (AgentPhase::Registered, Some(DrainProgress::Drained)) => "drained",

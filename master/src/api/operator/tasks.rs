@@ -8,8 +8,7 @@ use regency_wire::v1::master::call;
 
 use super::OperatorContext;
 use super::authorized::Operator;
-use super::reply::{bad_request, empty_ok};
-use super::teardown::redirect_unless_leader;
+use super::reply::{bad_request, empty_ok, redirect_unless_leader};
 use crate::scheduler::grace;
 
 /// Kills a task; its framework receives the terminal update as for any other task.
@@ -44,6 +43,6 @@ pub(super) async fn kill<C: OperatorContext>(
             empty_ok()
         }
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }

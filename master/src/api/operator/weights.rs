@@ -12,21 +12,27 @@ use regency_wire::v1::WeightInfo;
 use serde::Serialize;
 
 use super::authorized::Operator;
-use super::consistency::{parameters, view};
+use super::consistency::view_for_caller;
 use super::error::OperatorError;
 use super::jsonp::JsonpCallback;
-use super::reply::{bad_request, empty_ok, not_allowed, with_age};
-use super::teardown::redirect_unless_leader;
+use super::parameters::parse_query;
+use super::reply::{
+    bad_request, empty_ok, not_allowed, redirect_unless_leader, with_index_and_age,
+};
 use super::{OperatorContext, OwnedView, route_with_master_prefix};
 
 /// Prefix of the error message for invalid weights.
 const ERROR_PREFIX: &str = "Failed to validate update weights request JSON";
 
 pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
-    route_with_master_prefix(router, "/weights", answer::<C>)
+    route_with_master_prefix(router, "/weights", handle_legacy_endpoint::<C>)
 }
 
-async fn answer<C: OperatorContext>(cx: Operator<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
+async fn handle_legacy_endpoint<C: OperatorContext>(
+    cx: Operator<C>,
+    parts: Parts,
+    bytes: Bytes,
+) -> Response<Body> {
     match parts.method {
         Method::GET => match show(&cx, &parts).await {
             Ok(response) => response,
@@ -52,10 +58,13 @@ async fn show<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(parts)?;
+    let parameters = parse_query(parts)?;
     let callback = JsonpCallback::from_parameters(&parameters)?;
-    let view = view(cx, parts, &parameters).await?;
-    Ok(with_age(callback.respond(weights_json(&view)), &view))
+    let view = view_for_caller(cx, parts, &parameters).await?;
+    Ok(with_index_and_age(
+        callback.respond_with_encoded(weights_json(&view)),
+        &view,
+    ))
 }
 
 fn weights_json(view: &OwnedView) -> Vec<u8> {
@@ -92,7 +101,7 @@ pub(super) async fn update<C: OperatorContext>(
         if let Err(error) = role::validate(&name) {
             return bad_request(format!("{ERROR_PREFIX}: Invalid role '{name}': {error}"));
         }
-        match weight(info.weight) {
+        match parse_weight(info.weight) {
             Ok(weight) => weights.push((name, weight)),
             Err(error) => {
                 return bad_request(format!(
@@ -113,7 +122,7 @@ pub(super) async fn update<C: OperatorContext>(
             empty_ok()
         }
         Ok(Err(refusal)) => bad_request(format!("{ERROR_PREFIX}: {refusal}")),
-        Err(error) => error.answer(uri),
+        Err(error) => error.into_response_for(uri),
     }
 }
 
@@ -127,7 +136,7 @@ enum WeightError {
 }
 
 /// Validates a weight, and converts it to thousandths, the stored precision.
-fn weight(value: f64) -> Result<Milli, WeightError> {
+fn parse_weight(value: f64) -> Result<Milli, WeightError> {
     if value.is_nan() || value <= 0.0 {
         return Err(WeightError::NotPositive(value));
     }

@@ -33,20 +33,18 @@ use crate::api::{
     term_watch, tokens, usage,
 };
 
-const BYTES: &str = "application/octet-stream";
-const FILE: &str = "The path on the agent.";
-/// As the least log index that a report must have seen, it accepts every report.
-const ANY_LOG_INDEX: u64 = 0;
+const OCTET_STREAM: &str = "application/octet-stream";
+const PATH_DESCRIPTION: &str = "The path on the agent.";
 
 pub(super) fn add_routes(api: &mut RouteTable) {
-    masters(api);
-    agents(api);
-    credentials(api);
-    stores(api);
-    restores(api);
+    add_master_routes(api);
+    add_agent_routes(api);
+    add_credential_routes(api);
+    add_store_routes(api);
+    add_restore_routes(api);
 }
 
-fn masters(api: &mut RouteTable) {
+fn add_master_routes(api: &mut RouteTable) {
     api.section("masters", Operator, "Health, membership and backups.");
     api.add(
         "GET /regency/status get_status",
@@ -81,7 +79,7 @@ fn masters(api: &mut RouteTable) {
         .axum_handler(admin::snapshot::get)
         .access(Confidential)
         .query::<bool>("consistent", "Include every acknowledged write.")
-        .returns_media(200, BYTES);
+        .returns_media(200, OCTET_STREAM);
     api.add(
         "PUT /regency/last-backup record_backup",
         "Report that a backup was stored",
@@ -153,7 +151,7 @@ fn masters(api: &mut RouteTable) {
     .returns::<Membership>(200);
 }
 
-fn agents(api: &mut RouteTable) {
+fn add_agent_routes(api: &mut RouteTable) {
     api.section("agents", Operator, "Agents, and the tasks on them.");
     api.add("GET /regency/usage get_usage", "Measure cpu and memory")
         .handler(usage::measure)
@@ -187,15 +185,15 @@ fn agents(api: &mut RouteTable) {
         "GET /regency/agents/{agent_id}/files/browse browse_files",
         "List a directory, as in Mesos",
     )
-    .handler(|it| agent_files::proxy(it, "browse"))
-    .query::<String>("path", FILE)
+    .handler(|request| agent_files::proxy(request, "browse"))
+    .query::<String>("path", PATH_DESCRIPTION)
     .returns::<Vec<Map<String, Value>>>(200);
     api.add(
         "GET /regency/agents/{agent_id}/files/read read_file",
         "Read a part of a file, as in Mesos",
     )
-    .handler(|it| agent_files::proxy(it, "read"))
-    .query::<String>("path", FILE)
+    .handler(|request| agent_files::proxy(request, "read"))
+    .query::<String>("path", PATH_DESCRIPTION)
     .query::<i64>("offset", "Its first byte.")
     .query::<i64>("length", "Its size.")
     .returns_field::<String>("data");
@@ -203,12 +201,12 @@ fn agents(api: &mut RouteTable) {
         "GET /regency/agents/{agent_id}/files/download download_file",
         "Download a file",
     )
-    .handler(|it| agent_files::proxy(it, "download"))
-    .query::<String>("path", FILE)
-    .returns_media(200, BYTES)
-    .returns_media(206, BYTES);
+    .handler(|request| agent_files::proxy(request, "download"))
+    .query::<String>("path", PATH_DESCRIPTION)
+    .returns_media(200, OCTET_STREAM)
+    .returns_media(206, OCTET_STREAM);
     api.add("GET /regency/drains list_drains", "List gentle drains")
-        .handler(scaling::drains)
+        .handler(scaling::list_drains)
         .returns::<DrainList>(200);
     api.add(
         "PUT /regency/drains/{agent_id} drain_agent",
@@ -222,7 +220,7 @@ fn agents(api: &mut RouteTable) {
         "GET /regency/agent-groups list_agent_groups",
         "List agent groups",
     )
-    .handler(|it| scaling::groups(it, ANY_LOG_INDEX))
+    .handler(scaling::list_groups)
     .returns::<GroupList>(200);
     api.add(
         "PUT /regency/agent-groups/{name} set_agent_group",
@@ -239,7 +237,7 @@ fn agents(api: &mut RouteTable) {
     .returns::<GroupList>(200);
 }
 
-fn credentials(api: &mut RouteTable) {
+fn add_credential_routes(api: &mut RouteTable) {
     api.section("credentials", Operator, "Secrets, tokens and certificates.");
     api.add(
         "GET /regency/secrets list_secrets",
@@ -297,7 +295,7 @@ fn credentials(api: &mut RouteTable) {
     .returns::<IssuedCertificate>(200);
 }
 
-fn stores(api: &mut RouteTable) {
+fn add_store_routes(api: &mut RouteTable) {
     api.section(
         "stores",
         Operator,
@@ -328,7 +326,7 @@ fn stores(api: &mut RouteTable) {
     .returns_nothing(204);
 }
 
-fn restores(api: &mut RouteTable) {
+fn add_restore_routes(api: &mut RouteTable) {
     api.section("restores", Operator, "Holds and orphans after a restore.");
     api.add(
         "POST /regency/restore/release release_restore",

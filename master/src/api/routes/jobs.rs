@@ -27,21 +27,27 @@ const EMBED: &str = "activeRuns, schedules, history or historySummary.";
 const FORCE: &str = "Override the checks against present use.";
 
 impl Route {
+    /// Sets a handler that commits the change which `parse` takes from the request.
+    fn writes_jobs(&mut self, parse: fn(&RequestContext) -> Result<Request, Error>) -> &mut Self {
+        self.handler(move |request| native::write(request, parse))
+    }
+
+    /// Sets a handler that responds with the result of `read`, as JSON.
     fn reads_jobs<T: Serialize + Send + 'static>(
         &mut self,
         read: fn(&RequestContext, &View<'_>) -> Result<T, Error>,
     ) -> &mut Self {
-        self.handler(move |it| async move { it.read_jobs(read).await.map(axum::Json) })
+        self.handler(move |request| async move { request.read_jobs(read).await.map(axum::Json) })
     }
 }
 
 pub(super) fn add_routes(api: &mut RouteTable) {
-    native(api);
-    metronome(api);
-    pools(api);
+    add_native_routes(api);
+    add_metronome_routes(api);
+    add_pool_routes(api);
 }
 
-fn native(api: &mut RouteTable) {
+fn add_native_routes(api: &mut RouteTable) {
     api.section(
         "jobs",
         Workload,
@@ -54,7 +60,7 @@ fn native(api: &mut RouteTable) {
         "PUT|POST /regency/jobs apply_jobs",
         "Create or change jobs, all or none",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::Apply(it.json()?))))
+    .writes_jobs(|request| Ok(Request::Apply(request.json()?)))
     .query::<bool>("dryRun", DRY_RUN)
     .query::<bool>("plan", PLAN)
     .takes::<Vec<JobSpec>>()
@@ -69,49 +75,47 @@ fn native(api: &mut RouteTable) {
         "PUT /regency/jobs/{job} apply_job",
         "Create or change a job",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::Apply(it.job_definition()?))))
+    .writes_jobs(|request| Ok(Request::Apply(request.job_definition()?)))
     .query::<bool>("plan", PLAN)
     .query::<bool>("dryRun", DRY_RUN)
     .takes::<JobSpec>()
     .returns::<Applied>(200);
     api.add("DELETE /regency/jobs/{job} remove_job", "Remove a job")
-        .handler(|it| native::write(it, RequestContext::job_removal))
+        .writes_jobs(RequestContext::job_removal)
         .query::<bool>("stopCurrentJobRuns", STOP_RUNS)
         .returns::<Stopped>(200);
     api.add("POST /regency/jobs/{job}/stop stop_job", "Stop all runs")
-        .handler(|it| native::write(it, |it| Ok(Request::StopAll(it.job()?))))
+        .writes_jobs(|request| Ok(Request::StopAll(request.job_id()?)))
         .returns::<Stopped>(200);
     api.add(
         "POST /regency/jobs/{job}/give-up give_up_runs",
         "Take back its runs that are unknown in a peer; they may run twice",
     )
     .query::<String>("run", "Only this run.")
-    .handler(|it| {
-        native::write(it, |it| {
-            Ok(Request::GiveUp(
-                it.job()?,
-                it.parameters.text("run").as_deref().map(Into::into),
-            ))
-        })
+    .writes_jobs(|request| {
+        Ok(Request::GiveUp(
+            request.job_id()?,
+            request.parameters.text("run").as_deref().map(Into::into),
+        ))
     })
     .returns::<Stopped>(200);
     api.add(
         "POST /regency/jobs/{job}/pause pause_job",
         "Let its schedules start nothing",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::Pause(it.job()?))))
+    .writes_jobs(|request| Ok(Request::Pause(request.job_id()?)))
     .returns::<AppliedJob>(200);
     api.add(
         "POST /regency/jobs/{job}/resume resume_job",
         "Let its schedules go on from now",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::Resume(it.job()?))))
+    .writes_jobs(|request| Ok(Request::Resume(request.job_id()?)))
     .returns::<AppliedJob>(200);
     api.add(
         "POST /regency/jobs/{job}/backfill backfill_job",
         "Start runs for past due times",
     )
-    .handler(|it| native::write(it, native::backfill))
+    .writes_jobs(native::parse_backfill)
     .query::<bool>("dryRun", DRY_RUN)
     .example(json!({"from": "2024-02-28", "to": "2024-03-01"}))
     .takes::<Backfill>()
@@ -122,7 +126,7 @@ fn native(api: &mut RouteTable) {
         .query::<u32>("limit", "Up to 1,000; 20 by default.")
         .returns::<RunList>(200);
     api.add("POST /regency/jobs/{job}/runs submit_run", "Start a run")
-        .handler(|it| native::write(it, native::submission))
+        .writes_jobs(native::parse_submission)
         .effect(RouteEffect::Submission)
         .takes::<Submission>()
         .returns::<Workflow>(201);
@@ -139,38 +143,38 @@ fn native(api: &mut RouteTable) {
         "POST /regency/jobs/{job}/runs/{run}/stop stop_run",
         "Stop a run",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::Stop(it.job()?, it.run()))))
+    .writes_jobs(|request| Ok(Request::Stop(request.job_id()?, request.run_id())))
     .returns::<Workflow>(200);
     api.add(
         "POST /regency/jobs/{job}/runs/{run}/retry retry_run",
         "Repeat what has failed",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::Retry(it.job()?, it.run()))))
+    .writes_jobs(|request| Ok(Request::Retry(request.job_id()?, request.run_id())))
     .returns::<Workflow>(200);
     api.add(
         "POST /regency/jobs/{job}/runs/{run}/release release_run",
         "Let held runs go on after a restore",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::Release(it.job()?, it.run()))))
+    .writes_jobs(|request| Ok(Request::Release(request.job_id()?, request.run_id())))
     .returns::<Workflow>(200);
     api.add(
         "POST /regency/runs start_jobs",
         "Store jobs and start a run of each, all or none",
     )
-    .handler(|it| native::write(it, |it| Ok(Request::ApplyAndStart(it.json()?))))
+    .writes_jobs(|request| Ok(Request::ApplyAndStart(request.json()?)))
     .example(json!([{"id": "report", "run": {"cmd": "true", "removeAfterSeconds": 3600}}]))
     .takes::<Vec<JobSpec>>()
     .returns::<StartedRuns>(201);
 }
 
-fn metronome(api: &mut RouteTable) {
+fn add_metronome_routes(api: &mut RouteTable) {
     api.section(
         "metronome",
         Workload,
         "The same jobs, with the API of Metronome.",
     );
     api.add("GET /v1/jobs v1_list_jobs", "List jobs")
-        .reads_jobs(|it, view| Ok(view.metronome_jobs(it.embed()?)))
+        .reads_jobs(|request, view| Ok(view.metronome_jobs(request.embed()?)))
         .query::<Vec<String>>("embed", EMBED)
         .returns::<Vec<MetronomeJob<'_>>>(200);
     api.add("POST /v1/jobs v1_create_job", "Create a job")
@@ -178,11 +182,11 @@ fn metronome(api: &mut RouteTable) {
         .takes::<JobSpec>()
         .returns::<MetronomeJob<'_>>(201);
     api.add("GET /v1/jobs/{job} v1_get_job", "Get a job")
-        .reads_jobs(|it, view| view.metronome_job(&it.job()?, it.embed()?))
+        .reads_jobs(|request, view| view.metronome_job(&request.job_id()?, request.embed()?))
         .query::<Vec<String>>("embed", EMBED)
         .returns::<MetronomeJob<'_>>(200);
     api.add("PUT /v1/jobs/{job} v1_update_job", "Change a job")
-        .handler(|it| metronome::update(it, Request::Update))
+        .handler(|request| metronome::update(request, Request::Update))
         .takes::<JobSpec>()
         .returns::<MetronomeJob<'_>>(200);
     api.add("DELETE /v1/jobs/{job} v1_remove_job", "Remove a job")
@@ -193,7 +197,7 @@ fn metronome(api: &mut RouteTable) {
         "GET /v1/jobs/{job}/schedules v1_list_schedules",
         "List schedules",
     )
-    .reads_jobs(|it, view| view.metronome_schedules(&it.job()?, None))
+    .reads_jobs(|request, view| view.metronome_schedules(&request.job_id()?, None))
     .returns::<Vec<MetronomeSchedule>>(200);
     api.add(
         "POST /v1/jobs/{job}/schedules v1_create_schedule",
@@ -206,7 +210,9 @@ fn metronome(api: &mut RouteTable) {
         "GET /v1/jobs/{job}/schedules/{schedule} v1_get_schedule",
         "Get a schedule",
     )
-    .reads_jobs(|it, view| view.metronome_schedules(&it.job()?, Some(&it.schedule()?)))
+    .reads_jobs(|request, view| {
+        view.metronome_schedules(&request.job_id()?, Some(&request.schedule_id()?))
+    })
     .returns::<MetronomeSchedule>(200);
     api.add(
         "PUT /v1/jobs/{job}/schedules/{schedule} v1_update_schedule",
@@ -225,14 +231,16 @@ fn metronome(api: &mut RouteTable) {
         "GET /v1/jobs/{job}/runs v1_list_runs",
         "List unfinished runs",
     )
-    .reads_jobs(|it, view| view.metronome_runs(&it.job()?, None))
+    .reads_jobs(|request, view| view.metronome_runs(&request.job_id()?, None))
     .returns::<Vec<MetronomeRun<'_>>>(200);
     api.add("POST /v1/jobs/{job}/runs v1_start_run", "Start a run")
         .handler(metronome::start_run)
         .effect(RouteEffect::Submission)
         .returns::<MetronomeRun<'_>>(201);
     api.add("GET /v1/jobs/{job}/runs/{run} v1_get_run", "Get a run")
-        .reads_jobs(|it, view| view.metronome_runs(&it.job()?, Some(&it.run())))
+        .reads_jobs(|request, view| {
+            view.metronome_runs(&request.job_id()?, Some(&request.run_id()))
+        })
         .returns::<MetronomeRun<'_>>(200);
     api.add(
         "POST /v1/jobs/{job}/runs/{run}/actions/stop v1_stop_run",
@@ -255,13 +263,13 @@ fn metronome(api: &mut RouteTable) {
         "PUT /v0/scheduled-jobs/{job} v0_update_job",
         "Change a job with its schedules",
     )
-    .handler(|it| metronome::update(it, Request::UpdateScheduled))
+    .handler(|request| metronome::update(request, Request::UpdateScheduled))
     .example(json!({"id": "report", "run": {"cmd": "true"}}))
     .takes::<JobSpec>()
     .returns::<MetronomeJob<'_>>(200);
 }
 
-fn pools(api: &mut RouteTable) {
+fn add_pool_routes(api: &mut RouteTable) {
     api.section(
         "pools",
         Operator,

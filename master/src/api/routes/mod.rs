@@ -59,7 +59,10 @@ pub(crate) fn find(method: &Method, path: &str) -> Result<RouteMatch, Vec<&'stat
         method
     };
     let path = percent_decode_str(path).decode_utf8_lossy();
-    let segments: Vec<_> = path.split('/').filter(|it| !it.is_empty()).collect();
+    let segments: Vec<_> = path
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .collect();
     let mut matches: Vec<_> = TABLE
         .routes()
         .filter_map(|route| match_path(route, &segments))
@@ -70,16 +73,18 @@ pub(crate) fn find(method: &Method, path: &str) -> Result<RouteMatch, Vec<&'stat
         (n_segments, n_literal_segments)
     };
     let best_specificity = matches.iter().map(specificity).max();
-    // A route that `takes_any_id` stays too, for the methods that the more specific routes lack.
-    matches.retain(|it| Some(specificity(it)) == best_specificity || it.route.takes_any_id);
+    // A route that `matches_ambiguous_ids` stays too, for the methods that the more specific routes lack.
+    matches.retain(|candidate| {
+        Some(specificity(candidate)) == best_specificity || candidate.route.matches_ambiguous_ids
+    });
     let methods = matches
         .iter()
-        .flat_map(|it| &it.route.methods)
+        .flat_map(|candidate| &candidate.route.methods)
         .map(Method::as_str)
         .collect();
     let candidates = matches
         .into_iter()
-        .filter(|it| it.route.methods.contains(method));
+        .filter(|candidate| candidate.route.methods.contains(method));
     candidates.max_by_key(specificity).ok_or(methods)
 }
 
@@ -104,24 +109,28 @@ fn match_path(route: &'static Route, mut segments: &[&str]) -> Option<RouteMatch
     segments.is_empty().then_some(RouteMatch { route, values })
 }
 
-/// Sends the paths of the table to [`dispatch`]. Their forms here are the labels of the latency metric.
+/// Sends the paths of the table to [`dispatch`].
 pub(super) fn router() -> Router<MasterContext> {
-    let paths = TABLE
-        .routes()
-        .filter(|it| it.handler.is_some())
-        .map(|route| {
-            let path = route.path();
-            match path.split_once('{') {
-                _ if path.starts_with("/v2/") => "/v2/{*path}".to_owned(),
-                Some((prefix, _)) => format!("{prefix}{{*path}}"),
-                None => path,
-            }
-        });
-    BTreeSet::from_iter(paths)
-        .iter()
-        .fold(Router::new(), |router, path| {
-            router.route(path, any(dispatch))
-        })
+    let handled_routes = TABLE.routes().filter(|route| route.handler.is_some());
+    let patterns: BTreeSet<String> = handled_routes.map(axum_pattern).collect();
+    let mut router = Router::new();
+    for pattern in &patterns {
+        router = router.route(pattern, any(dispatch));
+    }
+    router
+}
+
+/// The path of a route, with a wildcard from its first parameter on. All of `/v2` has one wildcard. The pattern also
+/// labels the latency metric.
+fn axum_pattern(route: &Route) -> String {
+    let path = route.path();
+    if path.starts_with("/v2/") {
+        return "/v2/{*path}".to_owned();
+    }
+    match path.split_once('{') {
+        Some((prefix, _)) => format!("{prefix}{{*path}}"),
+        None => path,
+    }
 }
 
 async fn dispatch(
@@ -163,7 +172,7 @@ fn no_route(head: &Parts, methods: &str) -> Response {
     // Unsupported features are 404 too: that is how the DC/OS CLI detects that there are no pods.
     let message = match path
         .strip_prefix("/v2/")
-        .and_then(|it| it.split('/').next())
+        .and_then(|rest| rest.split('/').next())
     {
         Some(feature @ ("pods" | "plugins" | "artifacts")) => {
             format!("{feature} are not supported")

@@ -14,7 +14,7 @@ use super::table::{JSON, Route};
 use crate::access::audit;
 use crate::api::workload::{Parameters, WorkloadError};
 
-const PARAMETER: &str = "dryRun";
+const DRY_RUN: &str = "dryRun";
 /// The characters of a name that do not go into a header as they are.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 
@@ -32,24 +32,30 @@ pub(crate) async fn check_query(request: Request, next: Next) -> Response {
 /// and Mesos ignore unknown parameters, and their clients send some.
 fn unknown_parameters(request: &Request) -> Result<Vec<String>, Error> {
     let uri = request.uri();
-    let Some(query) = uri.query().filter(|_| !request.method().is_safe()) else {
+    if request.method().is_safe() {
+        return Ok(Vec::new());
+    }
+    let Some(query) = uri.query() else {
         return Ok(Vec::new());
     };
     let parameters = Parameters::from_uri(uri)?;
     let route = super::find(request.method(), uri.path())
         .ok()
-        .map(|it| it.route);
+        .map(|route_match| route_match.route);
     check_dry_run(query, &parameters, route)?;
-    let own_route = route.filter(|it| it.segments[0] == "regency");
-    let unknown = parameters.names().filter(|name| {
-        ![PARAMETER, "plan"].contains(name) && own_route.is_some_and(|it| !it.has_parameter(name))
-    });
+    let Some(regency_route) = route.filter(|route| route.segments[0] == "regency") else {
+        return Ok(Vec::new());
+    };
+    let unknown = parameters
+        .names()
+        .filter(|name| ![DRY_RUN, "plan"].contains(name) && !regency_route.has_parameter(name));
     Ok(unknown
         .map(|name| format!("'{:.100}'", utf8_percent_encode(name, ESCAPED).to_string()))
         .collect())
 }
 
-/// Scripts that send an unknown parameter keep working, so it is named in a header and in a JSON object, and not refused.
+/// Names the unknown parameters in a header, and in the body if that is a JSON object. They are not refused, so that
+/// scripts that send them keep working.
 async fn with_warning(response: Response, names: &[String]) -> Result<Response, WorkloadError> {
     let warning = format!("unknown parameters were ignored: {}", audit::list(names));
     let (mut head, mut body) = response.into_parts();
@@ -74,31 +80,31 @@ async fn with_warning(response: Response, names: &[String]) -> Result<Response, 
 fn check_dry_run(query: &str, parameters: &Parameters, route: Option<&Route>) -> Result<(), Error> {
     let refusal = |fault: &str| {
         Err(Error::Parameter(format!(
-            "{fault}; nothing was changed; for a preview, write {PARAMETER}=true"
+            "{fault}; nothing was changed; for a preview, write {DRY_RUN}=true"
         )))
     };
-    if let Some(name) = parameters.names().find(|name| is_misspelling(name)) {
+    if let Some(name) = parameters.names().find(|name| is_misspelled_dry_run(name)) {
         return refusal(&format!("unknown parameter '{name:.100}'"));
     }
-    if query.split('&').any(|pair| pair == PARAMETER) {
-        return refusal(&format!("'{PARAMETER}' has no value"));
+    if query.split('&').any(|pair| pair == DRY_RUN) {
+        return refusal(&format!("'{DRY_RUN}' has no value"));
     }
-    let is_dry_run = parameters.flag(PARAMETER, false)?;
+    let is_dry_run = parameters.bool_or(DRY_RUN, false)?;
     // The first value of a repeated parameter counts, so a later `true` would be ignored.
     let is_true = |value: &str| value.eq_ignore_ascii_case("true");
-    if !is_dry_run && parameters.all(PARAMETER).any(is_true) {
-        return refusal(&format!("'{PARAMETER}' is both false and true"));
+    if !is_dry_run && parameters.all(DRY_RUN).any(is_true) {
+        return refusal(&format!("'{DRY_RUN}' is both false and true"));
     }
-    if is_dry_run && !route.is_some_and(|it| it.has_parameter(PARAMETER)) {
+    if is_dry_run && !route.is_some_and(|route| route.has_parameter(DRY_RUN)) {
         return Err(Error::Parameter(format!(
-            "'{PARAMETER}' is only for PUT /regency/jobs, for backfills and for changes of apps and groups; nothing was changed"
+            "'{DRY_RUN}' is only for PUT /regency/jobs, for backfills and for changes of apps and groups; nothing was changed"
         )));
     }
     Ok(())
 }
 
-/// Whether a name differs from the parameter's only in case and punctuation.
-fn is_misspelling(name: &str) -> bool {
+/// Whether a name differs from `dryRun` only in case and punctuation.
+fn is_misspelled_dry_run(name: &str) -> bool {
     let letters: String = name.chars().filter(|it| it.is_alphanumeric()).collect();
-    name != PARAMETER && letters.eq_ignore_ascii_case(PARAMETER)
+    name != DRY_RUN && letters.eq_ignore_ascii_case(DRY_RUN)
 }

@@ -24,6 +24,13 @@ use crate::api::marathon::{self, events, queue, write};
 use crate::api::workload::RequestContext;
 use crate::api::{endpoints, scaling, versions, volumes};
 
+pub(super) fn add_routes(api: &mut RouteTable) {
+    add_app_routes(api);
+    add_group_routes(api);
+    add_deployment_routes(api);
+    add_volume_routes(api);
+}
+
 /// The definition of a group, or a change of it.
 #[derive(JsonSchema)]
 #[schemars(rename_all = "camelCase")]
@@ -58,31 +65,26 @@ struct DryRun {
 impl Route {
     /// Sets a handler that answers the read which `parse` takes from the request.
     fn reads(&mut self, parse: fn(&RequestContext) -> Result<ReadRequest, Error>) -> &mut Self {
-        self.handler(move |it| async move { read::answer(parse(&it)?, it).await })
+        self.handler(move |request| async move { read::answer(parse(&request)?, request).await })
     }
 
     /// Sets a handler that commits the write which `parse` takes from the request.
     fn writes(&mut self, parse: fn(&RequestContext) -> Result<Request, Error>) -> &mut Self {
-        self.handler(move |it| async move { write::answer(parse(&it)?, it).await })
+        self.handler(move |request| async move { write::answer(parse(&request)?, request).await })
     }
 
-    fn embeds(&mut self) -> &mut Self {
+    fn accepts_embed(&mut self) -> &mut Self {
         self.query::<Vec<String>>(
             "embed",
             "`apps.` and tasks, readiness, lastTaskFailure, taskStats or condition.",
         )
     }
 
-    fn forces(&mut self) -> &mut Self {
+    fn accepts_force(&mut self) -> &mut Self {
         self.query::<bool>("force", "Override deployments in progress.")
     }
 
-    /// Declares the parameters of a write that can be forced and previewed.
-    fn plans(&mut self) -> &mut Self {
-        self.forces().previews()
-    }
-
-    fn previews(&mut self) -> &mut Self {
+    fn accepts_dry_run(&mut self) -> &mut Self {
         self.query::<bool>("dryRun", "Change nothing, and return the steps.")
             .query::<bool>(
                 "plan",
@@ -92,29 +94,29 @@ impl Route {
     }
 
     /// Declares the parameters and responses of a write that returns its deployment.
-    fn deploys(&mut self) -> &mut Self {
+    fn starts_deployment(&mut self) -> &mut Self {
         self.returns::<DeploymentResult<'_>>(200)
-            .plans()
+            .accepts_force()
+            .accepts_dry_run()
             .query::<bool>(
                 "warnings",
                 "Also return the upstreams that lead nowhere, and the labels without effect.",
             )
     }
 
-    /// Declares a write that returns its deployment, and by default keeps the fields that its body omits.
-    fn merges(&mut self) -> &mut Self {
-        self.deploys().query::<bool>(
+    fn accepts_partial_update(&mut self) -> &mut Self {
+        self.query::<bool>(
             "partialUpdate",
             "With false, fields that are left out get their defaults.",
         )
     }
 
-    fn kills(&mut self) -> &mut Self {
-        self.forces()
+    fn kills_tasks(&mut self) -> &mut Self {
+        self.accepts_force()
             .query::<bool>("scale", "Do not replace the instances.")
             .query::<bool>("wipe", "Destroy their persistent volumes.")
             .returns::<DeploymentResult<'_>>(200)
-            .previews()
+            .accepts_dry_run()
     }
 
     fn lists_tasks(&mut self) -> &mut Self {
@@ -124,28 +126,7 @@ impl Route {
     }
 }
 
-pub(super) fn add_routes(api: &mut RouteTable) {
-    apps(api);
-    groups(api);
-    deployments(api);
-    api.section(
-        "volumes",
-        Workload,
-        "Persistent volumes, with their owners.",
-    );
-    api.add("GET /regency/volumes list_volumes", "List volumes")
-        .handler(volumes::list)
-        .returns::<VolumeList>(200);
-    api.add(
-        "DELETE /regency/volumes/{volume} destroy_volume",
-        "Destroy an idle volume of an app, or forget a lost one",
-    )
-    .writes(|it| Ok(Request::DestroyVolume(it.path("volume").to_owned())))
-    .returns::<DeploymentResult<'_>>(200)
-    .previews();
-}
-
-fn apps(api: &mut RouteTable) {
+fn add_app_routes(api: &mut RouteTable) {
     api.section(
         "apps",
         Workload,
@@ -153,69 +134,91 @@ fn apps(api: &mut RouteTable) {
     );
     api.add("GET /v2/apps list_apps", "List apps")
         .reads(|_| Ok(ReadRequest::Apps(None)))
-        .embeds()
+        .accepts_embed()
         .query::<String>("id", "A part of the id.")
         .query::<String>("cmd", "A part of the command.")
         .query::<String>("label", "A selector of labels.")
         .returns_field::<Vec<AppStatus<'_>>>("apps");
     api.add("POST /v2/apps create_app", "Create an app")
-        .writes(|it| Ok(Request::CreateApp(it.json()?)))
+        .writes(|request| Ok(Request::CreateApp(request.json()?)))
         .takes::<App>()
-        .plans()
+        .accepts_force()
+        .accepts_dry_run()
         .returns::<AppStatus<'_>>(201);
     api.add("PUT /v2/apps put_apps", "Create or change apps")
-        .writes(|it| Ok(Request::UpdateApps(it.json()?, it.update_mode()?)))
+        .writes(|request| Ok(Request::UpdateApps(request.json()?, request.update_mode()?)))
         .takes::<Vec<App>>()
-        .merges();
+        .starts_deployment()
+        .accepts_partial_update();
     api.add("PATCH /v2/apps patch_apps", "Change apps")
-        .writes(|it| Ok(Request::UpdateApps(it.json()?, it.update_mode()?)))
+        .writes(|request| Ok(Request::UpdateApps(request.json()?, request.update_mode()?)))
         .takes::<Vec<App>>()
         .example(json!([{"id": "{app}", "instances": 2}]))
-        .deploys();
+        .starts_deployment();
     api.add(
         "GET /v2/apps/{*app} get_app",
         "Get an app, or with `GROUP/*` those of a group",
     )
-    .reads(|it| it.app_or_wildcard(ReadRequest::App, |group| ReadRequest::Apps(Some(group))))
-    .embeds()
+    .reads(|request| {
+        request.app_or_wildcard(ReadRequest::App, |group| ReadRequest::Apps(Some(group)))
+    })
+    .accepts_embed()
     .returns_field::<AppStatus<'_>>("app")
     .returns_field::<Vec<AppStatus<'_>>>("*");
     api.add(
         "PUT /v2/apps/{*app} put_app",
         "Create or change an app; `version` alone rolls it back",
     )
-    .writes(|it| Ok(Request::UpdateApp(it.app()?, it.json()?, it.update_mode()?)))
+    .writes(|request| {
+        Ok(Request::UpdateApp(
+            request.app_id()?,
+            request.json()?,
+            request.update_mode()?,
+        ))
+    })
     .takes::<App>()
     .query::<u32>(
         "ifVersion",
         "Refuse with 409 unless the app's newest version has this number; 0 for a new app.",
     )
-    .merges()
+    .starts_deployment()
+    .accepts_partial_update()
     .returns::<DeploymentResult<'_>>(201);
     api.add("PATCH /v2/apps/{*app} patch_app", "Change or scale an app")
-        .writes(|it| Ok(Request::UpdateApp(it.app()?, it.json()?, it.update_mode()?)))
+        .writes(|request| {
+            Ok(Request::UpdateApp(
+                request.app_id()?,
+                request.json()?,
+                request.update_mode()?,
+            ))
+        })
         .takes::<App>()
-        .deploys();
+        .starts_deployment();
     api.add("DELETE /v2/apps/{*app} delete_app", "Remove an app")
-        .writes(|it| Ok(Request::DeleteApp(it.app()?)))
-        .deploys();
+        .writes(|request| Ok(Request::DeleteApp(request.app_id()?)))
+        .starts_deployment();
     api.add(
         "POST /v2/apps/{*app}/restart restart_app",
         "Replace all instances",
     )
-    .writes(|it| Ok(Request::RestartApp(it.app()?)))
-    .deploys();
+    .writes(|request| Ok(Request::RestartApp(request.app_id()?)))
+    .starts_deployment();
     api.add(
         "GET /v2/apps/{*app}/versions list_app_versions",
         "List versions",
     )
-    .reads(|it| Ok(ReadRequest::AppVersions(it.app()?)))
+    .reads(|request| Ok(ReadRequest::AppVersions(request.app_id()?)))
     .returns_field::<Vec<Version>>("versions");
     api.add(
         "GET /v2/apps/{*app}/versions/{version} get_app_version",
         "Get a version",
     )
-    .reads(|it| Ok(ReadRequest::AppAt(it.app()?, it.version()?)))
+    .reads(|request| {
+        Ok(ReadRequest::AppAtVersion(
+            request.app_id()?,
+            request.version()?,
+        ))
+    })
     .returns::<AppDefinition<'_>>(200);
     api.add(
         "GET /regency/versions/{*app} get_app_history",
@@ -227,11 +230,11 @@ fn apps(api: &mut RouteTable) {
         "POST /regency/promote/{*app} promote_app",
         "Let an upgrade go on after its canary",
     )
-    .writes(|it| Ok(Request::Promote(it.app()?)))
+    .writes(|request| Ok(Request::Promote(request.app_id()?)))
     .query::<bool>("force", "Also if the canaries do not serve.")
     .query::<u32>("ifVersion", "Only if the newest version has this number.")
     .returns::<DeploymentResult<'_>>(200)
-    .previews();
+    .accepts_dry_run();
     api.add(
         "GET /regency/autoscale/{*app} get_autoscale",
         "Get load and scaling decisions",
@@ -239,97 +242,113 @@ fn apps(api: &mut RouteTable) {
     .handler(scaling::autoscale)
     .returns::<AutoscaleStatus>(200);
     api.add("GET /v2/tasks list_tasks", "List the tasks of all apps")
-        .reads(|_| Ok(ReadRequest::Tasks(PathId::root())))
+        .reads(|_| Ok(ReadRequest::TasksWithin(PathId::root())))
         .lists_tasks();
     api.add(
         "GET /v2/apps/{*app}/tasks list_app_tasks",
         "List the tasks of an app",
     )
-    .reads(|it| it.app_or_wildcard(ReadRequest::TasksOf, ReadRequest::Tasks))
+    .reads(|request| request.app_or_wildcard(ReadRequest::TasksOfApp, ReadRequest::TasksWithin))
     .lists_tasks();
     api.add("POST /v2/tasks/delete kill_tasks", "Kill tasks")
-        .writes(|it| it.kill(TaskSelection::Listed(it.json()?)))
+        .writes(|request| request.kill_request(TaskSelection::Listed(request.json()?)))
         .example(json!({"ids": ["{task}"]}))
         .takes::<TaskIds>()
-        .kills()
+        .kills_tasks()
         .returns_field::<Vec<AppTask<'_>>>("tasks");
     api.add(
         "DELETE /v2/apps/{*app}/tasks kill_app_tasks",
         "Kill the tasks of an app",
     )
-    .writes(|it| it.kill(TaskSelection::OfApp(it.app()?, it.parameters.text("host"))))
+    .writes(|request| {
+        request.kill_request(TaskSelection::OfApp(
+            request.app_id()?,
+            request.parameters.text("host"),
+        ))
+    })
     .query::<String>("host", "Only those on this host.")
-    .kills()
+    .kills_tasks()
     .returns_field::<Vec<AppTask<'_>>>("tasks");
     api.add(
         "DELETE /v2/apps/{*app}/tasks/{task} kill_task",
         "Kill a task",
     )
-    .writes(|it| it.kill(TaskSelection::One(it.app()?, it.path("task").to_owned())))
-    .kills()
+    .writes(|request| {
+        request.kill_request(TaskSelection::One(
+            request.app_id()?,
+            request.path_value("task").to_owned(),
+        ))
+    })
+    .kills_tasks()
     .returns_field::<Option<AppTask<'_>>>("task");
 }
 
-fn groups(api: &mut RouteTable) {
+fn add_group_routes(api: &mut RouteTable) {
     api.section("groups", Workload, "Trees of apps.");
     for (path, name) in [
         ("/v2/groups", "root_group"),
         ("/v2/groups/{*group}", "group"),
     ] {
         api.add(&format!("GET {path} get_{name}"), "Get a group")
-            .reads(|it| Ok(ReadRequest::Group(it.group()?)))
-            .embeds()
+            .reads(|request| Ok(ReadRequest::Group(request.group_id()?)))
+            .accepts_embed()
             .returns::<AppGroup<'_>>(200);
         api.add(&format!("POST {path} create_in_{name}"), "Create a group")
-            .writes(|it| Ok(Request::CreateGroup(it.group()?, it.json()?)))
-            .takes_any_id()
+            .writes(|request| Ok(Request::CreateGroup(request.group_id()?, request.json()?)))
+            .matches_ambiguous_ids()
             .example(json!({"id": "shop", "apps": [{"id": "web", "cmd": "sleep 1000"}]}))
             .takes::<Group>()
-            .plans()
+            .accepts_force()
+            .accepts_dry_run()
             .returns::<DeploymentResult<'_>>(201);
         api.add(
             &format!("PUT {path} put_{name}"),
             "Create or change a group",
         )
-        .writes(|it| Ok(Request::UpdateGroup(it.group()?, it.json()?)))
-        .takes_any_id()
+        .writes(|request| Ok(Request::UpdateGroup(request.group_id()?, request.json()?)))
+        .matches_ambiguous_ids()
         .example(json!({"scaleBy": 2}))
         .takes::<Group>()
-        .deploys();
+        .starts_deployment();
         api.add(
             &format!("DELETE {path} delete_{name}"),
             "Remove a group with its apps",
         )
-        .writes(|it| Ok(Request::DeleteGroup(it.group()?)))
-        .takes_any_id()
-        .deploys();
+        .writes(|request| Ok(Request::DeleteGroup(request.group_id()?)))
+        .matches_ambiguous_ids()
+        .starts_deployment();
         api.add(
             &format!("GET {path}/versions list_{name}_versions"),
             "List versions",
         )
-        .reads(|it| Ok(ReadRequest::GroupVersions(it.group()?)))
+        .reads(|request| Ok(ReadRequest::GroupVersions(request.group_id()?)))
         .returns::<Vec<Version>>(200);
         api.add(
             &format!("GET {path}/versions/{{version}} get_{name}_version"),
             "Get a version",
         )
-        .reads(|it| Ok(ReadRequest::GroupAt(it.group()?, it.version()?)))
+        .reads(|request| {
+            Ok(ReadRequest::GroupAtVersion(
+                request.group_id()?,
+                request.version()?,
+            ))
+        })
         .returns::<AppGroup<'_>>(200);
         api.add(
             &format!("PUT {path}/versions/{{version}} roll_back_{name}"),
             "Return to a version",
         )
-        .writes(|it| {
+        .writes(|request| {
             Ok(Request::UpdateGroup(
-                it.group()?,
-                json!({"version": it.version()?}),
+                request.group_id()?,
+                json!({"version": request.version()?}),
             ))
         })
-        .deploys();
+        .starts_deployment();
     }
 }
 
-fn deployments(api: &mut RouteTable) {
+fn add_deployment_routes(api: &mut RouteTable) {
     api.section(
         "deployments",
         Workload,
@@ -345,7 +364,7 @@ fn deployments(api: &mut RouteTable) {
         "GET /v2/deployments/{id} get_deployment",
         "Get a deployment, until a minute after its end",
     )
-    .reads(|it| Ok(ReadRequest::Deployment(it.path("id").to_owned())))
+    .reads(|request| Ok(ReadRequest::Deployment(request.path_value("id").to_owned())))
     .returns::<DeploymentStatus<'_>>(200);
     api.add(
         "DELETE /v2/deployments/{id} delete_deployment",
@@ -354,7 +373,7 @@ fn deployments(api: &mut RouteTable) {
     .writes(RequestContext::deployment_removal)
     .query::<bool>("force", "Only cancel it.")
     .returns::<DeploymentResult<'_>>(200)
-    .previews()
+    .accepts_dry_run()
     .returns_nothing(202);
     api.add(
         "GET /v2/queue get_queue",
@@ -401,4 +420,26 @@ fn deployments(api: &mut RouteTable) {
         .handler(marathon::abdicate)
         .effect(Action)
         .returns_field::<String>("message");
+}
+
+fn add_volume_routes(api: &mut RouteTable) {
+    api.section(
+        "volumes",
+        Workload,
+        "Persistent volumes, with their owners.",
+    );
+    api.add("GET /regency/volumes list_volumes", "List volumes")
+        .handler(volumes::list)
+        .returns::<VolumeList>(200);
+    api.add(
+        "DELETE /regency/volumes/{volume} destroy_volume",
+        "Destroy an idle volume of an app, or forget a lost one",
+    )
+    .writes(|request| {
+        Ok(Request::DestroyVolume(
+            request.path_value("volume").to_owned(),
+        ))
+    })
+    .returns::<DeploymentResult<'_>>(200)
+    .accepts_dry_run();
 }

@@ -65,7 +65,7 @@ pub(crate) struct Route {
     pub(crate) example: Option<Value>,
     pub(crate) responses: Vec<ResponseType>,
     /// Whether the route also matches an id that ends like a more specific route, such as the app `/shop/tasks`.
-    pub(super) takes_any_id: bool,
+    pub(super) matches_ambiguous_ids: bool,
     /// `None` if the operator API serves it.
     pub(super) handler: Option<Handler>,
 }
@@ -114,7 +114,7 @@ impl RouteTable {
         section.routes.push(Route {
             methods: methods
                 .split('|')
-                .map(|it| it.parse().expect("a method"))
+                .map(|method| method.parse().expect("a method"))
                 .collect(),
             segments: path.split('/').skip(1).map(str::to_owned).collect(),
             id: id.to_owned(),
@@ -149,7 +149,9 @@ impl Route {
         F: Future<Output: IntoResponse> + Send + 'static,
     {
         self.handler = Some(Box::new(move |request| {
-            handler(request).map(|it| it.into_response()).boxed()
+            handler(request)
+                .map(|output| output.into_response())
+                .boxed()
         }));
         self
     }
@@ -159,10 +161,11 @@ impl Route {
         &mut self,
         handler: impl axum::handler::Handler<T, MasterContext>,
     ) -> &mut Self {
-        self.handler(move |it| {
-            handler
-                .clone()
-                .call(Request::from_parts(it.head, Body::from(it.body)), it.cx)
+        self.handler(move |request| {
+            handler.clone().call(
+                Request::from_parts(request.head, Body::from(request.body)),
+                request.cx,
+            )
         })
     }
 
@@ -176,8 +179,8 @@ impl Route {
         self
     }
 
-    pub(super) fn takes_any_id(&mut self) -> &mut Self {
-        self.takes_any_id = true;
+    pub(super) fn matches_ambiguous_ids(&mut self) -> &mut Self {
+        self.matches_ambiguous_ids = true;
         self
     }
 

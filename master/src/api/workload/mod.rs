@@ -1,4 +1,5 @@
-//! The parts that the handlers of the table of routes share: the context of a request, parameters, writes and errors.
+//! The context of a request, with its parameters, writes and errors, for the handlers of `/regency`, `/v2` and
+//! `/v1/jobs`.
 
 mod parameters;
 pub(super) mod reply;
@@ -7,9 +8,10 @@ mod write;
 use std::sync::Arc;
 
 use axum::http::request::Parts;
+use regency_auth::Caller;
 use regency_state::{Audited, Command};
-use regency_workload::Error;
 use regency_workload::json::deserialize_with_path;
+use regency_workload::{Error, Rights as _};
 use serde::de::DeserializeOwned;
 
 pub(super) use self::parameters::Parameters;
@@ -18,26 +20,6 @@ pub(super) use self::write::{WriteOutcome, WritePlan, WriteRules};
 use crate::context::{CurrentLeader, MasterContext};
 use crate::leader::Leader;
 use crate::workload::WorkloadRights;
-
-/// Commits the audit record of an action that does not change the state.
-pub(super) async fn commit_audit_record(
-    leader: &Leader,
-    principal: Option<&str>,
-    action: &str,
-    object: String,
-) -> Result<(), WorkloadError> {
-    let record = Audited {
-        principal: principal.map(str::to_owned),
-        action: action.to_owned(),
-        object,
-        command: None,
-    };
-    let verdict = leader.consensus.propose(Command::Audited(record)).await;
-    verdict
-        .map_err(WorkloadError::unavailable)?
-        .map(drop)
-        .map_err(WorkloadError::unavailable)
-}
 
 /// A request, with the caller's rights and the master's context.
 #[derive(Debug, Clone)]
@@ -51,8 +33,17 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
+    pub(super) fn caller(&self) -> &Caller {
+        &self.rights.0
+    }
+
+    /// Requires the ACL `administer_cluster` for all operations.
+    pub(super) fn authorize_cluster_administrator(&self) -> Result<(), Error> {
+        self.rights.authorize(None).map_err(Error::from)
+    }
+
     /// The value of a parameter in the path; empty if the route has none of this name.
-    pub(super) fn path(&self, name: &str) -> &str {
+    pub(super) fn path_value(&self, name: &str) -> &str {
         self.path_values
             .iter()
             .find(|(parameter, _)| *parameter == name)
@@ -82,9 +73,9 @@ impl RequestContext {
             .map_err(WorkloadError::unavailable)
     }
 
-    /// This master's leader, or the error that forwards the request. Waits during an election, because the Python
-    /// client does not retry a 503.
-    pub(super) async fn leader(&self) -> Result<Arc<Leader>, WorkloadError> {
+    /// The `Leader` if this master leads; otherwise the error by which the request is forwarded. Waits during an
+    /// election, because the Python client does not retry a 503.
+    pub(super) async fn require_leader(&self) -> Result<Arc<Leader>, WorkloadError> {
         match self.cx.await_leader().await {
             CurrentLeader::Here(leader) => Ok(leader),
             CurrentLeader::There(leader) => Err(WorkloadError::NotLeader(
@@ -98,4 +89,24 @@ impl RequestContext {
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.head.headers.get(name)?.to_str().ok()
     }
+}
+
+/// Commits the audit record of an action that does not change the state.
+pub(super) async fn commit_audit_record(
+    leader: &Leader,
+    principal: Option<&str>,
+    action: &str,
+    object: String,
+) -> Result<(), WorkloadError> {
+    let record = Audited {
+        principal: principal.map(str::to_owned),
+        action: action.to_owned(),
+        object,
+        command: None,
+    };
+    let verdict = leader.consensus.propose(Command::Audited(record)).await;
+    verdict
+        .map_err(WorkloadError::unavailable)?
+        .map(drop)
+        .map_err(WorkloadError::unavailable)
 }

@@ -27,7 +27,7 @@ impl Parameters {
         named.map(|(_, value)| value.as_str())
     }
 
-    /// An empty value is the same as none.
+    /// The first value of a parameter that is not empty.
     pub(in crate::api) fn text(&self, name: &str) -> Option<String> {
         self.all(name)
             .find(|value| !value.is_empty())
@@ -37,14 +37,16 @@ impl Parameters {
     /// Whether the request is a dry run. `plan` without `dryRun` is refused, so that a preview never makes the
     /// change.
     pub(in crate::api) fn is_dry_run(&self) -> Result<bool, Error> {
-        match (self.flag("dryRun", false)?, self.flag("plan", false)?) {
-            (false, true) => Err(Error::invalid("plan", "needs dryRun=true")),
-            (is_dry_run, _) => Ok(is_dry_run),
+        let is_dry_run = self.bool_or("dryRun", false)?;
+        let wants_plan = self.bool_or("plan", false)?;
+        if wants_plan && !is_dry_run {
+            return Err(Error::invalid("plan", "needs dryRun=true"));
         }
+        Ok(is_dry_run)
     }
 
     /// A boolean parameter, case-insensitive because Python writes `True`.
-    pub(in crate::api) fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
+    pub(in crate::api) fn bool_or(&self, name: &str, default: bool) -> Result<bool, Error> {
         self.text(name).map_or(Ok(default), |value| {
             let invalid =
                 |_| Error::Parameter(format!("'{name}' is '{value}'; expected true or false"));

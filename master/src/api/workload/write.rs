@@ -1,4 +1,5 @@
-//! The one loop that commits a request's change: leader, read barrier, feature level, receipt, plan, dry run, audit, retry.
+//! The loop that commits the change of a request at the leader, with its audit record, and retries after a conflict
+//! or an election.
 //!
 //! A handler supplies a *plan*: a function from the newest state to a [`Change`] and a result. It may run several
 //! times. A *receipt* stores the result in the same log entry, under the request's idempotency key.
@@ -14,7 +15,7 @@ use regency_workload::Error;
 use regency_workload::store::Store;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{RequestContext, WorkloadError};
@@ -34,7 +35,7 @@ pub(in crate::api) struct WriteRules {
     /// Selects the write queue, and the engine that is locked during the write.
     pub(in crate::api) store: Store,
     /// The name of the required feature, in the plural, and its level. A new cluster takes a moment to reach it.
-    pub(in crate::api) feature_level: Option<(&'static str, u32)>,
+    pub(in crate::api) required_feature: Option<(&'static str, u32)>,
     /// The error for a change that the state machine refuses.
     pub(in crate::api) refusal_error: fn(Refusal) -> Error,
 }
@@ -42,12 +43,14 @@ pub(in crate::api) struct WriteRules {
 impl From<Store> for WriteRules {
     fn from(store: Store) -> Self {
         let refusal_error = match store {
-            Store::Services | Store::Jobs => |it: Refusal| Error::Forbidden(it.to_string()),
-            _ => |it: Refusal| Error::Conflict(it.to_string()),
+            Store::Services | Store::Jobs => {
+                |refusal: Refusal| Error::Forbidden(refusal.to_string())
+            }
+            _ => |refusal: Refusal| Error::Conflict(refusal.to_string()),
         };
         Self {
             store,
-            feature_level: None,
+            required_feature: None,
             refusal_error,
         }
     }
@@ -59,7 +62,7 @@ pub(in crate::api) struct WritePlan<T> {
     /// The action and the object of its audit record.
     pub(in crate::api) audit: Option<(&'static str, String)>,
     /// Whether a receipt stores the result for a retry. Otherwise the plan must detect a retry itself.
-    pub(in crate::api) has_receipt: bool,
+    pub(in crate::api) stores_result_for_retry: bool,
     /// What the route needs for its response.
     pub(in crate::api) result: T,
 }
@@ -74,7 +77,7 @@ impl<T> WritePlan<T> {
         Self {
             change: change.into(),
             audit: Some((action, object.to_owned())),
-            has_receipt: true,
+            stores_result_for_retry: true,
             result,
         }
     }
@@ -106,7 +109,7 @@ impl<E: Into<WorkloadError>> From<E> for AttemptError {
 impl RequestContext {
     /// The client's key.
     pub(in crate::api) fn idempotency_key(&self) -> Option<&str> {
-        self.header("idempotency-key").filter(|it| !it.is_empty())
+        self.header("idempotency-key").filter(|key| !key.is_empty())
     }
 
     /// The client's idempotency key, or else the request id, which stays the same when a master forwards the request
@@ -122,10 +125,14 @@ impl RequestContext {
         rules: impl Into<WriteRules>,
         plan: impl Fn(&Self, &mut PlanBase) -> Result<WritePlan<T>, Error> + Send + Sync + 'static,
     ) -> impl Future<Output = Result<WriteOutcome<T>, WorkloadError>> {
-        let target = self.head.uri.path_and_query().map_or("", |it| it.as_str());
+        let target = self
+            .head
+            .uri
+            .path_and_query()
+            .map_or("", |target| target.as_str());
         let request_line = format!("{} {target}", self.head.method);
         let identity = RequestIdentity::new(
-            self.rights.0.principal(),
+            self.caller().principal(),
             &self.request_key(),
             &request_line,
             &self.body,
@@ -133,7 +140,7 @@ impl RequestContext {
         let request = self.clone();
         let plan_once =
             move |base: &mut PlanBase| request.plan_with_receipt(base, &identity, &plan);
-        self.retry(
+        self.write_with_retries(
             rules.into(),
             Arc::new(move |base| match plan_once(base) {
                 Ok((change, result)) => (change, Ok(result)),
@@ -167,29 +174,32 @@ impl RequestContext {
             return Err(Error::Conflict("this request was carried out before, and its result is no longer known; to make it again, use a new Idempotency-Key".to_owned()));
         }
         // A request that changes nothing gets a receipt too, so that its retry cannot act on a later state.
-        let records_no_op = !is_retry && plan.has_receipt && self.idempotency_key().is_some();
+        let records_no_op =
+            !is_retry && plan.stores_result_for_retry && self.idempotency_key().is_some();
         if is_change || records_no_op {
             let audit = plan.audit.filter(|_| is_change);
             plan.change.audit = audit.map(|(action, object)| Audited {
-                principal: self.rights.0.principal().map(str::to_owned),
+                principal: self.caller().principal().map(str::to_owned),
                 action: action.to_owned(),
                 object,
                 command: None,
             });
-            let result_to_record = plan.has_receipt.then(|| json!(plan.result));
-            seal(&mut plan.change, base, identity, result_to_record)?;
+            let result_to_record = plan.stores_result_for_retry.then(|| json!(plan.result));
+            check_masters_can_read(&plan.change, base)?;
+            let receipt_writes = identity.record(&base.state, base.now, result_to_record);
+            plan.change.writes.extend(receipt_writes);
         }
         Ok((plan.change, plan.result))
     }
 
-    async fn retry<T: Send + 'static>(
+    async fn write_with_retries<T: Send + 'static>(
         &self,
         rules: WriteRules,
         plan: Planner<T>,
     ) -> Result<WriteOutcome<T>, WorkloadError> {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
-            match self.attempt(&rules, Arc::clone(&plan)).await {
+            match self.attempt_write(&rules, Arc::clone(&plan)).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(AttemptError::Transient(_)) if Instant::now() < deadline => {
                     sleep(RETRY_INTERVAL).await
@@ -201,16 +211,16 @@ impl RequestContext {
         }
     }
 
-    async fn attempt<T: Send + 'static>(
+    async fn attempt_write<T: Send + 'static>(
         &self,
         rules: &WriteRules,
         plan: Planner<T>,
     ) -> Result<WriteOutcome<T>, AttemptError> {
         let is_dry_run = self.parameters.is_dry_run()?;
-        self.leader().await?;
+        self.require_leader().await?;
         self.read_barrier().await?;
         let level = self.cx.consensus.feature_level();
-        rules.check_level(level)?;
+        rules.check_feature_level(level)?;
         let verdict = if is_dry_run {
             let cx = self.cx.clone();
             spawn_on_read_pool(move || cx.writes.preview(&*plan)).await?
@@ -220,7 +230,7 @@ impl RequestContext {
                 .commit(rules.store, move |base| plan(base))
                 .await
         };
-        let (result, after) = verdict.map_err(|failure| rules.error(failure, level))?;
+        let (result, after) = verdict.map_err(|failure| rules.classify_failure(failure, level))?;
         Ok(WriteOutcome {
             result: result?,
             after,
@@ -228,63 +238,60 @@ impl RequestContext {
     }
 }
 
-/// Checks that all masters can read the documents of a change, and adds its receipt.
-fn seal(
-    change: &mut Change,
-    base: &PlanBase,
-    identity: &RequestIdentity,
-    result: Option<Value>,
-) -> Result<(), Error> {
+/// Checks that the feature level of the cluster allows each document of a change.
+fn check_masters_can_read(change: &Change, base: &PlanBase) -> Result<(), Error> {
     for write in &change.writes {
         let kind = kind_of(&write.key).expect("every kind of document is listed");
         Error::require_level(&write.key, kind.feature_level, base.state.feature_level())?;
     }
-    change
-        .writes
-        .extend(identity.record(&base.state, base.now, result));
     Ok(())
 }
 
 impl WriteRules {
-    fn check_level(&self, level: u32) -> Result<(), AttemptError> {
-        let Some((feature, required_level)) = self
-            .feature_level
-            .filter(|(_, required_level)| level < *required_level)
-        else {
+    fn check_feature_level(&self, level: u32) -> Result<(), AttemptError> {
+        let Some((feature, required_level)) = self.required_feature else {
             return Ok(());
         };
+        if level >= required_level {
+            return Ok(());
+        }
         let message = format!(
             "{feature} need feature level {required_level}, and the cluster has {level}; upgrade all masters, and remove --feature-level-max"
         );
         Err(AttemptError::Transient(Error::Conflict(message).into()))
     }
 
-    /// Decides whether a failed write is tried again. The arms that return early are final.
-    fn error(&self, failure: WriteFailure, level: u32) -> AttemptError {
+    /// Decides whether a failed write is tried again.
+    fn classify_failure(&self, failure: WriteFailure, level: u32) -> AttemptError {
         // Receipts exist from this feature level on. The plans of apps and jobs recognize a repetition without one.
         let is_idempotent = level >= FEATURE_LEVEL_SHARED_STORE
             || matches!(self.store, Store::Services | Store::Jobs);
         let error = match failure {
-            WriteFailure::Panicked => return WorkloadError::internal().into(),
-            WriteFailure::Refused(refusal) => return (self.refusal_error)(refusal).into(),
+            WriteFailure::Panicked => return AttemptError::Final(WorkloadError::internal()),
+            WriteFailure::Refused(refusal) => {
+                return AttemptError::Final((self.refusal_error)(refusal).into());
+            }
             WriteFailure::Outdated(refusal) => {
                 Error::Conflict(format!("{refusal}; try again")).into()
             }
             WriteFailure::Proposal(error) => match ProposalFailure::from(&error) {
-                ProposalFailure::TooLarge => return Error::invalid("/", error.to_string()).into(),
+                ProposalFailure::TooLarge => {
+                    return AttemptError::Final(Error::invalid("/", error.to_string()).into());
+                }
                 ProposalFailure::NotLeader(_) => WorkloadError::unavailable(error),
                 ProposalFailure::Unknown if is_idempotent => WorkloadError::unavailable(error),
                 ProposalFailure::Unknown | ProposalFailure::Unavailable => {
-                    return WorkloadError::unavailable(error).into();
+                    return AttemptError::Final(WorkloadError::unavailable(error));
                 }
             },
         };
         // Whatever stops this attempt, an earlier one may have been committed.
-        AttemptError::Transient(match is_idempotent {
-            true => WorkloadError::unavailable(
+        AttemptError::Transient(if is_idempotent {
+            WorkloadError::unavailable(
                 "the change may or may not be committed; with an Idempotency-Key it is safe to send it again",
-            ),
-            false => error,
+            )
+        } else {
+            error
         })
     }
 }

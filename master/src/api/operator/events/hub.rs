@@ -61,9 +61,9 @@ pub(super) struct RetainedEvent {
 
 impl RetainedEvent {
     /// Encodes the event for a stream; `None` if the stream's filter hides it.
-    pub(super) fn record(&self, format: StreamFormat, filter: &ViewFilter) -> Option<Bytes> {
-        Some(format.record(
-            filter.event(&self.event, self.owner.as_ref())?,
+    pub(super) fn encode_record(&self, format: StreamFormat, filter: &ViewFilter) -> Option<Bytes> {
+        Some(format.encode_record(
+            filter.visible_event(&self.event, self.owner.as_ref())?,
             self.position,
         ))
     }
@@ -74,13 +74,13 @@ impl RetainedEvent {
 pub(super) struct StreamFormat {
     pub(super) content: ContentType,
     /// Whether each event carries its position.
-    pub(super) positions: bool,
+    pub(super) includes_positions: bool,
 }
 
 impl StreamFormat {
     /// One record of a stream.
-    pub(super) fn record(self, mut event: Event, position: EventPosition) -> Bytes {
-        if self.positions {
+    pub(super) fn encode_record(self, mut event: Event, position: EventPosition) -> Bytes {
+        if self.includes_positions {
             event.regency_position = Some(position.to_string());
         }
         recordio::frame(&encode(self.content, &event))
@@ -102,7 +102,7 @@ struct HubState {
     state: State,
     index: u64,
     /// All events after this position are in `kept`.
-    since: EventPosition,
+    oldest_resume_position: EventPosition,
     kept: VecDeque<RetainedEvent>,
     /// Total size of the events in `kept`.
     kept_bytes: usize,
@@ -169,7 +169,7 @@ impl EventHub {
             inner: Mutex::new(HubState {
                 state,
                 index,
-                since: EventPosition::after_entry(index),
+                oldest_resume_position: EventPosition::after_entry(index),
                 kept: VecDeque::new(),
                 kept_bytes: 0,
                 streams: VecDeque::new(),
@@ -193,7 +193,7 @@ impl EventHub {
     }
 
     /// Index of the last entry whose events were published, and each change of it.
-    pub(super) fn index(&self) -> watch::Receiver<u64> {
+    pub(super) fn watch_published_index(&self) -> watch::Receiver<u64> {
         self.index.subscribe()
     }
 
@@ -216,7 +216,7 @@ impl EventHub {
                 event: Arc::new(event),
             };
             if !inner.streams.is_empty() {
-                self.send(
+                self.broadcast(
                     &mut inner,
                     position,
                     &retained_event.event.event(),
@@ -230,22 +230,22 @@ impl EventHub {
             && let Some(dropped) = inner.kept.pop_front()
         {
             inner.kept_bytes -= dropped.event.bytes();
-            inner.since = dropped.position;
+            inner.oldest_resume_position = dropped.position;
         }
-        count_kept(&inner);
+        update_kept_gauges(&inner);
         self.index.send_replace(index);
     }
 
     /// Resets the hub to a state that does not follow the previous one. The events in between are unknown, so no stream
     /// can resume from an earlier position.
-    pub(super) fn restart(&self, index: u64, state: State) {
+    pub(super) fn reset_after_gap(&self, index: u64, state: State) {
         let mut inner = self.lock();
         inner.state = state;
         inner.index = index;
-        inner.since = EventPosition::after_entry(index);
+        inner.oldest_resume_position = EventPosition::after_entry(index);
         inner.kept.clear();
         inner.kept_bytes = 0;
-        count_kept(&inner);
+        update_kept_gauges(&inner);
         close_all(&mut inner, CloseReason::Gap);
         self.index.send_replace(index);
     }
@@ -254,7 +254,7 @@ impl EventHub {
     pub(super) fn heartbeat(&self) {
         let mut inner = self.lock();
         let position = EventPosition::after_entry(inner.index);
-        self.send(&mut inner, position, &heartbeat(), None);
+        self.broadcast(&mut inner, position, &heartbeat(), None);
     }
 
     /// Ends all streams.
@@ -273,8 +273,9 @@ impl EventHub {
         let mut inner = self.lock();
         let end = EventPosition::after_entry(inner.index);
         // A new subscriber (index 0) gets the state, not the whole history.
-        let can_resume =
-            |after: &EventPosition| after.index > 0 && (inner.since..=end).contains(after);
+        let can_resume = |after: &EventPosition| {
+            after.index > 0 && (inner.oldest_resume_position..=end).contains(after)
+        };
         let after = after.filter(can_resume);
         let (state, position, missed) = match after {
             None => (Some(inner.state.clone()), end, Vec::new()),
@@ -298,7 +299,7 @@ impl EventHub {
             inner.streams.pop_front();
             count_closed(CloseReason::TooMany);
         }
-        count_streams(&inner);
+        update_stream_gauge(&inner);
         Subscription {
             state,
             position,
@@ -311,12 +312,12 @@ impl EventHub {
     pub(super) fn unsubscribe(&self, id: u64) {
         let mut inner = self.lock();
         inner.streams.retain(|stream| stream.id != id);
-        count_streams(&inner);
+        update_stream_gauge(&inner);
     }
 
     /// Queues an event for each subscriber that may see it, and drops those that are gone or too slow. A heartbeat has
     /// no `retained_event`, and is not filtered.
-    fn send(
+    fn broadcast(
         &self,
         inner: &mut HubState,
         position: EventPosition,
@@ -329,20 +330,20 @@ impl EventHub {
             let cached_record = encodings
                 .iter()
                 .find(|(format, _)| *format == stream.format);
-            let record = match (retained_event.zip(stream.filter.as_ref()), cached_record) {
-                (Some((retained_event, filter)), _) => {
-                    match retained_event.record(stream.format, filter) {
-                        Some(record) => record,
-                        // The event is hidden from this subscriber, whose stream stays open.
-                        None => return true,
-                    }
+            let record = if let Some(retained_event) = retained_event
+                && let Some(filter) = &stream.filter
+            {
+                match retained_event.encode_record(stream.format, filter) {
+                    Some(record) => record,
+                    // The event is hidden from this subscriber, whose stream stays open.
+                    None => return true,
                 }
-                (None, Some((_, record))) => record.clone(),
-                (None, None) => {
-                    let record = stream.format.record(event.clone(), position);
-                    encodings.push((stream.format, record.clone()));
-                    record
-                }
+            } else if let Some((_, record)) = cached_record {
+                record.clone()
+            } else {
+                let record = stream.format.encode_record(event.clone(), position);
+                encodings.push((stream.format, record.clone()));
+                record
             };
             let result = stream.records.push(record);
             if result == Err(PushError::TooSlow) {
@@ -354,7 +355,7 @@ impl EventHub {
             }
             result.is_ok()
         });
-        count_streams(inner);
+        update_stream_gauge(inner);
     }
 }
 
@@ -362,10 +363,10 @@ fn close_all(inner: &mut HubState, reason: CloseReason) {
     for _ in inner.streams.drain(..) {
         count_closed(reason);
     }
-    count_streams(inner);
+    update_stream_gauge(inner);
 }
 
-fn count_kept(inner: &HubState) {
+fn update_kept_gauges(inner: &HubState) {
     gauge!(OPERATOR_EVENTS_KEPT).set(inner.kept.len() as f64);
     gauge!(OPERATOR_EVENTS_KEPT_BYTES).set(inner.kept_bytes as f64);
 }
@@ -374,7 +375,6 @@ fn count_closed(reason: CloseReason) {
     counter!(OPERATOR_STREAMS_CLOSED, REASON => reason.name()).increment(1);
 }
 
-/// Updates the gauge of open streams.
-fn count_streams(inner: &HubState) {
+fn update_stream_gauge(inner: &HubState) {
     gauge!(OPERATOR_STREAMS).set(inner.streams.len() as f64);
 }

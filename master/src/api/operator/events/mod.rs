@@ -33,9 +33,10 @@ pub use hub::{EventHub, EventLimits};
 
 use self::hub::{CloseReason, StreamFormat, Subscription};
 use super::authorized::Operator;
-use super::consistency::{self, MIN_INDEX_WAIT_MAX, Parameters, parameters};
+use super::consistency::{self, MIN_INDEX_WAIT_MAX};
 use super::error::OperatorError;
-use super::reply::{body, with_index};
+use super::parameters::{Parameters, parse_query};
+use super::reply::{ok_with_body, with_index};
 use super::{LeaderLocation, OperatorContext, Unavailable};
 use crate::access::view_filter::ViewFilter;
 use crate::api::read_pool::spawn_on_read_pool;
@@ -48,7 +49,7 @@ use crate::query::v1::events::{heartbeat, subscribed};
 pub const AFTER_HEADER: &str = "x-regency-after";
 
 /// Interval of heartbeats, as announced in SUBSCRIBED.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Applied entries that may wait to be published. On overflow, all subscribers must start again.
 const ENTRIES_WAITING_MAX: usize = 16 * 1024;
 
@@ -67,8 +68,8 @@ pub(super) async fn subscribe<C: OperatorContext>(
     parts: &Parts,
     content: ContentType,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(parts)?;
-    let after = after(parts, &parameters)?;
+    let parameters = parse_query(parts)?;
+    let after = parse_resume_position(parts, &parameters)?;
     // Applies the request's consistency options. Only the index is used, so no filter is needed.
     let mut index = consistency::filtered_view(ViewFilter::default(), cx, parts, &parameters)
         .await?
@@ -80,21 +81,11 @@ pub(super) async fn subscribe<C: OperatorContext>(
     if cx.leader() == LeaderLocation::Nowhere {
         return Err(Unavailable("no leader is known".to_owned()).into());
     }
-    // The hub publishes events shortly after their entry is applied.
     let hub = cx.events();
-    let mut published_index = hub.index();
-    let caught_up = published_index.wait_for(|it| *it >= index);
-    match tokio::time::timeout(MIN_INDEX_WAIT_MAX, caught_up).await {
-        Ok(Ok(_)) => {}
-        _ => {
-            return Err(
-                Unavailable(format!("events of entry {index} are not available yet")).into(),
-            );
-        }
-    }
+    wait_until_published(hub, index).await?;
     let format = StreamFormat {
         content,
-        positions: after.is_some(),
+        includes_positions: after.is_some(),
     };
     let filter = ViewFilter::for_caller(&cx.caller);
     let Subscription {
@@ -106,7 +97,7 @@ pub(super) async fn subscribe<C: OperatorContext>(
     // The state may be large, so SUBSCRIBED is filtered and encoded on the thread pool for reads.
     let hub = Arc::clone(hub);
     let state_filter = filter.clone();
-    let first = move || {
+    let encode_subscribed = move || {
         let state = state.map(|state| {
             if state_filter.hides_nothing() {
                 state
@@ -114,29 +105,49 @@ pub(super) async fn subscribe<C: OperatorContext>(
                 state.filtered(&state_filter)
             }
         });
-        format.record(subscribed(state.as_ref(), hub.identity()), position)
+        format.encode_record(subscribed(state.as_ref(), hub.identity()), position)
     };
-    let first = spawn_on_read_pool(first).await.map_err(|error| {
-        tracing::error!(%error, "cannot encode first event of stream");
-        Unavailable("the state could not be written".to_owned())
-    })?;
-    let first = [first, format.record(heartbeat(), position)];
+    let subscribed_record = spawn_on_read_pool(encode_subscribed)
+        .await
+        .map_err(|error| {
+            tracing::error!(%error, "cannot encode first event of stream");
+            Unavailable("the state could not be written".to_owned())
+        })?;
+    let first = [
+        subscribed_record,
+        format.encode_record(heartbeat(), position),
+    ];
     let missed = missed
         .into_iter()
-        .filter_map(move |event| event.record(format, &filter));
+        .filter_map(move |event| event.encode_record(format, &filter));
     let records = stream::iter(first)
         .chain(stream::iter(missed))
         .chain(queue)
         .take_until(cx.caller.clone().policy_changed())
         .map(Ok::<Bytes, std::convert::Infallible>);
-    let streaming = body(content.media_type(), Body::from_stream(records));
+    let streaming = ok_with_body(content.media_type(), Body::from_stream(records));
     let mut response = with_index(streaming, position.index);
     response.extensions_mut().insert(StreamingResponse);
     Ok(response)
 }
 
+/// Waits for the events of the entry `index`, which the hub publishes shortly after the entry is applied.
+async fn wait_until_published(hub: &EventHub, index: u64) -> Result<(), Unavailable> {
+    let mut published_index = hub.watch_published_index();
+    let caught_up = published_index.wait_for(|published| *published >= index);
+    match tokio::time::timeout(MIN_INDEX_WAIT_MAX, caught_up).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(Unavailable(format!(
+            "events of entry {index} are not available yet"
+        ))),
+    }
+}
+
 /// Returns the position up to which the subscriber already has events, if it wants positions.
-fn after(parts: &Parts, parameters: &Parameters) -> Result<Option<EventPosition>, OperatorError> {
+fn parse_resume_position(
+    parts: &Parts,
+    parameters: &Parameters,
+) -> Result<Option<EventPosition>, OperatorError> {
     let (name, text) = match parameters.get("after") {
         Some(text) => ("after", text.as_str()),
         None => match parts.headers.get(AFTER_HEADER) {
@@ -154,7 +165,7 @@ fn after(parts: &Parts, parameters: &Parameters) -> Result<Option<EventPosition>
 pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
     let mut entries = cx.consensus.entries(ENTRIES_WAITING_MAX);
     let applied = cx.consensus.state().get();
-    hub.restart(applied.index, applied.state.clone());
+    hub.reset_after_gap(applied.index, applied.state.clone());
     cx.stats.follow(&applied.state);
     let follows_previous_entry = false;
     cx.services
@@ -164,7 +175,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
     let mut last_index = applied.index;
     let mut last_state = applied.state.clone();
     drop(applied);
-    let mut tick = tokio::time::interval(HEARTBEAT);
+    let mut tick = tokio::time::interval(HEARTBEAT_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -186,7 +197,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
                     }
                     hub.apply(entry.index, entry.state);
                 } else {
-                    hub.restart(entry.index, entry.state);
+                    hub.reset_after_gap(entry.index, entry.state);
                 }
                 last_index = entry.index;
             }

@@ -13,7 +13,7 @@ use crate::query::fixture::{Cluster, identity};
 
 const JSON: StreamFormat = StreamFormat {
     content: ContentType::Json,
-    positions: true,
+    includes_positions: true,
 };
 const LIMITS: EventLimits = EventLimits {
     streams: 3,
@@ -126,7 +126,7 @@ fn a_stream_resumes_exactly_at_any_position_on_any_master() {
             assert_eq!(back.position, after);
             let missed = back.missed.iter();
             let rest: Vec<Bytes> = missed
-                .map(|kept| JSON.record(kept.event.event(), kept.position))
+                .map(|kept| JSON.encode_record(kept.event.event(), kept.position))
                 .collect();
             assert_eq!(rest, whole[n + 1..], "after {position}");
         }
@@ -215,7 +215,7 @@ fn after_a_gap_all_subscribers_start_again() {
     let mut watcher = hub.subscribe(JSON, None, ViewFilter::default());
     feed(&hub, &cluster, 1);
     let end = cluster.states.len() as u64 + 100;
-    hub.restart(end, cluster.state.clone());
+    hub.reset_after_gap(end, cluster.state.clone());
     assert!(drain(&mut watcher.queue).1);
     let behind = EventPosition::after_entry(cluster.states.len() as u64 - 1);
     assert!(
@@ -262,7 +262,7 @@ fn heartbeats_carry_the_current_position() {
     let hub = hub(LIMITS, &cluster, 5);
     let mut watcher = hub.subscribe(JSON, None, ViewFilter::default());
     let plain = StreamFormat {
-        positions: false,
+        includes_positions: false,
         ..JSON
     };
     let mut as_in_mesos = hub.subscribe(plain, None, ViewFilter::default());

@@ -19,10 +19,10 @@ use crate::files::attached::FileError;
 
 use super::OperatorContext;
 use super::authorized::Operator;
-use super::consistency::{Parameters, parameters};
 use super::error::OperatorError;
 use super::jsonp::JsonpCallback;
-use super::reply::body;
+use super::parameters::{Parameters, parse_query};
+use super::reply::ok_with_body;
 
 /// Bytes of a download that are read at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -75,7 +75,7 @@ async fn with_files_blocking<C: OperatorContext, T: Send + 'static>(
     }
 }
 
-fn path(parameters: &Parameters) -> Result<String, OperatorError> {
+fn required_path(parameters: &Parameters) -> Result<String, OperatorError> {
     match parameters.get("path") {
         Some(path) if !path.is_empty() => Ok(path.clone()),
         _ => Err(OperatorError::Malformed(
@@ -88,12 +88,13 @@ async fn browse<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(parts)?;
+    let parameters = parse_query(parts)?;
     let callback = JsonpCallback::from_parameters(&parameters)?;
-    let path = path(&parameters)?;
+    let path = required_path(&parameters)?;
     with_files_blocking(cx, move |files| files.check_exists(&path)).await?;
     // The listing of a file is empty, as in Mesos.
-    Ok(callback.respond_with(&[(); 0]))
+    let no_entries: [(); 0] = [];
+    Ok(callback.respond_with(&no_entries))
 }
 
 /// The body of `/files/read`: a chunk of a file as text.
@@ -107,11 +108,11 @@ async fn read<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
 ) -> Result<Response<Body>, OperatorError> {
-    let parameters = parameters(parts)?;
+    let parameters = parse_query(parts)?;
     let callback = JsonpCallback::from_parameters(&parameters)?;
-    let path = path(&parameters)?;
-    let offset = number(&parameters, "offset")?;
-    let length = number(&parameters, "length")?;
+    let path = required_path(&parameters)?;
+    let offset = optional_byte_count(&parameters, "offset")?;
+    let length = optional_byte_count(&parameters, "length")?;
     // Without an offset, or with a length of 0, only the size is returned, in the field `offset`.
     let chunk = match (offset, length) {
         (None, _) | (_, Some(0)) => with_files_blocking(cx, move |files| files.size(&path))
@@ -133,7 +134,7 @@ async fn read<C: OperatorContext>(
 }
 
 /// A byte count from the query; `None` if it is absent or -1, which Mesos' web UI sends.
-fn number(parameters: &Parameters, name: &str) -> Result<Option<u64>, OperatorError> {
+fn optional_byte_count(parameters: &Parameters, name: &str) -> Result<Option<u64>, OperatorError> {
     match parameters.get(name).map(String::as_str) {
         None | Some("-1") => Ok(None),
         Some(text) => text.parse().map(Some).map_err(|_| {
@@ -146,7 +147,7 @@ async fn download<C: OperatorContext>(
     cx: &Operator<C>,
     parts: &Parts,
 ) -> Result<Response<Body>, OperatorError> {
-    let path = path(&parameters(parts)?)?;
+    let path = required_path(&parse_query(parts)?)?;
     let open_file = with_files_blocking(cx, move |files| files.open(&path)).await?;
     let file = tokio::fs::File::from_std(open_file.file);
     // Limited to the current size, because a log keeps growing.
@@ -175,7 +176,7 @@ fn debug<C: OperatorContext>(
 ) -> Result<Response<Body>, OperatorError> {
     cx.caller
         .authorize(Action::GetEndpoints, Some("/files/debug"))?;
-    let callback = JsonpCallback::from_parameters(&parameters(parts)?)?;
+    let callback = JsonpCallback::from_parameters(&parse_query(parts)?)?;
     Ok(callback.respond_with(&cx.files().paths()))
 }
 
@@ -192,7 +193,10 @@ pub(super) async fn list<C: OperatorContext>(
         list_files: Some(response::ListFiles::default()),
         ..Answer::default()
     };
-    Ok(body(accepted.media_type(), encode(accepted, &answer)))
+    Ok(ok_with_body(
+        accepted.media_type(),
+        encode(accepted, &answer),
+    ))
 }
 
 /// Carries out READ_FILE.
@@ -214,5 +218,8 @@ pub(super) async fn read_file<C: OperatorContext>(
         }),
         ..Answer::default()
     };
-    Ok(body(accepted.media_type(), encode(accepted, &answer)))
+    Ok(ok_with_body(
+        accepted.media_type(),
+        encode(accepted, &answer),
+    ))
 }

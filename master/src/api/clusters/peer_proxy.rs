@@ -29,7 +29,7 @@ use crate::clusters::PeerClusters;
 use crate::metrics::clusters::count_request;
 
 /// Marks the request of a user, as opposed to one of the masters themselves.
-const FRONT_HEADER: HeaderName = HeaderName::from_static("regency-front");
+const USER_REQUEST_HEADER: HeaderName = HeaderName::from_static("regency-front");
 /// The headers that are passed on. Credentials and cookies are not among them.
 const REQUEST_HEADERS: [&str; 12] = [
     "accept",
@@ -46,7 +46,7 @@ const REQUEST_HEADERS: [&str; 12] = [
     "user-agent",
 ];
 /// The name prefixes of the response headers that are passed back.
-const RESPONSE_HEADERS: [&str; 14] = [
+const RESPONSE_HEADER_PREFIXES: [&str; 14] = [
     "accept-ranges",
     "allow",
     "content-disposition",
@@ -107,7 +107,7 @@ pub(crate) async fn strip_prefix(mut request: Request) -> Request {
     let target = request
         .uri()
         .path_and_query()
-        .and_then(|it| it.as_str().strip_prefix("/clusters/"));
+        .and_then(|target| target.as_str().strip_prefix("/clusters/"));
     let parts = target.map(|rest| rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len())));
     if let Some((name, rest)) = parts
         && let Ok(uri) = format!("/{}", rest.trim_start_matches('/')).parse()
@@ -126,8 +126,8 @@ pub(crate) async fn without_peers() -> Response {
     WorkloadError::Status(StatusCode::NOT_FOUND, message.to_owned()).into_response()
 }
 
-/// Middleware of a master with peers, after authentication.
-pub(crate) async fn route(
+/// Checks a request that comes from a peer, and forwards a request that names a peer. Runs after authentication.
+pub(crate) async fn check_and_forward(
     State(clusters): State<Arc<PeerClusters>>,
     caller: Caller,
     request: Request,
@@ -141,7 +141,7 @@ pub(crate) async fn route(
     }
     match request.extensions().get().cloned() {
         Some(TargetCluster(name)) if clusters.home.as_ref() != Some(&name) => {
-            let result = pass_on(&clusters, &name, caller, request).await;
+            let result = forward_to_peer(&clusters, &name, caller, request).await;
             count_request(match &result {
                 Ok(_) => "answered",
                 Err((StatusCode::BAD_GATEWAY, _)) => "unreachable",
@@ -165,9 +165,9 @@ fn check_route_of_user(request: &Request) -> Result<(), CrossClusterDenial> {
     let decoded = percent_decode_str(request.uri().path()).decode_utf8_lossy();
     let segments = decoded
         .split('/')
-        .filter(|it| !it.is_empty())
-        .skip_while(|it| *it == "master");
-    let path: String = segments.flat_map(|it| ["/", it]).collect();
+        .filter(|segment| !segment.is_empty())
+        .skip_while(|segment| *segment == "master");
+    let path: String = segments.flat_map(|segment| ["/", segment]).collect();
     let is_local_route = path.is_empty()
         || is_route_of_masters(request)
         || LOCAL_ROUTES.iter().any(|prefix| path.starts_with(prefix));
@@ -184,23 +184,28 @@ fn check_request_of_peer(caller: &Caller, request: &Request) -> Result<(), Cross
         return Err(CrossClusterDenial::SecondHop);
     }
     let is_from_masters =
-        is_route_of_masters(request) && !request.headers().contains_key(FRONT_HEADER);
+        is_route_of_masters(request) && !request.headers().contains_key(USER_REQUEST_HEADER);
     if !is_from_masters {
         check_route_of_user(request)?;
     }
-    match caller.principal() {
-        Some(_) if is_from_masters && request.method().is_safe() => Ok(()),
-        Some(_) if !caller.is_under_acls() => Err(CrossClusterDenial::NoAcls),
-        Some(name) if !is_from_masters && !caller.may_all(Action::GetEndpoints) => {
-            Err(CrossClusterDenial::NoEndpointGrant(name.to_owned()))
-        }
-        _ => Ok(()),
+    let Some(principal) = caller.principal() else {
+        return Ok(());
+    };
+    if is_from_masters && request.method().is_safe() {
+        return Ok(());
     }
+    if !caller.is_under_acls() {
+        return Err(CrossClusterDenial::NoAcls);
+    }
+    if !is_from_masters && !caller.may_all(Action::GetEndpoints) {
+        return Err(CrossClusterDenial::NoEndpointGrant(principal.to_owned()));
+    }
+    Ok(())
 }
 
 /// Sends a user's request to the peer `name`, and streams its response. The error has the status and message for the
 /// client.
-async fn pass_on(
+async fn forward_to_peer(
     clusters: &PeerClusters,
     name: &str,
     caller: Caller,
@@ -226,9 +231,9 @@ async fn pass_on(
     let body = to_bytes(body, usize::MAX)
         .await
         .map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
-    head.headers = select(&head.headers, |header| REQUEST_HEADERS.contains(&header));
+    head.headers = filter_headers(&head.headers, |header| REQUEST_HEADERS.contains(&header));
     head.headers
-        .insert(FRONT_HEADER, HeaderValue::from_static("true"));
+        .insert(USER_REQUEST_HEADER, HeaderValue::from_static("true"));
     caller.set_forwarded_principal(&mut head.headers);
     let (response, peer_silence) = link.pass_on(head, body).await.map_err(unreachable)?;
 
@@ -263,12 +268,12 @@ fn stream_until(body: Incoming, end: impl Future<Output = ()> + Send + 'static) 
                 () = &mut end => return Err(BoxError::from("the peer is silent, or the caller's credential has ended")),
                 frame = body.frame() => frame.transpose()?,
             };
-            Ok(frame.map(|it| (it.into_data().unwrap_or_default(), (body, end))))
+            Ok(frame.map(|frame| (frame.into_data().unwrap_or_default(), (body, end))))
         },
     ))
 }
 
-fn select(headers: &HeaderMap, is_kept: impl Fn(&str) -> bool) -> HeaderMap {
+fn filter_headers(headers: &HeaderMap, is_kept: impl Fn(&str) -> bool) -> HeaderMap {
     headers
         .iter()
         .filter(|(name, _)| is_kept(name.as_str()))
@@ -279,14 +284,16 @@ fn select(headers: &HeaderMap, is_kept: impl Fn(&str) -> bool) -> HeaderMap {
 /// The headers of a peer's response, as the client gets them. A browser must not run the peer's content in this
 /// master's origin, so pages and scripts become plain text.
 fn response_headers(peer_headers: &HeaderMap, cluster: &str) -> HeaderMap {
-    let mut headers = select(peer_headers, |name| {
-        RESPONSE_HEADERS.iter().any(|it| name.starts_with(it))
+    let mut headers = filter_headers(peer_headers, |name| {
+        RESPONSE_HEADER_PREFIXES
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
     });
     let is_active_content = |value: &HeaderValue| {
         let media_type = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
         ["html", "script", "xml", "css"]
             .iter()
-            .any(|it| media_type.contains(it))
+            .any(|word| media_type.contains(word))
     };
     if headers.get_all(CONTENT_TYPE).iter().any(is_active_content) {
         headers.insert(
@@ -298,12 +305,11 @@ fn response_headers(peer_headers: &HeaderMap, cluster: &str) -> HeaderMap {
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     let location = peer_headers
         .get(LOCATION)
-        .and_then(|it| Uri::try_from(it.as_bytes()).ok());
-    headers.extend(location.and_then(|uri| {
-        Some((
-            LOCATION,
-            format!("/clusters/{cluster}{}", uri.path()).parse().ok()?,
-        ))
-    }));
+        .and_then(|value| Uri::try_from(value.as_bytes()).ok());
+    if let Some(uri) = location
+        && let Ok(value) = format!("/clusters/{cluster}{}", uri.path()).parse::<HeaderValue>()
+    {
+        headers.append(LOCATION, value);
+    }
     headers
 }
