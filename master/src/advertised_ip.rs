@@ -24,7 +24,7 @@ pub(crate) fn resolve(flags: &MasterFlags, this_peer: &Peer) -> Option<IpAddr> {
         },
         |addresses| addresses.map(|address| address.ip()).collect(),
     );
-    let ip = choose(&addresses, flags.ip);
+    let ip = best_address(&addresses, flags.ip);
     if ip.is_none_or(|ip| ip.is_loopback()) && this_peer.host != "localhost" {
         tracing::warn!(
             host = this_peer.host,
@@ -37,7 +37,7 @@ pub(crate) fn resolve(flags: &MasterFlags, this_peer: &Peer) -> Option<IpAddr> {
 
 /// Chooses the best of the addresses that a host name resolves to. Many machines map their own name to a loopback
 /// address, which other hosts cannot use.
-fn choose(addresses: &[IpAddr], listen: IpAddr) -> Option<IpAddr> {
+fn best_address(addresses: &[IpAddr], listen: IpAddr) -> Option<IpAddr> {
     let listen = Some(listen).filter(|ip| !ip.is_unspecified());
     let is_external = |ip: &&IpAddr| !ip.is_loopback();
     // IPv4 is preferred: `MasterInfo.ip`, which clients read first, cannot hold IPv6.
@@ -65,7 +65,11 @@ mod tests {
             (vec![], "0.0.0.0", None),
         ] {
             let addresses: Vec<IpAddr> = found.iter().map(|text| ip(text)).collect();
-            assert_eq!(choose(&addresses, ip(listen)), chosen.map(ip), "{found:?}");
+            assert_eq!(
+                best_address(&addresses, ip(listen)),
+                chosen.map(ip),
+                "{found:?}"
+            );
         }
     }
 }

@@ -19,12 +19,12 @@ pub(crate) const KIND: DocumentKind =
 /// The newest backup that a client has reported as stored.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct LastBackup {
-    /// The time of its last entry, in milliseconds since 1970.
+    /// The time of the backup's last entry, in milliseconds since 1970.
     pub(crate) saved_ms: u64,
 }
 
 impl LastBackup {
-    /// An unreadable record counts as none, and is a listed problem.
+    /// `None` if there is no record, or if it is unreadable, which the status lists as a problem.
     pub(crate) fn from_state(state: &State) -> Option<Self> {
         document::decode(state.document(KEY)?).ok()
     }
@@ -44,7 +44,10 @@ pub(crate) fn age(state: &State, now: WallTime) -> Option<Duration> {
         Some(backup) => now.0.saturating_sub(backup.saved_ms),
         None => state.now().0,
     };
-    (state.feature_level() >= KIND.feature_level).then_some(Duration::from_millis(age_ms))
+    if state.feature_level() < KIND.feature_level {
+        return None;
+    }
+    Some(Duration::from_millis(age_ms))
 }
 
 /// The counts of what users have stored in a state.

@@ -226,9 +226,11 @@ impl MasterContext {
             leader: self.serving().is_some(),
             attached: leader
                 .as_ref()
-                .map(|l| l.attachments.attached())
+                .map(|leader| leader.attachments.attached())
                 .unwrap_or_default(),
-            connected: leader.map(|l| connected(&l)).unwrap_or_default(),
+            connected: leader
+                .map(|leader| connected_frameworks(&leader))
+                .unwrap_or_default(),
             now: self.clock.wall(),
             log_level: regency_telemetry::log_level(),
             ..LocalState::default()
@@ -236,11 +238,11 @@ impl MasterContext {
     }
 }
 
-fn connected(leader: &Leader) -> std::collections::BTreeSet<FrameworkId> {
+fn connected_frameworks(leader: &Leader) -> std::collections::BTreeSet<FrameworkId> {
     leader
         .streams
         .all()
         .into_iter()
-        .map(|s| s.framework.clone())
+        .map(|stream| stream.framework.clone())
         .collect()
 }

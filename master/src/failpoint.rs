@@ -57,7 +57,9 @@ pub(crate) mod armed {
 
     /// Marks the point just before something committed is sent.
     pub(crate) fn before(name: &str) {
-        if FILE.get().is_some_and(|file| super::is_armed(file, name)) {
+        let Some(file) = FILE.get() else { return };
+        let was_armed = super::disarm_if_armed(file, name);
+        if was_armed {
             kill(Pid::this(), Signal::SIGKILL).expect("a process may end itself");
             // Block until the signal is delivered.
             loop {
@@ -84,7 +86,7 @@ pub(crate) mod armed {
 
 /// Whether the file names this failpoint. If so, the file is removed, so that the failpoint fires only once.
 #[cfg(any(test, feature = "failpoints"))]
-fn is_armed(file: &Path, name: &str) -> bool {
+fn disarm_if_armed(file: &Path, name: &str) -> bool {
     std::fs::read_to_string(file).is_ok_and(|armed| armed == name)
         && std::fs::remove_file(file).is_ok()
 }
@@ -97,10 +99,10 @@ mod tests {
     fn a_failpoint_fires_once_and_only_for_its_own_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = file(&dir.path().join("data"));
-        assert!(!is_armed(&file, "offer"));
+        assert!(!disarm_if_armed(&file, "offer"));
         std::fs::write(&file, "offer").expect("a file");
-        assert!(!is_armed(&file, "launch"));
-        assert!(is_armed(&file, "offer"));
-        assert!(!is_armed(&file, "offer"));
+        assert!(!disarm_if_armed(&file, "launch"));
+        assert!(disarm_if_armed(&file, "offer"));
+        assert!(!disarm_if_armed(&file, "offer"));
     }
 }

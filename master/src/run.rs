@@ -84,7 +84,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let clients_max = &mut flags.http.capacity.http_connections_max;
     *clients_max = files.clients.min(*clients_max);
     // Bind all ports first, so that a port in use fails the start before the log is opened.
-    let http = bind(flags.ip, http_port, "--port")?;
+    let http_listener = bind(flags.ip, http_port, "--port")?;
     let agents = bind(flags.ip, agent_port, "--agent-port")?.with_tls(tls.acceptor(Port::Agent));
     let raft = bind(flags.ip, raft_port, "--raft-port")?.with_tls(tls.acceptor(Port::Raft));
     let memory = flags.security.access.request_memory_bytes_max;
@@ -204,12 +204,15 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         access,
     });
     // Serve clients, and start the background tasks.
-    let http = http
+    let http_listener = http_listener
         .into_net()
         .await
         .context("cannot use the listener for clients")?;
-    let http =
-        regency_http::server::Listener::new(http, tls.acceptor(Port::Http), flags.http.capacity);
+    let http_listener = regency_http::server::Listener::new(
+        http_listener,
+        tls.acceptor(Port::Http),
+        flags.http.capacity,
+    );
     if let Some(zookeeper) = zookeeper {
         if tls.mode() != Mode::Off {
             tracing::warn!(
@@ -244,7 +247,13 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     regency_runtime::spawn(starvation::watch(cx.clone()));
     let router = http_server::router(cx, events);
     let limits = flags.http.limits();
-    let http = regency_runtime::spawn(http_server::serve(http, router, limits, leader, stopped));
+    let http_task = regency_runtime::spawn(http_server::serve(
+        http_listener,
+        router,
+        limits,
+        leader,
+        stopped,
+    ));
     // The supervisor starts the leader's work, with the built-in frameworks, each time this master is elected.
     let supervisor = regency_runtime::spawn(supervise(
         consensus.clone(),
@@ -305,7 +314,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     // Leadership is handed over before any stream is cut.
     consensus.shutdown().await;
     stop.send_replace(true);
-    let _ = http.await;
+    let _ = http_task.await;
     result
 }
 
@@ -416,7 +425,9 @@ fn effective_flags(flags: &MasterFlags, timing: &Timing) -> BTreeMap<String, Str
     ];
     let mut values = flags.effective.0.clone();
     for (name, value) in in_force {
-        values.extend(value.map(|value| (name.to_owned(), value)));
+        if let Some(value) = value {
+            values.insert(name.to_owned(), value);
+        }
     }
     values
 }

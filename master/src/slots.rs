@@ -33,12 +33,13 @@ impl SlotLimit {
     pub(crate) fn try_acquire(&self, principal: Option<&str>) -> Option<Slot> {
         let owner = Owner::new(principal);
         let mut counts = self.counts();
-        has_free_slot(&counts, &owner, self.max).then(|| {
-            *counts.entry(owner.clone()).or_default() += 1;
-            Slot {
-                limit: self.clone(),
-                owner,
-            }
+        if !has_free_slot(&counts, &owner, self.max) {
+            return None;
+        }
+        *counts.entry(owner.clone()).or_default() += 1;
+        Some(Slot {
+            limit: self.clone(),
+            owner,
         })
     }
 

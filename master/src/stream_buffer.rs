@@ -37,16 +37,21 @@ struct Buffer {
 
 impl Buffer {
     /// Ends the stream, and frees the unread records.
-    fn cut(&mut self) {
+    fn close_and_discard(&mut self) {
         self.open = false;
         self.records = VecDeque::new();
         self.bytes = 0;
-        self.wake_writer();
+        self.wake_writer_if_ready();
     }
 
-    fn wake_writer(&mut self) {
-        let is_due = |(bytes_max, _): &mut (usize, Waker)| !self.open || self.bytes <= *bytes_max;
-        if let Some((_, writer)) = self.writer.take_if(is_due) {
+    fn wake_writer_if_ready(&mut self) {
+        let Some((unread_bytes_max, _)) = &self.writer else {
+            return;
+        };
+        if self.open && self.bytes > *unread_bytes_max {
+            return;
+        }
+        if let Some((_, writer)) = self.writer.take() {
             writer.wake();
         }
     }
@@ -71,7 +76,7 @@ pub(crate) struct RecordSender(Arc<Mutex<Buffer>>);
 
 impl RecordSender {
     /// Sets the limit to `bytes_max` in addition to what is unread now.
-    pub(crate) fn limit(&self, bytes_max: usize) {
+    pub(crate) fn allow_more_bytes(&self, bytes_max: usize) {
         let mut buffer = lock(&self.0);
         buffer.bytes_max = buffer.bytes.saturating_add(bytes_max);
     }
@@ -82,7 +87,7 @@ impl RecordSender {
     }
 
     /// Ready once no more than `bytes_max` are unread, or the stream has ended. For one writer at a time.
-    pub(crate) fn poll_read_to(&self, bytes_max: usize, cx: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_unread_at_most(&self, bytes_max: usize, cx: &Context<'_>) -> Poll<()> {
         let mut buffer = lock(&self.0);
         if !buffer.open || buffer.bytes <= bytes_max {
             return Poll::Ready(());
@@ -92,8 +97,8 @@ impl RecordSender {
     }
 
     /// Ends the stream, and frees what is unread.
-    pub(crate) fn cut(self) {
-        lock(&self.0).cut();
+    pub(crate) fn close_and_discard(self) {
+        lock(&self.0).close_and_discard();
     }
 
     /// Adds a record, or ends the stream if the buffer is full. An empty buffer accepts a record of any size: otherwise
@@ -105,7 +110,7 @@ impl RecordSender {
         }
         let is_full = buffer.bytes.saturating_add(record.len()) > buffer.bytes_max;
         let result = if is_full && !buffer.records.is_empty() {
-            buffer.cut();
+            buffer.close_and_discard();
             Err(PushError::TooSlow)
         } else {
             buffer.bytes += record.len();
@@ -125,7 +130,7 @@ impl Drop for RecordSender {
     fn drop(&mut self) {
         let mut buffer = lock(&self.0);
         buffer.open = false;
-        buffer.wake_writer();
+        buffer.wake_writer_if_ready();
         let reader = buffer.reader.take();
         drop(buffer);
         if let Some(reader) = reader {
@@ -145,7 +150,7 @@ impl Stream for RecordReceiver {
         let mut buffer = lock(&self.0);
         if let Some(record) = buffer.records.pop_front() {
             buffer.bytes -= record.len();
-            buffer.wake_writer();
+            buffer.wake_writer_if_ready();
             return Poll::Ready(Some(record));
         }
         if !buffer.open {
@@ -158,7 +163,7 @@ impl Stream for RecordReceiver {
 
 impl Drop for RecordReceiver {
     fn drop(&mut self) {
-        lock(&self.0).cut();
+        lock(&self.0).close_and_discard();
     }
 }
 
@@ -189,7 +194,7 @@ mod tests {
     fn a_single_record_and_the_initial_records_may_exceed_the_limit() {
         let (backlog, _records) = record_channel(10);
         assert_eq!(backlog.push(Bytes::from(vec![b'x'; 30])), Ok(()));
-        backlog.limit(10);
+        backlog.allow_more_bytes(10);
         assert_eq!(backlog.push(Bytes::from(vec![b'x'; 10])), Ok(()));
         assert_eq!(
             backlog.push(Bytes::from_static(b"x")),

@@ -106,7 +106,7 @@ impl StoredToken {
         }
     }
 
-    /// The writes that add it, and that remove expired ones.
+    /// The writes that store this token and remove expired tokens.
     pub(crate) fn insert(
         &self,
         state: &State,
@@ -153,10 +153,10 @@ pub(crate) fn verify(
     presented: &SecretDigest,
     now: WallTime,
 ) -> Option<StoredToken> {
-    lookup(state, presented).filter(|it| now.0 < it.expires_ms)
+    find_by_digest(state, presented).filter(|it| now.0 < it.expires_ms)
 }
 
-fn lookup(state: &State, presented: &SecretDigest) -> Option<StoredToken> {
+fn find_by_digest(state: &State, presented: &SecretDigest) -> Option<StoredToken> {
     let digest = presented.to_hex();
     let key = format!("{PREFIX}{}", &digest[..ID_CHARS]);
     let token: StoredToken = document::decode(state.document(&key)?).ok()?;
@@ -195,7 +195,7 @@ impl IssuedTokens for ReplicatedTokens {
     }
 
     fn rejection(&self, presented: &SecretDigest) -> String {
-        match lookup(&self.consensus.state().get().state, presented) {
+        match find_by_digest(&self.consensus.state().get().state, presented) {
             None => "is unknown, revoked or expired".to_owned(),
             Some(token) if token.join => "is only for agents that join".to_owned(),
             Some(token) => format!(

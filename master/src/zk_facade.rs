@@ -78,14 +78,14 @@ pub(crate) fn start(
     regency_runtime::spawn(async move {
         tokio::select! {
             () = regency_zookeeper::serve(listener, master, flags.zk_facade_path, limits, stop) => {}
-            () = follow(&cx, &sender) => {}
+            () = publish_leader_changes(&cx, &sender) => {}
         }
     });
     Ok(())
 }
 
 /// Publishes each change of leader, until this master stops.
-async fn follow(cx: &MasterContext, sender: &watch::Sender<LeaderState>) {
+async fn publish_leader_changes(cx: &MasterContext, sender: &watch::Sender<LeaderState>) {
     let mut states: StateReader = cx.consensus.state();
     let mut leadership = cx.consensus.leadership();
     let mut local_leader = cx.leader.clone();

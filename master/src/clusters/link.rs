@@ -51,7 +51,7 @@ pub(crate) struct PeerLink {
 #[derive(Debug, Default)]
 struct PeerHealth {
     /// The master that is tried first.
-    preferred: usize,
+    preferred_master: usize,
     /// The requests that each master has left unanswered.
     n_timeouts: Vec<u64>,
     /// The last summary, and the time at which it arrived.
@@ -74,11 +74,10 @@ impl PeerLink {
         home: &str,
         flags: &PeerClusterFlags,
     ) -> anyhow::Result<Arc<Self>> {
-        let key_files = entry
-            .cert
-            .clone()
-            .zip(entry.key.clone())
-            .map(|(cert, key)| KeyFiles { cert, key });
+        let key_files = match (entry.cert.clone(), entry.key.clone()) {
+            (Some(cert), Some(key)) => Some(KeyFiles { cert, key }),
+            _ => None,
+        };
         let tls = entry
             .ca
             .clone()
@@ -123,7 +122,7 @@ impl PeerLink {
             is_home: false,
             url: Some(format!(
                 "{scheme}://{}/",
-                self.entry.masters[health.preferred]
+                self.entry.masters[health.preferred_master]
             )),
             error: error.or_else(|| is_overdue.then(|| "no answer yet".to_owned())),
             age_ms: health
@@ -134,7 +133,7 @@ impl PeerLink {
         }
     }
 
-    /// For how long its polls have failed, and why.
+    /// For how long the polls of the peer have failed, and why.
     pub(crate) fn silence(&self) -> Option<(Duration, String)> {
         self.health
             .borrow()
@@ -143,7 +142,7 @@ impl PeerLink {
             .map(|(since, error)| (since.elapsed(), error.clone()))
     }
 
-    /// The notices of its client certificate and CA, each with the name of its runbook.
+    /// The notices of the link's client certificate and CA, each with the name of its runbook.
     pub(crate) fn tls_notices(&self, wall_ms: u64) -> impl Iterator<Item = (&'static str, String)> {
         self.http
             .tls()
@@ -163,14 +162,15 @@ impl PeerLink {
     pub(crate) async fn check_usable(&self) -> anyhow::Result<()> {
         let mut changes = self.health.subscribe();
         // A recent failure may be only a failover, so wait for it to end or to persist.
-        let is_decided = |health: &PeerHealth| match &health.failure {
+        let is_health_known = |health: &PeerHealth| match &health.failure {
             Some((since, _)) => since.elapsed() >= self.timeout,
             None => health.summary.is_some(),
         };
-        drop(timeout(self.timeout, changes.wait_for(is_decided)).await);
-        self.describe()
-            .error
-            .map_or(Ok(()), |error| Err(anyhow!(error)))
+        drop(timeout(self.timeout, changes.wait_for(is_health_known)).await);
+        match self.describe().error {
+            Some(error) => Err(anyhow!(error)),
+            None => Ok(()),
+        }
     }
 
     /// Sends a request to the first master that takes it. Also returns a future that completes when that master is found silent.
@@ -181,7 +181,7 @@ impl PeerLink {
     ) -> anyhow::Result<(Response<Incoming>, impl Future<Output = ()> + use<>)> {
         let mut last_error = String::new();
         for master in self.masters_in_order() {
-            let mut silenced = Box::pin(self.silenced(master));
+            let mut found_silent = Box::pin(self.wait_until_silent(master));
             let result = tokio::select! {
                 result = self.send(master, &mut head, body.clone()) => {
                     result.map_err(|error| ForwardFailure {
@@ -189,13 +189,13 @@ impl PeerLink {
                         error: error.to_string(),
                     })
                 }
-                () = &mut silenced => Err(ForwardFailure {
+                () = &mut found_silent => Err(ForwardFailure {
                     was_not_sent: false,
                     error: self.timeout_message(master),
                 }),
             };
             match result {
-                Ok(response) => return Ok((response, silenced)),
+                Ok(response) => return Ok((response, found_silent)),
                 Err(failure) if failure.was_not_sent || head.method.is_safe() => {
                     last_error = failure.error;
                 }
@@ -203,7 +203,7 @@ impl PeerLink {
                     bail!("{error}; the request may have been carried out");
                 }
             }
-            self.skip(master);
+            self.prefer_master_after(master);
         }
         Err(anyhow!(last_error))
     }
@@ -236,7 +236,7 @@ impl PeerLink {
                     self.timeout_message(master)
                 }
             };
-            self.skip(master);
+            self.prefer_master_after(master);
         }
         Err(anyhow!(last_error))
     }
@@ -261,21 +261,21 @@ impl PeerLink {
     }
 
     fn masters_in_order(&self) -> impl Iterator<Item = usize> + use<> {
-        let first = self.health.borrow().preferred;
+        let first = self.health.borrow().preferred_master;
         (first..self.entry.masters.len()).chain(0..first)
     }
 
     /// Moves the preference on from a master that failed.
-    fn skip(&self, master: usize) {
+    fn prefer_master_after(&self, master: usize) {
         self.health.send_modify(|health| {
-            if health.preferred == master {
-                health.preferred = (master + 1) % self.entry.masters.len();
+            if health.preferred_master == master {
+                health.preferred_master = (master + 1) % self.entry.masters.len();
             }
         });
     }
 
     /// Completes when a request to this master times out, or when the peer's entry is changed or removed.
-    fn silenced(&self, master: usize) -> impl Future<Output = ()> + use<> {
+    fn wait_until_silent(&self, master: usize) -> impl Future<Output = ()> + use<> {
         let mut health = self.health.subscribe();
         let n_before = health.borrow().n_timeouts[master];
         async move { drop(health.wait_for(|it| it.n_timeouts[master] > n_before).await) }
@@ -300,44 +300,21 @@ impl PeerLink {
                 SUMMARY_BYTES_MAX,
             )
             .await
-            .and_then(|it| self.verify(it))
+            .and_then(|it| self.check_summary(it))
             .map_err(|error| error.to_string());
         let pause = if result.is_ok() {
             POLL_INTERVAL
         } else {
             RETRY_INTERVAL
         };
-        let cluster = self.name();
-        self.health
-            .send_modify(|health| match (result, health.failure.take()) {
-                (Ok(summary), failure) => {
-                    if failure.is_some() {
-                        tracing::info!(cluster, "peer cluster reachable");
-                    }
-                    // Prefer the peer's leader, which saves a hop. Only when it changes, since it may be unreachable
-                    // from here.
-                    let has_new_leader = health
-                        .summary
-                        .as_ref()
-                        .is_none_or(|(_, it)| it.leader != summary.leader);
-                    let masters = &self.entry.masters;
-                    if has_new_leader
-                        && let Some(leader) = masters.iter().position(|it| *it == summary.leader)
-                    {
-                        health.preferred = leader;
-                    }
-                    health.summary = Some((Instant::now(), summary));
-                }
-                (Err(error), Some((since, _))) => health.failure = Some((since, error)),
-                (Err(error), None) => {
-                    tracing::warn!(cluster, error, "peer cluster unreachable");
-                    health.failure = Some((start, error));
-                }
-            });
+        self.health.send_modify(|health| match result {
+            Ok(summary) => health.record_summary(&self.entry, summary),
+            Err(error) => health.record_failure(&self.entry, start, error),
+        });
         pause
     }
 
-    fn verify(&self, summary: ClusterSummary) -> anyhow::Result<ClusterSummary> {
+    fn check_summary(&self, summary: ClusterSummary) -> anyhow::Result<ClusterSummary> {
         if summary.name != self.name() {
             return Err(anyhow!(
                 "its masters have the --cluster '{:.60}'; check --peer-clusters",
@@ -350,6 +327,38 @@ impl PeerLink {
             summary.feature_level,
         )?;
         Ok(summary)
+    }
+}
+
+impl PeerHealth {
+    fn record_summary(&mut self, peer: &PeerEntry, summary: ClusterSummary) {
+        if self.failure.is_some() {
+            tracing::info!(cluster = peer.name, "peer cluster reachable");
+        }
+        self.failure = None;
+        // Calling the peer's leader saves a hop. Switch only to a new leader, since the known leader may have proved
+        // unreachable from here.
+        let has_new_leader = self
+            .summary
+            .as_ref()
+            .is_none_or(|(_, previous)| previous.leader != summary.leader);
+        if has_new_leader
+            && let Some(leader) = peer.masters.iter().position(|it| *it == summary.leader)
+        {
+            self.preferred_master = leader;
+        }
+        self.summary = Some((Instant::now(), summary));
+    }
+
+    fn record_failure(&mut self, peer: &PeerEntry, poll_start: Instant, error: String) {
+        let failing_since = match &self.failure {
+            Some((since, _)) => *since,
+            None => {
+                tracing::warn!(cluster = peer.name, error, "peer cluster unreachable");
+                poll_start
+            }
+        };
+        self.failure = Some((failing_since, error));
     }
 }
 

@@ -74,9 +74,11 @@ impl PeerClusters {
                 !flags.clusters.peer_timeout.is_zero(),
                 "--peer-timeout must be above zero"
             );
-            let content = clusters.read(path);
-            clusters.load(path, &content)?;
-            regency_runtime::spawn(Arc::clone(&clusters).reload(path.clone(), content));
+            let content = clusters.read_file(path);
+            clusters.apply_content(path, &content)?;
+            regency_runtime::spawn(
+                Arc::clone(&clusters).reload_periodically(path.clone(), content),
+            );
         }
         Ok(clusters)
     }
@@ -116,7 +118,7 @@ impl PeerClusters {
             .collect()
     }
 
-    fn read(&self, path: &Path) -> Result<String, ReadError> {
+    fn read_file(&self, path: &Path) -> Result<String, ReadError> {
         match path.metadata() {
             Ok(file) if !file.is_file() => Err(ReadError::NotAFile),
             Ok(file) if file.len() > self.file_bytes_max => Err(ReadError::TooLarge {
@@ -128,7 +130,11 @@ impl PeerClusters {
     }
 
     /// Applies the file's content if all of it is valid. A peer whose entry is unchanged keeps its connections.
-    fn load(&self, path: &Path, content: &Result<String, ReadError>) -> anyhow::Result<()> {
+    fn apply_content(
+        &self,
+        path: &Path,
+        content: &Result<String, ReadError>,
+    ) -> anyhow::Result<()> {
         let home = self.home.as_deref().unwrap_or_default();
         let invalid = |reason: String| anyhow!("--peer-clusters {}: {reason}", path.display());
         let folder = path.parent().unwrap_or(path);
@@ -155,18 +161,22 @@ impl PeerClusters {
 
     /// Polls the file. New content is loaded once two polls agree on it, since it may be partly written. Invalid
     /// content is retried, because a certificate that it names may appear later.
-    async fn reload(self: Arc<Self>, path: PathBuf, mut loaded_content: Result<String, ReadError>) {
+    async fn reload_periodically(
+        self: Arc<Self>,
+        path: PathBuf,
+        mut loaded_content: Result<String, ReadError>,
+    ) {
         let mut previous_content = loaded_content.clone();
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let clusters = Arc::clone(&self);
             let path = path.clone();
             let poll = regency_runtime::spawn_blocking(move || {
-                let content = clusters.read(&path);
+                let content = clusters.read_file(&path);
                 let is_stable = content == previous_content;
                 let has_file_error = || clusters.notice().is_some();
                 if is_stable && (content != loaded_content || has_file_error()) {
-                    clusters.report(clusters.load(&path, &content));
+                    clusters.record_reload(clusters.apply_content(&path, &content));
                     loaded_content = previous_content;
                 }
                 (content, loaded_content)
@@ -174,7 +184,7 @@ impl PeerClusters {
             match poll.await {
                 Ok(contents) => (previous_content, loaded_content) = contents,
                 Err(error) => {
-                    return self.report(Err(anyhow!(
+                    return self.record_reload(Err(anyhow!(
                         "--peer-clusters is no longer reloaded: {error}"
                     )));
                 }
@@ -182,7 +192,7 @@ impl PeerClusters {
         }
     }
 
-    fn report(&self, result: anyhow::Result<()>) {
+    fn record_reload(&self, result: anyhow::Result<()>) {
         let error = result.err().map(|it| it.to_string());
         let is_new = self.file_error.send_replace(error.clone()) != error;
         match error {

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::PeerClusters;
 use crate::jobs::{JobRounds, Jobs};
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, Pace, RoundContext, Rounds};
 use crate::workload::{EngineError, WorkloadRights};
 
 /// The pause between two exchanges doubles while nothing changes.
@@ -47,7 +47,7 @@ struct PeerLoop {
 
 impl Rounds for PeerRounds {
     const NAME: &str = "exchanges with peer clusters";
-    const RESTARTS: &str = JobRounds::RESTARTS;
+    const RESTART_COUNTER: &str = JobRounds::RESTART_COUNTER;
     type Memory = Arc<Mutex<Dispatcher>>;
 
     fn pace(&self) -> Pace<'_> {
@@ -60,7 +60,7 @@ impl Rounds for PeerRounds {
         &self,
         cx: &RoundContext,
         dispatcher: &mut Self::Memory,
-    ) -> Result<bool, EngineError> {
+    ) -> Result<NextRound, EngineError> {
         let mut started_peers = BTreeSet::new();
         let mut loops = FuturesUnordered::new();
         loop {
@@ -90,19 +90,22 @@ impl Rounds for PeerRounds {
 
 impl PeerLoop {
     /// Repeats exchanges with the peer. Returns only with an error.
-    async fn run(self, cx: &RoundContext) -> Result<bool, EngineError> {
+    async fn run(self, cx: &RoundContext) -> Result<NextRound, EngineError> {
         let mut pause = PAUSE_MIN;
         loop {
             let start = Instant::now();
             let this = self.clone();
-            let exchange = cx.decide(move |_, _| this.prepare()).await?;
+            let exchange = cx
+                .spawn_decision(move |_, _| this.prepare_exchange())
+                .await?;
             // The pause is at least as long as the preparation, so that a long queue does not take a whole core.
             let preparation_time = start.elapsed();
             pause = (2 * pause).min(PAUSE_MAX);
-            if let Some(exchange) = exchange
-                && self.carry_out(cx, exchange).await?
-            {
-                pause = PAUSE_MIN;
+            if let Some(exchange) = exchange {
+                let has_written = self.send_and_commit(cx, exchange).await?;
+                if has_written {
+                    pause = PAUSE_MIN;
+                }
             }
             sleep(pause.max(preparation_time)).await;
         }
@@ -115,7 +118,7 @@ impl PeerLoop {
     }
 
     /// The next request to the peer, if one is needed.
-    fn prepare(&self) -> Option<Exchange> {
+    fn prepare_exchange(&self) -> Option<Exchange> {
         let PeerRounds { clusters, jobs } = &self.rounds;
         // The name of this cluster.
         let home = clusters.home.as_deref().unwrap_or_default();
@@ -132,7 +135,11 @@ impl PeerLoop {
     }
 
     /// Sends an exchange, and commits its result. Returns whether anything changed.
-    async fn carry_out(&self, cx: &RoundContext, exchange: Exchange) -> Result<bool, EngineError> {
+    async fn send_and_commit(
+        &self,
+        cx: &RoundContext,
+        exchange: Exchange,
+    ) -> Result<bool, EngineError> {
         let result = self
             .send(&exchange)
             .await
@@ -141,7 +148,7 @@ impl PeerLoop {
         // Keeps the rounds of the job engine from writing between this decision and its commit.
         let _engine = jobs.engine.lock().await;
         let this = self.clone();
-        let decision = cx.decide(move |_, now| {
+        let decision = cx.spawn_decision(move |_, now| {
             let jobs = &this.rounds.jobs;
             let mut dispatcher = this.dispatcher();
             let result = dispatcher.receive(&exchange, result, now);

@@ -52,7 +52,7 @@ fn digest(bytes: &[u8]) -> String {
     SecretDigest::new(bytes).to_hex()[..DIGEST_DIGITS].to_owned()
 }
 
-fn unexpired(document: &Document, now: ClusterTime) -> Option<Receipt> {
+fn decode_unexpired(document: &Document, now: ClusterTime) -> Option<Receipt> {
     document::decode::<Receipt>(document)
         .ok()
         .filter(|it| now.since(it.at) < LIFETIME)
@@ -70,7 +70,7 @@ impl RequestIdentity {
 
     /// The result of this request, if it was the last to make a change with its key.
     pub(crate) fn earlier_result(&self, state: &State, now: ClusterTime) -> Option<RecordedResult> {
-        let receipt = unexpired(state.document(&self.document_key)?, now)?;
+        let receipt = decode_unexpired(state.document(&self.document_key)?, now)?;
         (receipt.request == self.request).then_some(receipt.result)
     }
 
@@ -107,22 +107,26 @@ impl RequestIdentity {
             };
         };
         let shard = state.documents(&key[..KIND.prefix.len() + SHARD_DIGITS]);
-        let mut others: Vec<_> = shard.filter(|it| it.key != *key).collect();
+        let mut others: Vec<_> = shard.filter(|other| other.key != *key).collect();
         // Oldest first, so the expired ones are at the front.
-        others.sort_by_key(|it| it.version);
+        others.sort_by_key(|other| other.version);
         let mut obsolete: Vec<_> = others
             .iter()
-            .take_while(|it| unexpired(it, now).is_none())
+            .take_while(|other| decode_unexpired(other, now).is_none())
             .collect();
         if obsolete.is_empty() && others.len() >= RECEIPTS_PER_SHARD_MAX {
-            let n_owned = |receipt: &Document| {
+            let n_of_same_principal = |receipt: &Document| {
                 others
                     .iter()
-                    .filter(|it| it.principal == receipt.principal)
+                    .filter(|other| other.principal == receipt.principal)
                     .count()
             };
             // Among equal counts, `min_by_key` returns the first receipt, which is the oldest.
-            obsolete.extend(others.iter().min_by_key(|it| Reverse(n_owned(it))));
+            obsolete.extend(
+                others
+                    .iter()
+                    .min_by_key(|other| Reverse(n_of_same_principal(other))),
+            );
         }
         let removals = obsolete
             .into_iter()

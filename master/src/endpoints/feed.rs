@@ -27,17 +27,17 @@ pub(crate) struct EndpointFeed {
     /// Notified by each new follower.
     pub(crate) joined: Notify,
     /// Where a new follower begins; `None` while nothing is published.
-    start: watch::Sender<Option<Start>>,
+    start: watch::Sender<Option<StreamStart>>,
     log: watch::Sender<LineLog>,
 }
 
 /// A snapshot, and the number of the first line after it.
 #[derive(Debug, Clone)]
-pub(crate) struct Start {
+pub(crate) struct StreamStart {
     snapshot: Snapshot,
     /// The snapshot's encoded list, without the fields `cluster` and `index`. Snapshots share it until an endpoint
     /// changes.
-    content: Arc<OnceLock<Bytes>>,
+    encoded_endpoints: Arc<OnceLock<Bytes>>,
     next_line: usize,
 }
 
@@ -92,13 +92,13 @@ impl EndpointFeed {
         if let Some(list) = &changes {
             self.append(list);
         }
-        let next_line = self.log.borrow().end();
-        let content = match previous_start {
-            Some(previous) if changes.is_none() => previous.content,
+        let next_line = self.log.borrow().next_line_number();
+        let encoded_endpoints = match previous_start {
+            Some(previous) if changes.is_none() => previous.encoded_endpoints,
             _ => Arc::default(),
         };
-        self.start.send_replace(Some(Start {
-            content,
+        self.start.send_replace(Some(StreamStart {
+            encoded_endpoints,
             snapshot,
             next_line,
         }));
@@ -131,7 +131,7 @@ impl EndpointFeed {
         self.start.send_replace(None);
         self.log.send_modify(|log| {
             *log = LineLog {
-                first_line: log.end() + 1,
+                first_line: log.next_line_number() + 1,
                 ..LineLog::default()
             }
         });
@@ -142,11 +142,11 @@ impl EndpointFeed {
         &self,
         principal: Option<&str>,
         index: u64,
-    ) -> Option<(Start, Follower)> {
+    ) -> Option<(StreamStart, Follower)> {
         let slot = self.slots.try_acquire(principal)?;
         self.joined.notify_one();
         let mut starts = self.start.subscribe();
-        let is_recent_enough = |start: &Start| start.snapshot.index() >= index;
+        let is_recent_enough = |start: &StreamStart| start.snapshot.index() >= index;
         let start = starts
             .wait_for(|start| start.as_ref().is_some_and(is_recent_enough))
             .await;
@@ -160,22 +160,22 @@ impl EndpointFeed {
     }
 }
 
-impl Start {
-    /// The first line of a stream in two pieces: the fields `cluster` and `index`, then the shared `content`. Encoding
-    /// may take long.
+impl StreamStart {
+    /// The first line of a stream in two pieces: the fields `cluster` and `index`, then the shared `encoded_endpoints`.
+    /// Encoding may take long.
     pub(crate) fn complete_line(&self) -> [Bytes; 2] {
         // A heartbeat begins with the same two fields as the list, and is cheap to encode.
         let (position, _) = split_after_position(encode(&self.snapshot.heartbeat()));
-        let content = self
-            .content
+        let encoded_endpoints = self
+            .encoded_endpoints
             .get_or_init(|| split_after_position(encode(&self.snapshot.list())).1);
-        [position, content.clone()]
+        [position, encoded_endpoints.clone()]
     }
 }
 
 impl LineLog {
     /// The number that the next line will get.
-    fn end(&self) -> usize {
+    fn next_line_number(&self) -> usize {
         self.first_line + self.lines.len()
     }
 }
@@ -184,7 +184,11 @@ impl Follower {
     /// Waits for the next line. Returns `None` if the feed was closed, or no longer keeps that line.
     pub(crate) async fn next_line(&mut self) -> Option<Bytes> {
         let number = self.next_line;
-        let log = self.log.wait_for(|log| log.end() > number).await.ok()?;
+        let log = self
+            .log
+            .wait_for(|log| log.next_line_number() > number)
+            .await
+            .ok()?;
         self.next_line += 1;
         let Some(offset) = number.checked_sub(log.first_line) else {
             ::metrics::counter!(ENDPOINT_GAPS).increment(1);

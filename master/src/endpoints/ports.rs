@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::jobs::Jobs;
 use crate::services::{ServiceRounds, Services};
 use crate::workload::EngineError;
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, Pace, RoundContext, Rounds};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// A review visits all instances, so without a change of apps it runs only this often.
@@ -27,7 +27,7 @@ pub(crate) struct PortRounds {
 }
 
 /// The last review, if it found nothing to do.
-pub(crate) struct Review {
+pub(crate) struct IdleReview {
     time: Instant,
     /// The revision of the apps at that time, which changes with any definition.
     revision: (Version, usize),
@@ -35,8 +35,8 @@ pub(crate) struct Review {
 
 impl Rounds for PortRounds {
     const NAME: &str = "stable ports";
-    const RESTARTS: &str = ServiceRounds::RESTARTS;
-    type Memory = Option<Review>;
+    const RESTART_COUNTER: &str = ServiceRounds::RESTART_COUNTER;
+    type Memory = Option<IdleReview>;
 
     fn pace(&self) -> Pace<'_> {
         Pace {
@@ -49,22 +49,25 @@ impl Rounds for PortRounds {
         &self,
         cx: &RoundContext,
         last_review: &mut Self::Memory,
-    ) -> Result<bool, EngineError> {
+    ) -> Result<NextRound, EngineError> {
         let apps = self.services.catalog(&cx.leader.consensus);
         let revision = apps.revision();
-        let is_current =
-            |review: &Review| review.revision == revision && review.time.elapsed() < REVIEW_PERIOD;
+        let is_current = |review: &IdleReview| {
+            review.revision == revision && review.time.elapsed() < REVIEW_PERIOD
+        };
         if last_review.as_ref().is_some_and(is_current) {
-            return Ok(false);
+            return Ok(NextRound::AfterPause);
         }
         // A restored cluster may not know yet what its agents run. Until it does, each round reviews again.
         let awaits_agents = restore::awaits_agents(apps.newest_state());
         let jobs = Arc::clone(&self.jobs);
         let range = self.services.flags.stable_ports;
         let writes = cx
-            .decide(move |_, _| regency_endpoints::port_writes(&apps, &jobs.catalog(), range))
+            .spawn_decision(move |_, _| {
+                regency_endpoints::port_writes(&apps, &jobs.catalog(), range)
+            })
             .await?;
-        *last_review = (writes.is_empty() && !awaits_agents).then(|| Review {
+        *last_review = (writes.is_empty() && !awaits_agents).then(|| IdleReview {
             time: Instant::now(),
             revision,
         });
@@ -72,6 +75,6 @@ impl Rounds for PortRounds {
             cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
                 .await?;
         }
-        Ok(false)
+        Ok(NextRound::AfterPause)
     }
 }

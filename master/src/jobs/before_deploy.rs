@@ -18,7 +18,7 @@ use super::Jobs;
 use crate::leader::Leader;
 use crate::services::{ServiceRounds, Services};
 use crate::workload::EngineError;
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, Pace, RoundContext, Rounds};
 
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -30,7 +30,7 @@ pub(crate) struct BeforeDeployRounds {
 
 impl Rounds for BeforeDeployRounds {
     const NAME: &str = "runs of beforeDeploy";
-    const RESTARTS: &str = ServiceRounds::RESTARTS;
+    const RESTART_COUNTER: &str = ServiceRounds::RESTART_COUNTER;
     type Memory = ();
 
     fn pace(&self) -> Pace<'_> {
@@ -40,27 +40,27 @@ impl Rounds for BeforeDeployRounds {
         }
     }
 
-    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<bool, EngineError> {
+    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<NextRound, EngineError> {
         let decide = || {
             let rounds = self.clone();
-            cx.decide(move |leader, now| rounds.next_writes(leader, now))
+            cx.spawn_decision(move |leader, now| rounds.next_writes(leader, now))
         };
         // Decide first without the engines' locks, so that an idle round delays neither engine.
         let (_, apps) = self.services.feed.newest();
         if !apps.is_used() || decide().await?.is_none() {
-            return Ok(false);
+            return Ok(NextRound::AfterPause);
         }
         // Lock both engines and decide again. Otherwise the writes of a busy engine could invalidate this entry every
         // time.
         let _services = self.services.engine.lock().await;
         let _jobs = self.jobs.engine.lock().await;
         let Some(writes) = decide().await? else {
-            return Ok(false);
+            return Ok(NextRound::AfterPause);
         };
         cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
             .await?;
         self.jobs.changed.notify_one();
-        Ok(true)
+        Ok(NextRound::Immediately)
     }
 }
 

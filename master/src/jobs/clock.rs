@@ -25,7 +25,7 @@ pub(super) struct JumpDetector {
 
 impl JumpDetector {
     /// Records a reading of both clocks. Returns whether the last jump is long enough ago.
-    fn is_settled(&mut self, wall: WallTime, monotonic_ms: u64) -> bool {
+    fn observe(&mut self, wall: WallTime, monotonic_ms: u64) -> bool {
         let offset = i128::from(wall.0) - i128::from(monotonic_ms);
         let last_offset = self.offset_ms.replace(offset);
         let has_jumped =
@@ -38,7 +38,7 @@ impl JumpDetector {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Agreement {
+pub(super) enum ClockAgreement {
     /// A majority of the voters agrees with this master.
     Agreed,
     /// A majority agrees with that master instead.
@@ -49,7 +49,7 @@ pub(super) enum Agreement {
 
 impl Jobs {
     /// Compares a reading of this master's clock with those that the other voters have reported.
-    pub(super) fn agreement(&self, wall: WallTime) -> Agreement {
+    pub(super) fn clock_agreement(&self, wall: WallTime) -> ClockAgreement {
         let consensus = &self.consensus;
         let members = self.consensus.members().members;
         let voters = members.iter().filter(|it| it.voter).map(|it| it.node);
@@ -57,39 +57,46 @@ impl Jobs {
         let clocks: Vec<_> = others
             .filter_map(|node| Some((node, consensus.process_report(node)?.wall)))
             .collect();
-        let agreement = compare(wall, &clocks, voters.count());
-        let is_settled = self.is_clock_settled(wall);
+        let agreement = compare_clocks(wall, &clocks, voters.count());
+        let is_settled = self.observe_clock(wall);
         match agreement {
-            Agreement::Agreed if !is_settled => Agreement::NoMajority,
+            ClockAgreement::Agreed if !is_settled => ClockAgreement::NoMajority,
             _ => agreement,
         }
     }
 
     /// Records a reading of this master's clock. Returns whether it has not jumped within the last `SETTLE_MS`.
-    pub(super) fn is_clock_settled(&self, wall: WallTime) -> bool {
-        let mut jumps = self.jumps.lock().unwrap_or_else(PoisonError::into_inner);
-        jumps.is_settled(wall, self.clock.monotonic_ms())
+    pub(super) fn observe_clock(&self, wall: WallTime) -> bool {
+        let mut jump_detector = self
+            .jump_detector
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        jump_detector.observe(wall, self.clock.monotonic_ms())
     }
 
     /// The time of day, and whether a majority of the masters agrees with it.
     pub(crate) fn wall(&self) -> (WallTime, bool) {
         let wall = self.clock.wall();
-        (wall, self.agreement(wall) == Agreement::Agreed)
+        (wall, self.clock_agreement(wall) == ClockAgreement::Agreed)
     }
 }
 
-fn compare(own_wall: WallTime, others: &[(NodeId, WallTime)], n_voters: usize) -> Agreement {
+fn compare_clocks(
+    own_wall: WallTime,
+    others: &[(NodeId, WallTime)],
+    n_voters: usize,
+) -> ClockAgreement {
     let has_majority = |wall: WallTime| {
         let clocks = others.iter().map(|(_, it)| *it).chain([own_wall]);
         let agreeing = clocks.filter(|clock| clock.0.abs_diff(wall.0) <= OFFSET_MAX_MS);
         agreeing.count() > n_voters / 2
     };
     if has_majority(own_wall) {
-        return Agreement::Agreed;
+        return ClockAgreement::Agreed;
     }
     let successor = others.iter().find(|(_, wall)| has_majority(*wall));
-    successor.map_or(Agreement::NoMajority, |(node, _)| {
-        Agreement::Outvoted(*node)
+    successor.map_or(ClockAgreement::NoMajority, |(node, _)| {
+        ClockAgreement::Outvoted(*node)
     })
 }
 
@@ -99,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_clock_is_not_trusted_right_after_a_jump() {
-        let mut jumps = JumpDetector::default();
+        let mut jump_detector = JumpDetector::default();
         let readings = [
             (500, 0),
             (501, 1),
@@ -108,8 +115,9 @@ mod tests {
             (4112, 12),
             (513, 13),
         ];
-        let settled = readings
-            .map(|(wall, monotonic)| jumps.is_settled(WallTime(wall * 1000), monotonic * 1000));
+        let settled = readings.map(|(wall, monotonic)| {
+            jump_detector.observe(WallTime(wall * 1000), monotonic * 1000)
+        });
         assert_eq!(settled, [true, true, false, false, true, false]);
     }
 
@@ -120,12 +128,12 @@ mod tests {
                 .zip(seconds)
                 .map(|(node, it)| (NodeId(node), WallTime(it * 1000)))
                 .collect();
-            compare(WallTime(100_000), &others, n_voters)
+            compare_clocks(WallTime(100_000), &others, n_voters)
         };
-        assert_eq!(with(&[], 1), Agreement::Agreed);
-        assert_eq!(with(&[130, 900], 3), Agreement::Agreed);
-        assert_eq!(with(&[900, 901], 3), Agreement::Outvoted(NodeId(2)));
-        assert_eq!(with(&[900], 3), Agreement::NoMajority);
-        assert_eq!(with(&[100], 5), Agreement::NoMajority);
+        assert_eq!(with(&[], 1), ClockAgreement::Agreed);
+        assert_eq!(with(&[130, 900], 3), ClockAgreement::Agreed);
+        assert_eq!(with(&[900, 901], 3), ClockAgreement::Outvoted(NodeId(2)));
+        assert_eq!(with(&[900], 3), ClockAgreement::NoMajority);
+        assert_eq!(with(&[100], 5), ClockAgreement::NoMajority);
     }
 }

@@ -57,8 +57,7 @@ pub(crate) struct Jobs {
     leader: LeaderWatch,
     services: Arc<Services>,
     clock: Arc<dyn Clock>,
-    /// Detects jumps of the wall clock.
-    jumps: Mutex<clock::JumpDetector>,
+    jump_detector: Mutex<clock::JumpDetector>,
     access: Access,
     secret_keys: KeyFile,
     /// The cached catalog, which [`Self::catalog`] advances on demand.
@@ -117,7 +116,7 @@ impl Jobs {
             leader,
             services: Arc::clone(services),
             clock: Arc::clone(clock),
-            jumps: Mutex::default(),
+            jump_detector: Mutex::default(),
             access: access.clone(),
             secret_keys,
             catalog: Mutex::default(),
@@ -130,7 +129,8 @@ impl Jobs {
         })
     }
 
-    /// The catalog of the newest state that this master has applied. It costs what changed since the last call.
+    /// The catalog of the newest state that this master has applied. The cost grows with the changes since the last
+    /// call.
     pub(crate) fn catalog(&self) -> Catalog {
         let mut cache = self.catalog.lock().unwrap_or_else(PoisonError::into_inner);
         // Advance a copy, so that a panic leaves no partial update behind.
@@ -152,8 +152,8 @@ impl Jobs {
     pub(crate) async fn follow_log(self: Arc<Self>) {
         loop {
             tokio::time::sleep(CATALOG_INTERVAL).await;
-            // The call records a reading of the clock, so that a jump is noticed soon. Its result is not needed here.
-            self.is_clock_settled(self.clock.wall());
+            // Regular readings let a jump of the clock be noticed soon.
+            self.observe_clock(self.clock.wall());
             let jobs = Arc::clone(&self);
             if let Err(error) = regency_runtime::spawn_blocking(move || drop(jobs.catalog())).await
             {

@@ -47,7 +47,7 @@ impl Engines for BuiltinEngines {
 
     fn wake(&self) {
         self.0.changed.notify_one();
-        self.0.services.assigned.notify_one();
+        self.0.services.offers_assigned.notify_one();
     }
 }
 

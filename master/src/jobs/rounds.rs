@@ -19,13 +19,13 @@ use regency_workload::document::JOBS_PREFIX;
 use regency_workload::framework::{BuiltinFramework, JOBS};
 use tokio::time::{Instant, timeout};
 
-use super::clock::Agreement;
+use super::clock::ClockAgreement;
 use super::{Jobs, RoundReport};
 use crate::leader::Leader;
 use crate::metrics::jobs::{ENGINE_RESTARTS, ROUND_SECONDS, STDERR_LOST, TRANSACTIONS_REFUSED};
 use crate::scheduler::session::TransactionFailure;
 use crate::workload::EngineError;
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, OnNewEntry, Pace, RoundContext, Rounds};
 
 /// After this many idle rounds, new log entries are assumed to concern other frameworks, and no longer start a round
 /// immediately.
@@ -51,7 +51,7 @@ struct RoundOutcome {
 
 impl Rounds for JobRounds {
     const NAME: &str = "job engine";
-    const RESTARTS: &str = ENGINE_RESTARTS;
+    const RESTART_COUNTER: &str = ENGINE_RESTARTS;
     /// The time since which this leader's clock is outvoted.
     type Memory = Option<Instant>;
 
@@ -62,8 +62,10 @@ impl Rounds for JobRounds {
     fn pace(&self) -> Pace<'_> {
         Pace {
             pause_max: IDLE_MAX,
-            eager_rounds: Some(IDLE_ROUNDS),
-            request: Some(&self.jobs.changed),
+            on_new_entry: OnNewEntry::Wake {
+                undelayed_rounds: IDLE_ROUNDS,
+            },
+            wake_signal: Some(&self.jobs.changed),
         }
     }
 
@@ -89,19 +91,25 @@ impl Rounds for JobRounds {
         &self,
         cx: &RoundContext,
         outvoted_since: &mut Option<Instant>,
-    ) -> Result<bool, EngineError> {
+    ) -> Result<NextRound, EngineError> {
         let RoundOutcome {
             has_work,
             successor,
         } = self.commit_round(cx).await?;
-        // `take` resets the timer. It is put back only while this leader stays outvoted and keeps waiting.
-        let since = outvoted_since.take().unwrap_or_else(Instant::now);
-        match successor {
-            Some(node) if since.elapsed() >= OUTVOTED_MAX => self.transfer_leadership(node).await,
-            Some(_) => *outvoted_since = Some(since),
-            None => {}
+        if let Some(successor) = successor {
+            let since = *outvoted_since.get_or_insert_with(Instant::now);
+            if since.elapsed() >= OUTVOTED_MAX {
+                *outvoted_since = None;
+                self.transfer_leadership(successor).await;
+            }
+        } else {
+            *outvoted_since = None;
         }
-        Ok(has_work)
+        Ok(if has_work {
+            NextRound::Immediately
+        } else {
+            NextRound::AfterPause
+        })
     }
 
     async fn recover(&self, _: &Leader) {
@@ -127,8 +135,12 @@ impl JobRounds {
         let mut engine = Arc::clone(&self.jobs.engine).lock_owned().await;
         let rounds = self.clone();
         // The guard moves to the deciding thread and back, so the engine stays locked until the round is committed.
-        let decision =
-            cx.decide(move |leader, now| (decide(&rounds, leader, &mut engine, now), engine));
+        let decision = cx.spawn_decision(move |leader, now| {
+            (
+                decide_and_publish(&rounds, leader, &mut engine, now),
+                engine,
+            )
+        });
         let ((round, agreement), mut engine) = decision.await?;
         let session = cx.session();
         let has_transaction = round.has_transaction();
@@ -140,7 +152,7 @@ impl JobRounds {
             }
         }
         let to_wire = |call: Call| call.into_wire(cx.leader.cluster, JOBS, &session.framework);
-        // Its outer error fails the round. The inner one is a refusal, which is passed to the engine below.
+        // An outer error fails the round. An inner error is a refusal, which is passed to the engine below.
         let transaction = async {
             if !has_transaction {
                 return Ok(Ok(()));
@@ -166,10 +178,10 @@ impl JobRounds {
             has_work = false;
         } else if has_work {
             // Ended and launched attempts change the demands of runs, even if the set of waiting runs is the same.
-            cx.leader.allocation_requests.notify_demands();
+            cx.leader.allocation_requests.request_round_for_demands();
         }
         let successor = match agreement {
-            Agreement::Outvoted(node) if engine.has_schedules() => Some(node),
+            ClockAgreement::Outvoted(node) if engine.has_schedules() => Some(node),
             _ => None,
         };
         Ok(RoundOutcome {
@@ -180,18 +192,18 @@ impl JobRounds {
 }
 
 /// Lets the engine decide a round, publishes its report, and notifies the planner if the waiting runs may have changed.
-fn decide(
+fn decide_and_publish(
     JobRounds { jobs }: &JobRounds,
     leader: &Leader,
     engine: &mut Engine,
     now: ClusterTime,
-) -> (Round, Agreement) {
+) -> (Round, ClockAgreement) {
     // Read before the catalog, so that the catalog contains every offer that the report names.
     let planner = leader.planner_report();
     let start = Instant::now();
     let catalog = jobs.catalog();
     let wall = jobs.clock.wall();
-    let agreement = jobs.agreement(wall);
+    let agreement = jobs.clock_agreement(wall);
     let round = engine.round(Inputs {
         catalog: &catalog,
         is_attached: &|agent| leader.attachments.is_attached(agent),
@@ -202,7 +214,7 @@ fn decide(
         limits: jobs.limits,
         now,
         wall,
-        is_wall_agreed: agreement == Agreement::Agreed,
+        is_wall_agreed: agreement == ClockAgreement::Agreed,
     });
     if round.prunes_for_room {
         jobs.last_pruning.send_replace(Some(now));
@@ -214,7 +226,7 @@ fn decide(
     };
     let previous_report = jobs.last_round.send_replace(Some(report));
     if previous_report.is_none_or(|it| !it.waiting.is_copy_of(engine.waiting())) {
-        leader.allocation_requests.notify_demands();
+        leader.allocation_requests.request_round_for_demands();
     }
     ::metrics::histogram!(ROUND_SECONDS).record(start.elapsed());
     (round, agreement)

@@ -30,7 +30,7 @@ struct Attachment {
 struct Inner {
     attached: BTreeMap<AgentId, Attachment>,
     /// The keys of `attached`, shared by all readers until they change.
-    ids: Option<Arc<BTreeSet<AgentId>>>,
+    cached_ids: Option<Arc<BTreeSet<AgentId>>>,
     /// Agents that attached (`true`) or detached since the allocator last checked.
     changes: BTreeMap<AgentId, bool>,
     /// Agents that have detached since the last liveness check.
@@ -46,8 +46,8 @@ struct Inner {
 
 impl Inner {
     /// To be called after each change of `attached`.
-    fn changed(&mut self) {
-        self.ids = None;
+    fn invalidate_ids_and_set_gauge(&mut self) {
+        self.cached_ids = None;
         ::metrics::gauge!(metrics::AGENTS_ATTACHED).set(self.attached.len() as f64);
     }
 }
@@ -83,7 +83,7 @@ impl Attachments {
         if let Some(old) = inner.attached.insert(agent, attachment) {
             old.mailbox.end(AttachmentEnd::Superseded);
         }
-        inner.changed();
+        inner.invalidate_ids_and_set_gauge();
         self.arrival.notify_one();
         Some(generation)
     }
@@ -98,17 +98,18 @@ impl Attachments {
             inner.notices.remove(agent);
             inner.departures.insert(agent.clone());
             inner.changes.insert(agent.clone(), false);
-            inner.changed();
+            inner.invalidate_ids_and_set_gauge();
         }
         is_current
     }
 
     /// Records the notices that an agent reports about its process.
     pub(crate) fn set_notices(&self, agent: &AgentId, notices: Notices) {
-        match notices.is_empty() {
-            true => self.lock().notices.remove(agent),
-            false => self.lock().notices.insert(agent.clone(), notices),
-        };
+        if notices.is_empty() {
+            self.lock().notices.remove(agent);
+        } else {
+            self.lock().notices.insert(agent.clone(), notices);
+        }
     }
 
     /// Returns the notices that agents report about their processes.
@@ -128,7 +129,12 @@ impl Attachments {
 
     /// The contact history of an agent whose identity or address another agent claims. `began_ms` is the term's
     /// start.
-    pub(crate) fn probe(&self, agent: &AgentId, began_ms: u64, now_ms: u64) -> ContactHistory {
+    pub(crate) fn contact_history(
+        &self,
+        agent: &AgentId,
+        began_ms: u64,
+        now_ms: u64,
+    ) -> ContactHistory {
         let mut inner = self.lock();
         let is_attached = inner.attached.contains_key(agent);
         let last_contact = &mut inner.last_contact;
@@ -136,7 +142,7 @@ impl Attachments {
     }
 
     /// Whether the agent was attached to this leader and is not any more.
-    pub(crate) fn has_left(&self, agent: &AgentId) -> bool {
+    pub(crate) fn has_detached(&self, agent: &AgentId) -> bool {
         let inner = self.lock();
         inner.last_contact.last_ms(agent).is_some() && !inner.attached.contains_key(agent)
     }
@@ -169,8 +175,12 @@ impl Attachments {
 
     /// The agents attached.
     pub(crate) fn attached(&self) -> Arc<BTreeSet<AgentId>> {
-        let Inner { ids, attached, .. } = &mut *self.lock();
-        Arc::clone(ids.get_or_insert_with(|| Arc::new(attached.keys().cloned().collect())))
+        let Inner {
+            cached_ids,
+            attached,
+            ..
+        } = &mut *self.lock();
+        Arc::clone(cached_ids.get_or_insert_with(|| Arc::new(attached.keys().cloned().collect())))
     }
 
     /// Passes a message on to an executor; drops it when the agent is not attached here or does not
@@ -191,14 +201,14 @@ impl Attachments {
     }
 
     /// Wakes the agent's session to send its pending commands.
-    pub(crate) fn sync(&self, agent: &AgentId) {
+    pub(crate) fn send_pending_commands(&self, agent: &AgentId) {
         if let Some(attachment) = self.lock().attached.get(agent) {
             attachment.mailbox.request_sync();
         }
     }
 
     /// Wakes all sessions to send their pending commands.
-    pub(crate) fn sync_all(&self) {
+    pub(crate) fn send_all_pending_commands(&self) {
         for attachment in self.lock().attached.values() {
             attachment.mailbox.request_sync();
         }
@@ -214,7 +224,7 @@ impl Attachments {
             inner.changes.insert(agent.clone(), false);
             attachment.mailbox.end(AttachmentEnd::Removed);
         }
-        inner.changed();
+        inner.invalidate_ids_and_set_gauge();
     }
 
     /// Ends all attachments, and refuses new ones.
@@ -224,7 +234,7 @@ impl Attachments {
         for (_, attachment) in std::mem::take(&mut inner.attached) {
             attachment.mailbox.end(AttachmentEnd::TermEnded);
         }
-        inner.changed();
+        inner.invalidate_ids_and_set_gauge();
     }
 }
 
@@ -298,7 +308,7 @@ mod tests {
                 ConflictingAgent::find(&cluster.state, &attach, false).expect("there is one");
             assert_eq!(incumbent.claim, claim);
             incumbent.judge(
-                attachments.probe(&agent, 1_000, now_ms),
+                attachments.contact_history(&agent, 1_000, now_ms),
                 now_ms,
                 CONFLICT_TIMEOUT,
             )

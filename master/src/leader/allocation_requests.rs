@@ -29,7 +29,7 @@ struct PendingRequests {
     /// Agents with resources that became free.
     agents: BTreeSet<AgentId>,
     /// Whether the demands have changed: the resources that the waiting apps and jobs need.
-    has_demands: bool,
+    has_changed_demands: bool,
     revives: Vec<Weak<ReviveOffers>>,
 }
 
@@ -45,15 +45,15 @@ pub(super) struct DueRound {
 
 impl AllocationRequests {
     /// Requests a round over all agents.
-    pub(crate) fn notify_full(&self) {
+    pub(crate) fn request_full_round(&self) {
         self.pending().since.get_or_insert_with(Instant::now);
         self.full.notify_one();
     }
 
-    /// Requests a round over all agents, as they will be after this call.
-    pub(super) fn notify_revive(&self, call: Weak<ReviveOffers>) {
+    /// Requests a round over all agents, planned as if the REVIVE `call` were applied.
+    pub(super) fn request_round_for_revive(&self, call: Weak<ReviveOffers>) {
         self.pending().revives.push(call);
-        self.notify_full();
+        self.request_full_round();
     }
 
     /// Lets rounds plan for a new framework until `call` is dropped. To be called before it is proposed.
@@ -63,7 +63,7 @@ impl AllocationRequests {
 
     /// The subscription that is being committed, if there is only one. With several, their framework ids are
     /// unpredictable.
-    pub(super) fn sole_subscription(&self) -> Option<Arc<SubscribeFramework>> {
+    pub(super) fn sole_pending_subscription(&self) -> Option<Arc<SubscribeFramework>> {
         match &self.subscriptions()[..] {
             [call] => call.upgrade(),
             _ => None,
@@ -80,7 +80,7 @@ impl AllocationRequests {
     }
 
     /// Requests a round over agents with resources that became free.
-    pub(crate) fn notify_free(&self, agents: impl IntoIterator<Item = AgentId>) {
+    pub(crate) fn request_partial_round(&self, agents: impl IntoIterator<Item = AgentId>) {
         let mut pending = self.pending();
         pending.since.get_or_insert_with(Instant::now);
         pending.agents.extend(agents);
@@ -89,9 +89,9 @@ impl AllocationRequests {
 
     /// Requests a partial round without adding an agent to it, so that the planner, which finds room for waiting apps
     /// and jobs, sees their changed demands.
-    pub(crate) fn notify_demands(&self) {
-        self.pending().has_demands = true;
-        self.notify_free([]);
+    pub(crate) fn request_round_for_demands(&self) {
+        self.pending().has_changed_demands = true;
+        self.request_partial_round([]);
     }
 
     /// Whether a round was requested that has not begun.
@@ -108,12 +108,13 @@ impl AllocationRequests {
             };
             tokio::select! {
                 biased;
-                () = self.full.notified() => return self.take_all(Instant::now()),
+                () = self.full.notified() => return self.take_as_full_round(Instant::now()),
                 () = partial => {
                     let mut pending = self.pending();
                     let agents = std::mem::take(&mut pending.agents);
+                    let has_changed_demands = std::mem::take(&mut pending.has_changed_demands);
                     // With neither demands nor agents left, a full round has already covered the request.
-                    if std::mem::take(&mut pending.has_demands) || !agents.is_empty() {
+                    if has_changed_demands || !agents.is_empty() {
                         let since = pending.since.take().unwrap_or_else(Instant::now);
                         return DueRound { since, agents: Some(agents), revives: Vec::new() };
                     }
@@ -123,7 +124,7 @@ impl AllocationRequests {
     }
 
     /// Takes all pending requests as one full round. Its `since` is that of the oldest request, or else `due`.
-    pub(super) fn take_all(&self, due: Instant) -> DueRound {
+    pub(super) fn take_as_full_round(&self, due: Instant) -> DueRound {
         let pending = std::mem::take(&mut *self.pending());
         DueRound {
             since: pending.since.unwrap_or(due),
@@ -149,19 +150,19 @@ mod tests {
     async fn agents_are_gathered_and_a_full_round_takes_them_along() {
         let requests = AllocationRequests::default();
         let now = Instant::now();
-        requests.notify_free([agent("a"), agent("b")]);
-        requests.notify_free([agent("a"), agent("c")]);
+        requests.request_partial_round([agent("a"), agent("b")]);
+        requests.request_partial_round([agent("a"), agent("c")]);
         assert!(requests.is_wanted());
         let agents = BTreeSet::from([agent("a"), agent("b"), agent("c")]);
         assert_eq!(requests.next(now).await.agents, Some(agents));
         assert!(!requests.is_wanted());
 
-        requests.notify_free([agent("a")]);
-        requests.notify_full();
+        requests.request_partial_round([agent("a")]);
+        requests.request_full_round();
         // A partial one is not due for an hour.
         let later = now + std::time::Duration::from_secs(3600);
         assert_eq!(requests.next(later).await.agents, None);
-        requests.notify_full();
+        requests.request_full_round();
         assert_eq!(
             requests.next(now).await.agents,
             None,

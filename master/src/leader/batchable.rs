@@ -12,7 +12,7 @@ pub(super) trait Batchable: Clone + Send + Sync + 'static {
     fn into_command(self) -> Command;
 
     /// Subtracts this command from the remaining capacity of a batch, and returns whether it fits.
-    fn take_room(&self, capacity: &mut BatchRoom) -> bool;
+    fn try_reserve_room(&self, capacity: &mut BatchRoom) -> bool;
 
     /// The command for a shared entry.
     fn batch(commands: Vec<Self>) -> Command;
@@ -30,7 +30,7 @@ impl Batchable for BatchedCommand {
         self.into()
     }
 
-    fn take_room(&self, capacity: &mut BatchRoom) -> bool {
+    fn try_reserve_room(&self, capacity: &mut BatchRoom) -> bool {
         capacity.take(self)
     }
 
@@ -55,7 +55,7 @@ impl Batchable for RegisterAgent {
         Command::RegisterAgent(self)
     }
 
-    fn take_room(&self, capacity: &mut BatchRoom) -> bool {
+    fn try_reserve_room(&self, capacity: &mut BatchRoom) -> bool {
         capacity.take_registration(self)
     }
 

@@ -25,13 +25,13 @@ use super::batchable::Batchable;
 /// With two, one entry is replicated while the other is applied.
 const ENTRIES_IN_FLIGHT_MAX: usize = 2;
 
-type Reply = oneshot::Sender<Result<Verdict, ProposeError>>;
+type VerdictSender = oneshot::Sender<Result<Verdict, ProposeError>>;
 
 /// The commands that wait for an entry. The queue is bounded by the admission permits of agents and the call queue of
 /// frameworks.
 #[derive(Debug)]
 pub(super) struct Batcher<C> {
-    waiting: Mutex<VecDeque<(C, Reply)>>,
+    waiting: Mutex<VecDeque<(C, VerdictSender)>>,
     /// Incremented only under the lock of `waiting`.
     n_in_flight: AtomicUsize,
     changed: Notify,
@@ -48,12 +48,12 @@ impl<C> Default for Batcher<C> {
 }
 
 /// Counts one entry as in flight until it is dropped.
-struct Slot<C: Batchable>(Arc<Batcher<C>>);
+struct InFlightSlot<C: Batchable>(Arc<Batcher<C>>);
 
 /// The commands of one entry, each with the channel for its verdict, and the slot that counts the entry as in flight.
-type Entry<C> = (Vec<(C, Reply)>, Slot<C>);
+type BatchEntry<C> = (Vec<(C, VerdictSender)>, InFlightSlot<C>);
 
-impl<C: Batchable> Drop for Slot<C> {
+impl<C: Batchable> Drop for InFlightSlot<C> {
     fn drop(&mut self) {
         self.0.n_in_flight.fetch_sub(1, Relaxed);
         if self.0.n_waiting() > 0 {
@@ -64,12 +64,12 @@ impl<C: Batchable> Drop for Slot<C> {
 
 /// Whether a command is proposed immediately, or waits for a batch.
 enum Admission<C: Batchable> {
-    Alone(C, Slot<C>),
+    Alone(C, InFlightSlot<C>),
     Queued(oneshot::Receiver<Result<Verdict, ProposeError>>),
 }
 
 impl<C: Batchable> Batcher<C> {
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<(C, Reply)>> {
+    fn waiting(&self) -> MutexGuard<'_, VecDeque<(C, VerdictSender)>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -77,11 +77,12 @@ impl<C: Batchable> Batcher<C> {
         self.waiting().len()
     }
 
-    fn take_slot(self: &Arc<Self>) -> Option<Slot<C>> {
-        (self.n_in_flight.load(Relaxed) < ENTRIES_IN_FLIGHT_MAX).then(|| {
-            self.n_in_flight.fetch_add(1, Relaxed);
-            Slot(Arc::clone(self))
-        })
+    fn take_slot(self: &Arc<Self>) -> Option<InFlightSlot<C>> {
+        if self.n_in_flight.load(Relaxed) >= ENTRIES_IN_FLIGHT_MAX {
+            return None;
+        }
+        self.n_in_flight.fetch_add(1, Relaxed);
+        Some(InFlightSlot(Arc::clone(self)))
     }
 
     fn admit(self: &Arc<Self>, command: C) -> Admission<C> {
@@ -96,15 +97,21 @@ impl<C: Batchable> Batcher<C> {
         Admission::Queued(verdict)
     }
 
-    /// The commands of the next entry, if any wait and it may be proposed now.
-    fn next_entry(self: &Arc<Self>, mut capacity: BatchRoom) -> Option<Entry<C>> {
+    /// The commands of the next entry, if any wait and another entry may be proposed now.
+    fn next_entry(self: &Arc<Self>, mut capacity: BatchRoom) -> Option<BatchEntry<C>> {
         let mut waiting = self.waiting();
-        waiting.front()?;
+        if waiting.is_empty() {
+            return None;
+        }
         let slot = self.take_slot()?;
-        let n_fitting = waiting
-            .iter()
-            .take_while(|(command, _)| command.take_room(&mut capacity))
-            .count();
+        let mut n_fitting: usize = 0;
+        for (command, _) in waiting.iter() {
+            let fits = command.try_reserve_room(&mut capacity);
+            if !fits {
+                break;
+            }
+            n_fitting += 1;
+        }
         // A first command that is too large for a batch gets an entry of its own.
         Some((waiting.drain(..n_fitting.max(1)).collect(), slot))
     }
@@ -194,7 +201,11 @@ async fn serve<C: Batchable>(leader: &Leader, batcher: &Arc<Batcher<C>>) {
     }
 }
 
-async fn commit<C: Batchable>(leader: &Leader, commands: Vec<(C, Reply)>, _slot: Slot<C>) {
+async fn commit<C: Batchable>(
+    leader: &Leader,
+    commands: Vec<(C, VerdictSender)>,
+    _slot: InFlightSlot<C>,
+) {
     let (commands, replies): (Vec<_>, Vec<_>) = commands.into_iter().unzip();
     for (reply, result) in replies.into_iter().zip(propose_all(leader, commands).await) {
         // The caller may have gone.

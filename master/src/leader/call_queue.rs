@@ -33,7 +33,7 @@ impl CallQueue {
     }
 
     /// Enqueues a call, and waits for the earlier calls that it must follow.
-    pub(crate) async fn enter(
+    pub(crate) async fn wait_for_turn(
         &self,
         framework: &FrameworkId,
         kind: CallKind,
@@ -60,7 +60,7 @@ impl CallQueue {
         Ok(call)
     }
 
-    /// See [`CallOrder::is_settled`].
+    /// False while a call that ended with an unknown outcome may yet be applied; see [`CallOrder::is_settled`].
     pub(crate) fn is_settled(&self) -> bool {
         self.order().is_settled()
     }

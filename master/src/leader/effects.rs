@@ -45,7 +45,9 @@ fn execute(leader: &Leader, state: &State, effect: &Effect) {
             if let Some(stream) = leader.streams.get(framework) {
                 failpoint!(before("offer"));
                 stream.send_offers(state, offers);
-                leader.failover.offered(leader.clock.monotonic_ms());
+                leader
+                    .failover
+                    .record_offers_sent(leader.clock.monotonic_ms());
             }
         }
         Effect::SendRescind { framework, offer } => {
@@ -117,7 +119,7 @@ fn execute(leader: &Leader, state: &State, effect: &Effect) {
                 stream.send(&Event::executor_ended(agent.into(), id, *status));
             }
         }
-        Effect::SyncAgent { agent } => leader.attachments.sync(agent),
+        Effect::SyncAgent { agent } => leader.attachments.send_pending_commands(agent),
         Effect::DetachAgent { agent } => leader.attachments.remove(agent),
         Effect::CloseStream {
             framework,
@@ -131,9 +133,9 @@ fn execute(leader: &Leader, state: &State, effect: &Effect) {
                 });
             }
         }
-        Effect::WakeAllocator => leader.allocation_requests.notify_full(),
+        Effect::WakeAllocator => leader.allocation_requests.request_full_round(),
         Effect::ReofferAgent { agent } => leader.reoffer([agent.clone()]),
-        Effect::ReofferDeclined { offers } => leader.declined(offers, state.now()),
+        Effect::ReofferDeclined { offers } => leader.reoffer_declined(offers, state.now()),
     }
 }
 
@@ -166,6 +168,6 @@ fn resync_all(leader: &Leader) {
             leader.attachments.remove(agent);
         }
     }
-    leader.attachments.sync_all();
-    leader.allocation_requests.notify_full();
+    leader.attachments.send_all_pending_commands();
+    leader.allocation_requests.request_full_round();
 }

@@ -92,7 +92,7 @@ impl Leader {
     }
 
     /// Publishes the status of the planner, and wakes the engines if that gives them work.
-    pub(super) fn publish_planner(&self, planner: &Planner, state: &State) {
+    pub(super) fn publish_planner_report(&self, planner: &Planner, state: &State) {
         let previous_report = self.planner.send_replace(Arc::new(PlannerReport {
             assignments: planner.assignments().clone(),
             awaited_agents: planner.awaited_agents().clone(),

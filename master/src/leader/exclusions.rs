@@ -26,7 +26,7 @@ pub(crate) struct ExclusionCache {
 #[derive(Debug)]
 struct FrameworkExclusions {
     /// The number of times that the framework had updated its description when `excluded` was computed.
-    described: u64,
+    description_version: u64,
     constraints: Bytes,
     excluded: ExcludedAgents,
 }
@@ -42,7 +42,7 @@ impl ExclusionCache {
             *self = Self::default();
             return;
         }
-        let changed_agents = self.follow_agents(state);
+        let changed_agents = self.update_agent_facts(state);
         let mut frameworks = std::mem::take(&mut self.frameworks);
         // The view lists the frameworks in the order of the state.
         for (framework, framework_view) in state.frameworks().zip(&mut view.frameworks) {
@@ -51,10 +51,10 @@ impl ExclusionCache {
             }
             let exclusions = match frameworks.remove(&framework.id) {
                 Some(cache_entry) if cache_entry.is_current_for(framework) => {
-                    self.update(cache_entry, framework, &changed_agents)
+                    self.reevaluate(cache_entry, framework, &changed_agents)
                 }
                 _ => FrameworkExclusions {
-                    described: framework.described,
+                    description_version: framework.described,
                     constraints: framework.spec.offer_constraints.clone(),
                     excluded: compute_excluded(framework, self.agents.iter()),
                 },
@@ -73,7 +73,7 @@ impl ExclusionCache {
     }
 
     /// Updates the cached agent facts. Returns the agents that were added, removed or changed.
-    fn follow_agents(&mut self, state: &State) -> Vec<AgentId> {
+    fn update_agent_facts(&mut self, state: &State) -> Vec<AgentId> {
         let previous_state = std::mem::replace(&mut self.state, state.clone());
         let mut changed_agents = Vec::new();
         for agent in state.agents_since(&previous_state) {
@@ -93,7 +93,7 @@ impl ExclusionCache {
     }
 
     /// Evaluates a framework's constraints again, for the changed agents only.
-    fn update(
+    fn reevaluate(
         &self,
         mut cache_entry: FrameworkExclusions,
         framework: &Framework,
@@ -118,7 +118,7 @@ impl ExclusionCache {
 
 impl FrameworkExclusions {
     fn is_current_for(&self, framework: &Framework) -> bool {
-        self.described == framework.described
+        self.description_version == framework.described
             && self.constraints == framework.spec.offer_constraints
     }
 }

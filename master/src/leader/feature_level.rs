@@ -18,7 +18,9 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let level = leader.consensus.feature_level_to_raise();
         // Two consecutive checks must agree.
-        if let Some(level) = level.filter(|_| level == previous_level) {
+        if let Some(level) = level
+            && previous_level == Some(level)
+        {
             let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
             if let Ok(Ok(_)) = leader.consensus.propose(command).await {
                 let feature_level = u64::from(level);

@@ -29,28 +29,28 @@ const AWAIT_PERIOD: Duration = Duration::from_secs(1);
 /// from `leader.streams` is ignored.
 pub(crate) async fn handle_stream_ends(
     leader: Arc<Leader>,
-    mut departures: mpsc::UnboundedReceiver<StreamEnd>,
+    mut stream_ends: mpsc::UnboundedReceiver<StreamEnd>,
 ) {
-    while let Some(departure) = departures.recv().await {
+    while let Some(stream_end) = stream_ends.recv().await {
         if leader
             .streams
-            .remove(&departure.framework, departure.stream)
+            .remove(&stream_end.framework, stream_end.stream)
             .is_none()
         {
             continue;
         }
-        if !departure.closed_by_framework {
+        if !stream_end.closed_by_framework {
             // As after a leader change, the framework keeps its offers while it may resubscribe.
-            tracing::debug!(framework_id = %departure.framework, "waiting for framework to resubscribe");
+            tracing::debug!(framework_id = %stream_end.framework, "waiting for framework to resubscribe");
             continue;
         }
-        tracing::debug!(framework_id = %departure.framework, "framework closed its stream");
+        tracing::debug!(framework_id = %stream_end.framework, "framework closed its stream");
         // In a separate task, so that a proposal that waits for a quorum does not delay the others.
         let leader = Arc::clone(&leader);
         regency_runtime::spawn(async move {
             tokio::select! {
                 () = leader.term_ended() => {}
-                () = disconnect(&leader, &departure.framework, departure.stream) => {}
+                () = disconnect(&leader, &stream_end.framework, stream_end.stream) => {}
             }
         });
     }

@@ -21,11 +21,11 @@ const CLEARING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until the term ends.
 pub(crate) async fn run(leader: Arc<Leader>) {
-    tokio::join!(biased; judge_periodically(&leader), clear_on_attachment(&leader));
+    tokio::join!(biased; detect_silent_agents(&leader), clear_suspicions_on_attachment(&leader));
 }
 
 /// Clears the suspicion of agents as soon as they attach: the next leader learns of a contact only from the log.
-async fn clear_on_attachment(leader: &Leader) {
+async fn clear_suspicions_on_attachment(leader: &Leader) {
     loop {
         let arrivals = leader.attachments.next_arrivals().await;
         let now_ms = leader.clock.monotonic_ms();
@@ -50,11 +50,11 @@ async fn commit(leader: &Leader, commands: Vec<Command>) {
     let proposals = commands.into_iter();
     join_all(proposals.map(|command| leader.consensus.propose(command))).await;
     if frees_resources {
-        leader.allocation_requests.notify_full();
+        leader.allocation_requests.request_full_round();
     }
 }
 
-async fn judge_periodically(leader: &Leader) {
+async fn detect_silent_agents(leader: &Leader) {
     // The first round is early, since the term may be short.
     let first_tick = tokio::time::Instant::now() + RETURN_WAIT_MIN;
     let mut period = tokio::time::interval_at(first_tick, PERIOD);

@@ -36,7 +36,7 @@ pub(crate) struct LeaderLoad {
     /// timeout than the leader.
     n_agents_max: AtomicUsize,
     /// Whether an attachment was deferred since the last sample of the load.
-    turned_away: AtomicBool,
+    has_deferred_attachment: AtomicBool,
     /// Streams of agents that ended since the last sample of the load.
     n_disconnects: AtomicUsize,
     registrations: Mutex<RegistrationSchedule>,
@@ -50,7 +50,7 @@ impl LeaderLoad {
             attaching: AdmissionQueue::new(flags.max_attaching_agents),
             reporting: AdmissionQueue::new(flags.max_reporting_agents),
             n_agents_max: AtomicUsize::new(n_agents),
-            turned_away: AtomicBool::new(false),
+            has_deferred_attachment: AtomicBool::new(false),
             n_disconnects: AtomicUsize::new(0),
             registrations: Mutex::default(),
             listening: Mutex::new(ListeningGaps::new(now_ms)),
@@ -58,8 +58,8 @@ impl LeaderLoad {
         }
     }
 
-    pub(crate) fn note_deferred(&self) {
-        self.turned_away.store(true, Relaxed);
+    pub(crate) fn record_deferred_attachment(&self) {
+        self.has_deferred_attachment.store(true, Relaxed);
     }
 
     pub(crate) fn registrations(&self) -> MutexGuard<'_, RegistrationSchedule> {
@@ -90,15 +90,15 @@ impl Leader {
     }
 
     /// The part of the time since `since_ms` in which this leader could not have received messages from agents.
-    pub(crate) fn missed_ms(&self, since_ms: u64, now_ms: u64) -> u64 {
+    pub(crate) fn not_listening_ms(&self, since_ms: u64, now_ms: u64) -> u64 {
         self.load.listening().missed_ms(since_ms, now_ms)
     }
 
     pub(crate) fn presence(&self, agent: &AgentId, now_ms: u64) -> Presence {
         let last_contact_ms = self.attachments.last_contact_ms(agent);
-        let missed = |since_ms| self.missed_ms(since_ms, now_ms);
+        let missed = |since_ms| self.not_listening_ms(since_ms, now_ms);
         Presence {
-            left: self.attachments.has_left(agent),
+            left: self.attachments.has_detached(agent),
             ..silence(last_contact_ms, self.began_ms, now_ms, missed)
         }
     }
@@ -116,7 +116,7 @@ impl Leader {
 
     /// Holds an ACCEPT back while the leader is backed up: offers that are already out would add launches faster
     /// than agents can be served.
-    pub(crate) async fn delay_accept(&self) {
+    pub(crate) async fn delay_accept_while_backed_up(&self) {
         if !self.is_backed_up() {
             return;
         }
@@ -139,7 +139,7 @@ impl Leader {
 
     /// Samples the load, and logs the start or end of an overload. `fell_behind` means that the agent port delayed or
     /// dropped connections since the last sample.
-    fn report(&self, port: &AgentPort, fell_behind: bool) {
+    fn sample_load(&self, port: &AgentPort, fell_behind: bool) {
         let load = &self.load;
         let now_ms = self.clock.monotonic_ms();
         let n_agents = self.state().state.n_agents();
@@ -148,7 +148,7 @@ impl Leader {
             in_doubt: !self.consensus.gate().is_open(),
             port_is_full: port.is_full(),
             port_fell_behind: fell_behind,
-            turned_away: load.turned_away.swap(false, Relaxed),
+            turned_away: load.has_deferred_attachment.swap(false, Relaxed),
             n_disconnects: load.n_disconnects.swap(0, Relaxed),
             backlog: self.backlog(),
         };
@@ -179,7 +179,7 @@ pub(crate) async fn monitor(leader: LeaderWatch, port: Arc<AgentPort>) {
         let fell_behind = port.take_fell_behind();
         let leader = leader.borrow().clone();
         if let Some(leader) = &leader {
-            leader.report(&port, fell_behind);
+            leader.sample_load(&port, fell_behind);
         }
         let leader = leader.as_deref();
         let is_overloaded = leader.and_then(Leader::overload).is_some();

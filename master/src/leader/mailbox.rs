@@ -1,4 +1,4 @@
-//! The queue from the leader to the task that serves one attached agent. An empty one has no buffer.
+//! The queue from the leader to the task that serves one attached agent. An empty queue allocates no buffer.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -96,7 +96,10 @@ impl Mailbox {
             // The reason is delivered once. If the session reads on, it gets `Superseded`.
             return Some(Mail::End(std::mem::replace(end, AttachmentEnd::Superseded)));
         }
-        let message = contents.messages.pop_front_if(|_| takes_messages)?;
+        if !takes_messages {
+            return None;
+        }
+        let message = contents.messages.pop_front()?;
         Some(Mail::Message(Box::new(message)))
     }
 }

@@ -9,7 +9,7 @@ use super::Leader;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Learners are included: they redirect agents, and may lead before the next ping.
+/// The agent port of each member. Learners are included: they redirect agents, and may lead before the next ping.
 pub(super) fn current(consensus: &Consensus) -> Vec<String> {
     let members = consensus.members().members.into_iter();
     members.map(|member| member.agent).collect()

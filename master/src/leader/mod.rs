@@ -64,7 +64,7 @@ use regency_types::{AgentId, ClusterId, ClusterTime, NodeId, Term};
 use tokio::sync::watch;
 
 pub(crate) use agents::Attachments;
-pub(crate) use allocation::fits;
+pub(crate) use allocation::could_be_offered;
 #[cfg(test)]
 pub(crate) use allocation::view;
 pub(crate) use allocation_requests::AllocationRequests;
@@ -192,7 +192,7 @@ pub(crate) struct Leader {
     pub(crate) consensus: Consensus,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) config: LeaderConfig,
-    /// Monotonic milliseconds of this process when it began to serve.
+    /// Monotonic milliseconds of this process when this leader began to serve.
     pub(crate) began_ms: u64,
     pub(crate) streams: FrameworkStreams,
     pub(crate) attachments: Attachments,
@@ -250,12 +250,12 @@ impl Leader {
     /// Requests a partial round for agents with freed resources. Only the fair allocator offers between intervals.
     pub(crate) fn reoffer(&self, agents: impl IntoIterator<Item = AgentId>) {
         if self.config.allocator == Allocator::Fair {
-            self.allocation_requests.notify_free(agents);
+            self.allocation_requests.request_partial_round(agents);
         }
     }
 
     /// Records that a framework declined these offers, and offers their agents to other frameworks.
-    pub(crate) fn declined(&self, offers: &[Arc<Offer>], now: ClusterTime) {
+    pub(crate) fn reoffer_declined(&self, offers: &[Arc<Offer>], now: ClusterTime) {
         if self.config.allocator == Allocator::Fair {
             let mut decline_history = self.decline_history();
             let agents = decline_history.record_declines(offers, now);

@@ -29,9 +29,10 @@ pub(crate) enum Reconciliation {
 
 impl Reconciliation {
     pub(crate) fn new(items: Vec<ReconcileItem>) -> Self {
-        match items.is_empty() {
-            true => Self::Implicit { after: None },
-            false => Self::Explicit(items.into_iter()),
+        if items.is_empty() {
+            Self::Implicit { after: None }
+        } else {
+            Self::Explicit(items.into_iter())
         }
     }
 
@@ -88,7 +89,10 @@ impl Leader {
         let Some(stream) = self.streams.get(framework) else {
             return;
         };
-        let needs_answering_task = bytes > 0 && stream.queue_reconciliation(call, bytes);
+        if bytes == 0 {
+            return;
+        }
+        let needs_answering_task = stream.queue_reconciliation(call, bytes);
         if needs_answering_task {
             let leader = Arc::clone(self);
             regency_runtime::spawn(async move {
@@ -103,7 +107,7 @@ impl Leader {
 
 /// Answers queued calls until none is left or the stream is closed.
 async fn answer_all(leader: &Leader, stream: &FrameworkStream) {
-    while let Some(n_calls) = stream.reconciliations_waiting() {
+    while let Some(n_calls) = stream.count_reconciliations_or_finish() {
         if let Err(error) = leader.consensus.read_barrier().await {
             // Either a majority answers again, or the term ends, and the stream with it.
             tracing::debug!(framework_id = %stream.framework, %error, "reconciliation is delayed");
@@ -111,7 +115,10 @@ async fn answer_all(leader: &Leader, stream: &FrameworkStream) {
             continue;
         }
         // Only the calls that were queued before the barrier are answered. Later ones need another barrier.
-        for mut call in std::iter::from_fn(|| stream.next_reconciliation()).take(n_calls) {
+        for _ in 0..n_calls {
+            let Some(mut call) = stream.next_reconciliation() else {
+                break;
+            };
             let mut chunk = || {
                 let statuses = call.next_chunk(
                     &leader.state().state,
@@ -120,7 +127,11 @@ async fn answer_all(leader: &Leader, stream: &FrameworkStream) {
                 );
                 statuses.into_iter().map(Event::update).collect()
             };
-            while stream.send_when_read(&mut chunk).await {
+            loop {
+                let has_sent = stream.send_when_caught_up(&mut chunk).await;
+                if !has_sent {
+                    break;
+                }
                 tokio::task::yield_now().await;
             }
         }

@@ -30,18 +30,19 @@ pub(super) async fn prepare(consensus: &Consensus) -> Result<(), ProposeError> {
     }
     let kind = consensus.restore_kind();
     let bytes_max = consensus.proposal_bytes_max();
-    let planning =
-        regency_runtime::spawn_blocking(move || entries(&applied.state, kind, bytes_max));
+    let planning = regency_runtime::spawn_blocking(move || {
+        preparation_commands(&applied.state, kind, bytes_max)
+    });
     let commands = match planning.await {
         Ok(commands) => commands,
-        Err(error) => return abandon(consensus, error.to_string()).await,
+        Err(error) => return abandon_preparation(consensus, error.to_string()).await,
     };
     for command in commands {
         match consensus.propose(command).await {
             Ok(Ok(_)) => {}
-            Ok(Err(refusal)) => return abandon(consensus, refusal.to_string()).await,
+            Ok(Err(refusal)) => return abandon_preparation(consensus, refusal.to_string()).await,
             Err(error @ ProposeError::TooLarge { .. }) => {
-                return abandon(consensus, error.to_string()).await;
+                return abandon_preparation(consensus, error.to_string()).await;
             }
             Err(error) => return Err(error),
         }
@@ -51,7 +52,7 @@ pub(super) async fn prepare(consensus: &Consensus) -> Result<(), ProposeError> {
 }
 
 /// The commands that prepare a restored cluster, one for each log entry.
-fn entries(state: &State, kind: RestoreKind, bytes_max: usize) -> Vec<Command> {
+fn preparation_commands(state: &State, kind: RestoreKind, bytes_max: usize) -> Vec<Command> {
     let app_writes = match kind {
         RestoreKind::Restore => review_writes(&Catalog::from_state(state)),
         RestoreKind::RestoreWithoutHold => release_writes(&Catalog::from_state(state), &[])
@@ -62,7 +63,7 @@ fn entries(state: &State, kind: RestoreKind, bytes_max: usize) -> Vec<Command> {
 }
 
 /// Gives up a preparation that cannot be committed, and tries to record that in the state.
-async fn abandon(consensus: &Consensus, error: String) -> Result<(), ProposeError> {
+async fn abandon_preparation(consensus: &Consensus, error: String) -> Result<(), ProposeError> {
     tracing::error!(%error, "cannot store holds of restored cluster; waiting for 'regency snapshot release'");
     let command =
         restore::abandon_preparation(&consensus.state().get().state, consensus.restore_kind());

@@ -28,7 +28,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         if leader.state().state.feature_level() < FEATURE_LEVEL_ACCESS {
             continue;
         }
-        let (commands, newest) = due(&leader.state().state, &last_checked);
+        let (commands, newest) = removals_since(&leader.state().state, &last_checked);
         let proposals = stream::iter(commands).map(|command| leader.consensus.propose(command));
         match proposals
             .buffer_unordered(PROPOSALS_IN_FLIGHT_MAX)
@@ -44,7 +44,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
 }
 
 /// Returns the removals for tasks that completed after `last_checked`, and the next value of `last_checked`.
-fn due(state: &State, last_checked: &LastChecked) -> (Vec<Command>, LastChecked) {
+fn removals_since(state: &State, last_checked: &LastChecked) -> (Vec<Command>, LastChecked) {
     let mut commands = Vec::new();
     let mut newest = LastChecked::new();
     let completed = state.completed_frameworks().map(|ended| &ended.framework);
@@ -55,7 +55,7 @@ fn due(state: &State, last_checked: &LastChecked) -> (Vec<Command>, LastChecked)
             .iter()
             .rev()
             .take_while(|task| Some(&task.generation) != checked_generation);
-        commands.extend(new_tasks.filter_map(|task| removal(task)));
+        commands.extend(new_tasks.filter_map(|task| secret_removal(task)));
         if let Some(task) = tasks.last() {
             newest.insert(framework.id.clone(), task.generation);
         }
@@ -64,7 +64,7 @@ fn due(state: &State, last_checked: &LastChecked) -> (Vec<Command>, LastChecked)
 }
 
 /// The command that removes a task's secrets; `None` if it has none.
-fn removal(task: &Task) -> Option<Command> {
+fn secret_removal(task: &Task) -> Option<Command> {
     let info = TaskInfo::decode(task.info.clone()).ok()?;
     let original_bytes = info.encoded_len();
     let info = info.without_secrets();

@@ -1,6 +1,6 @@
 //! The event stream of one subscribed framework, with the offers sent on it and its buffer of unread events.
 //!
-//! The `send` methods take the stream's lock. The `put` methods write for a caller that already holds it.
+//! Methods whose names end in `_locked` are for a caller that already holds the stream's lock.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -62,11 +62,11 @@ struct Inner {
     /// Absent once the stream is closed.
     events: Option<RecordSender>,
     /// Offers and inverse offers sent and not known to have ended.
-    offers: BTreeSet<OfferId>,
+    sent_offers: BTreeSet<OfferId>,
     /// Queued RECONCILE calls, each with the minimum size of its answers.
     reconciliations: VecDeque<(Reconciliation, usize)>,
     /// The sum of the sizes in `reconciliations`.
-    owed_bytes: usize,
+    reconciliation_bytes: usize,
     /// Whether a background task is answering `reconciliations`.
     is_reconciling: bool,
 }
@@ -75,18 +75,18 @@ impl Inner {
     fn unread_bytes(&self) -> usize {
         self.events
             .as_ref()
-            .map_or(0, |it| it.unread_bytes() + self.owed_bytes)
+            .map_or(0, |it| it.unread_bytes() + self.reconciliation_bytes)
     }
 }
 
 impl FrameworkStream {
     /// A stream that begins with the events `first_events`, and the response body that yields its records. If the body is
-    /// dropped before the stream is closed, the framework has left, which is reported to `departures`.
+    /// dropped before the stream is closed, the framework has left, which is reported to `stream_ends`.
     pub(crate) fn new(
         subscription: Subscription,
         first_events: &[Event],
         bytes_max: usize,
-        departures: mpsc::UnboundedSender<StreamEnd>,
+        stream_ends: mpsc::UnboundedSender<StreamEnd>,
         counters: Arc<FrameworkCounters>,
     ) -> (Arc<Self>, EventBody) {
         let Subscription {
@@ -105,20 +105,20 @@ impl FrameworkStream {
             counters,
             inner: Mutex::new(Inner {
                 events: Some(events),
-                offers: BTreeSet::new(),
+                sent_offers: BTreeSet::new(),
                 reconciliations: VecDeque::new(),
-                owed_bytes: 0,
+                reconciliation_bytes: 0,
                 is_reconciling: false,
             }),
         });
-        let departure = StreamEnd {
+        let stream_end = StreamEnd {
             framework,
             stream: id,
             closed_by_framework: true,
         };
         let body = EventBody {
             records,
-            departure: Some((departure, departures)),
+            stream_end: Some((stream_end, stream_ends)),
         };
         for event in first_events {
             stream.send(event);
@@ -132,38 +132,38 @@ impl FrameworkStream {
 
     /// Sends all outstanding offers and updates under one lock, so that no other event comes between them. The stream
     /// must already be registered: then every change that `state` lacks is sent afterwards.
-    pub(crate) fn open(&self, state: impl FnOnce() -> State) {
+    pub(crate) fn send_outstanding(&self, state: impl FnOnce() -> State) {
         let mut inner = self.lock();
         // The client cannot have read any of these events yet, so they do not count against `bytes_max`.
         if let Some(events) = &inner.events {
-            events.limit(usize::MAX);
+            events.allow_more_bytes(usize::MAX);
         }
-        self.put_outstanding(&mut inner, &state());
+        self.send_outstanding_locked(&mut inner, &state());
         if let Some(events) = &inner.events {
-            events.limit(self.bytes_max);
+            events.allow_more_bytes(self.bytes_max);
         }
     }
 
-    fn put_outstanding(&self, inner: &mut Inner, state: &State) {
+    fn send_outstanding_locked(&self, inner: &mut Inner, state: &State) {
         let Some(framework) = state.framework(&self.framework).cloned() else {
             return;
         };
         let offers: Vec<OfferId> = framework.offers.iter().copied().collect();
-        self.put_offers(inner, state, &offers);
+        self.send_offers_locked(inner, state, &offers);
         let inverse: Vec<OfferId> = framework.inverse_offers.iter().copied().collect();
-        self.put_inverse_offers(inner, state, &inverse);
+        self.send_inverse_offers_locked(inner, state, &inverse);
         for task in state.tasks_of(&framework) {
             if task.unacked.is_some() {
-                self.put_update(inner, state, &task.key);
+                self.send_update_locked(inner, state, &task.key);
             }
         }
         for operation in state.operations_of(&framework.id) {
             let status = query::operation::finished(operation);
-            self.put(inner, &Event::update_operation_status(status));
+            self.send_locked(inner, &Event::update_operation_status(status));
         }
         for (_, refused) in &framework.refused_operations {
             let status = query::operation::refused(refused);
-            self.put(inner, &Event::update_operation_status(status));
+            self.send_locked(inner, &Event::update_operation_status(status));
         }
         // The statuses that the masters generated themselves: refused launches, and lost tasks.
         for status in subscription::statuses(state, &framework) {
@@ -172,7 +172,7 @@ impl FrameworkStream {
                 &framework.spec.capabilities,
                 state.wall(),
             );
-            self.put(inner, &Event::update(status));
+            self.send_locked(inner, &Event::update(status));
         }
     }
 
@@ -186,20 +186,20 @@ impl FrameworkStream {
     pub(super) fn queue_reconciliation(&self, call: Reconciliation, bytes: usize) -> bool {
         let mut inner = self.lock();
         if !inner.reconciliations.is_empty() && inner.unread_bytes() + bytes > self.bytes_max {
-            self.cut_off(&mut inner);
+            self.close_as_too_slow(&mut inner);
         }
         if inner.events.is_none() {
             return false;
         }
         inner.reconciliations.push_back((call, bytes));
-        inner.owed_bytes += bytes;
+        inner.reconciliation_bytes += bytes;
         let was_reconciling = std::mem::replace(&mut inner.is_reconciling, true);
         !was_reconciling
     }
 
     /// The number of queued calls. With an empty queue or a closed stream, it returns `None` and records the answering
     /// task as ended, so that task must end.
-    pub(super) fn reconciliations_waiting(&self) -> Option<usize> {
+    pub(super) fn count_reconciliations_or_finish(&self) -> Option<usize> {
         let mut inner = self.lock();
         inner.is_reconciling = inner.events.is_some() && !inner.reconciliations.is_empty();
         inner.is_reconciling.then_some(inner.reconciliations.len())
@@ -208,59 +208,65 @@ impl FrameworkStream {
     pub(super) fn next_reconciliation(&self) -> Option<Reconciliation> {
         let mut inner = self.lock();
         let (call, bytes) = inner.reconciliations.pop_front()?;
-        inner.owed_bytes -= bytes;
+        inner.reconciliation_bytes -= bytes;
         Some(call)
     }
 
     /// Waits until the framework has read most of its events, and sends more. These are made under the stream's lock, so
     /// none follows an event from a newer state. Returns `false` if there were none, or the stream has ended.
-    pub(super) async fn send_when_read(&self, events: impl FnOnce() -> Vec<Event>) -> bool {
+    pub(super) async fn send_when_caught_up(
+        &self,
+        make_events: impl FnOnce() -> Vec<Event>,
+    ) -> bool {
         let read_ahead = READ_AHEAD_BYTES.min(self.bytes_max / 4);
         let is_read = |cx: &mut Context<'_>| match &self.lock().events {
-            Some(events) => events.poll_read_to(read_ahead, cx),
+            Some(events) => events.poll_unread_at_most(read_ahead, cx),
             None => Poll::Ready(()),
         };
         std::future::poll_fn(is_read).await;
         let mut inner = self.lock();
-        let events = inner.events.as_ref().map_or_else(Vec::new, |_| events());
+        if inner.events.is_none() {
+            return false;
+        }
+        let events = make_events();
         for event in &events {
-            self.put(&mut inner, event);
+            self.send_locked(&mut inner, event);
         }
         !events.is_empty()
     }
 
     /// Sends one event.
     pub(crate) fn send(&self, event: &Event) {
-        self.put(&mut self.lock(), event);
+        self.send_locked(&mut self.lock(), event);
     }
 
     /// Sends those of the offers that are outstanding and were not sent on this stream.
     pub(crate) fn send_offers(&self, state: &State, offers: &[OfferId]) {
-        self.put_offers(&mut self.lock(), state, offers);
+        self.send_offers_locked(&mut self.lock(), state, offers);
     }
 
     /// Sends those of the inverse offers that are outstanding and were not sent on this stream.
     pub(crate) fn send_inverse_offers(&self, state: &State, offers: &[OfferId]) {
-        self.put_inverse_offers(&mut self.lock(), state, offers);
+        self.send_inverse_offers_locked(&mut self.lock(), state, offers);
     }
 
     /// Rescinds an inverse offer, if it was sent on this stream.
     pub(crate) fn rescind_inverse(&self, offer: OfferId) {
         let mut inner = self.lock();
-        if inner.offers.remove(&offer) {
+        if inner.sent_offers.remove(&offer) {
             let value = self.cluster.offer_id(offer);
             let id = regency_wire::v1::OfferId { value };
-            self.put(&mut inner, &Event::rescind_inverse_offer(id));
+            self.send_locked(&mut inner, &Event::rescind_inverse_offer(id));
         }
     }
 
     /// Rescinds an offer, if it was sent on this stream.
     pub(crate) fn rescind(&self, offer: OfferId) {
         let mut inner = self.lock();
-        if inner.offers.remove(&offer) {
+        if inner.sent_offers.remove(&offer) {
             self.counters.offers(OfferOutcome::Rescinded, 1);
             let value = self.cluster.offer_id(offer);
-            self.put(
+            self.send_locked(
                 &mut inner,
                 &Event::rescind(regency_wire::v1::OfferId { value }),
             );
@@ -271,13 +277,13 @@ impl FrameworkStream {
     pub(crate) fn forget_offers(&self, offers: impl IntoIterator<Item = OfferId>) {
         let mut inner = self.lock();
         for offer in offers {
-            inner.offers.remove(&offer);
+            inner.sent_offers.remove(&offer);
         }
     }
 
     /// Sends the unacknowledged update at the head of a task's stream.
     pub(crate) fn send_update(&self, state: &State, task: &TaskKey) {
-        self.put_update(&mut self.lock(), state, task);
+        self.send_update_locked(&mut self.lock(), state, task);
     }
 
     /// Sends the status of a finished operation, unless it is already acknowledged.
@@ -292,18 +298,18 @@ impl FrameworkStream {
     pub(crate) fn close(&self, error: Option<&str>) {
         let mut inner = self.lock();
         if let Some(message) = error {
-            self.put(&mut inner, &Event::error(message));
+            self.send_locked(&mut inner, &Event::error(message));
         }
         inner.events = None;
     }
 
-    fn put_offers(&self, inner: &mut Inner, state: &State, offers: &[OfferId]) {
+    fn send_offers_locked(&self, inner: &mut Inner, state: &State, offers: &[OfferId]) {
         let mut unsent_offers = Vec::new();
         for id in offers {
             let Some(offer) = state.offer(*id).filter(|o| o.framework == self.framework) else {
                 continue;
             };
-            if inner.offers.insert(*id)
+            if inner.sent_offers.insert(*id)
                 && let Some(offer) = query::offer::encode(state, offer)
             {
                 unsent_offers.push(offer);
@@ -312,60 +318,60 @@ impl FrameworkStream {
         self.counters
             .offers(OfferOutcome::Sent, unsent_offers.len());
         for offers in split_into_batches(unsent_offers, OFFERS_MAX, Message::encoded_len) {
-            self.put(inner, &Event::offers(offers));
+            self.send_locked(inner, &Event::offers(offers));
         }
     }
 
-    fn put_inverse_offers(&self, inner: &mut Inner, state: &State, offers: &[OfferId]) {
+    fn send_inverse_offers_locked(&self, inner: &mut Inner, state: &State, offers: &[OfferId]) {
         let mut unsent_offers = Vec::new();
         for id in offers {
             let offer = state.inverse_offer(*id);
             let Some(offer) = offer.filter(|o| o.framework == self.framework) else {
                 continue;
             };
-            if inner.offers.insert(*id)
+            if inner.sent_offers.insert(*id)
                 && let Some(offer) = query::maintenance::inverse_offer(state, offer)
             {
                 unsent_offers.push(offer);
             }
         }
         for offers in split_into_batches(unsent_offers, OFFERS_MAX, Message::encoded_len) {
-            self.put(inner, &Event::inverse_offers(offers));
+            self.send_locked(inner, &Event::inverse_offers(offers));
         }
     }
 
-    fn put_update(&self, inner: &mut Inner, state: &State, task: &TaskKey) {
+    fn send_update_locked(&self, inner: &mut Inner, state: &State, task: &TaskKey) {
         let Some(framework) = state.framework(&self.framework) else {
             return;
         };
         let Some(task) = state.task(task) else { return };
         let Some(update) = &task.unacked else { return };
         let status = query::status::from_agent_update(task, update, &framework.spec.capabilities);
-        self.put(inner, &Event::update(status));
+        self.send_locked(inner, &Event::update(status));
     }
 
-    fn put(&self, inner: &mut Inner, event: &Event) {
+    fn send_locked(&self, inner: &mut Inner, event: &Event) {
         let Some(events) = &inner.events else { return };
         let record = recordio::frame(&encode(self.content, event));
         match events.push(record) {
             Ok(()) => {
-                ::metrics::counter!(metrics::EVENTS_SENT, metrics::EVENT => name(event))
+                ::metrics::counter!(metrics::EVENTS_SENT, metrics::EVENT => metric_label(event))
                     .increment(1);
                 self.counters.event(event.r#type());
             }
             Err(PushError::Gone) => inner.events = None,
-            Err(PushError::TooSlow) => self.cut_off(inner),
+            Err(PushError::TooSlow) => self.close_as_too_slow(inner),
         }
     }
 
     /// Ends the stream of a framework that does not read.
-    fn cut_off(&self, inner: &mut Inner) {
+    fn close_as_too_slow(&self, inner: &mut Inner) {
         let Some(events) = inner.events.take() else {
             return;
         };
-        events.cut();
+        events.close_and_discard();
         inner.reconciliations.clear();
-        inner.owed_bytes = 0;
+        inner.reconciliation_bytes = 0;
         ClusterEvent::FrameworkNotReading {
             framework_id: self.framework.to_string(),
             limit_bytes: self.bytes_max as u64,
@@ -375,7 +381,7 @@ impl FrameworkStream {
     }
 }
 
-fn name(event: &Event) -> &'static str {
+fn metric_label(event: &Event) -> &'static str {
     use regency_wire::v1::scheduler::event::Type;
     match event.r#type() {
         Type::Subscribed => "subscribed",
@@ -397,7 +403,7 @@ fn name(event: &Event) -> &'static str {
 pub(crate) struct EventBody {
     records: RecordReceiver,
     /// The notice that is sent when the body is dropped, and the channel that takes it to the leader.
-    departure: Option<(StreamEnd, mpsc::UnboundedSender<StreamEnd>)>,
+    stream_end: Option<(StreamEnd, mpsc::UnboundedSender<StreamEnd>)>,
 }
 
 impl EventBody {
@@ -412,8 +418,8 @@ impl EventBody {
             if may_serve().await {
                 return Some((record, (body, may_serve)));
             }
-            if let Some((departure, _)) = &mut body.departure {
-                departure.closed_by_framework = false;
+            if let Some((stream_end, _)) = &mut body.stream_end {
+                stream_end.closed_by_framework = false;
             }
             None
         })
@@ -433,8 +439,8 @@ impl Drop for EventBody {
     fn drop(&mut self) {
         // Whether dropped at its end or midway, this stream has no reader any more. The leader decides whether that is
         // a disconnection, since it may have closed the stream itself.
-        if let Some((departure, departures)) = self.departure.take() {
-            let _ = departures.send(departure);
+        if let Some((stream_end, stream_ends)) = self.stream_end.take() {
+            let _ = stream_ends.send(stream_end);
         }
     }
 }

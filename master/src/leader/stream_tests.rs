@@ -19,7 +19,7 @@ struct Fixture {
     cluster: Cluster,
     stream: std::sync::Arc<FrameworkStream>,
     body: EventBody,
-    departures: mpsc::UnboundedReceiver<super::frameworks::StreamEnd>,
+    stream_ends: mpsc::UnboundedReceiver<super::frameworks::StreamEnd>,
 }
 
 /// A stream of JSON with these first events, and what comes out of it.
@@ -33,7 +33,7 @@ fn stream(
     EventBody,
     mpsc::UnboundedReceiver<super::frameworks::StreamEnd>,
 ) {
-    let (sender, departures) = mpsc::unbounded_channel();
+    let (sender, stream_ends) = mpsc::unbounded_channel();
     let subscription = Subscription {
         framework: framework.clone(),
         id: StreamId(id),
@@ -42,7 +42,7 @@ fn stream(
     };
     let counts = std::sync::Arc::default();
     let (stream, body) = FrameworkStream::new(subscription, first, bytes_max, sender, counts);
-    (stream, body, departures)
+    (stream, body, stream_ends)
 }
 
 /// A stream with one offer outstanding before it was opened.
@@ -51,14 +51,14 @@ fn open(bytes_max: usize) -> Fixture {
     let agent = cluster.agent(1, "cpus:4");
     let framework = cluster.subscribe("eng", Capabilities::default());
     cluster.offer(&framework, "eng", &agent, "cpus:1");
-    let (stream, body, departures) = stream(&framework, 1, &[Event::heartbeat()], bytes_max);
+    let (stream, body, stream_ends) = stream(&framework, 1, &[Event::heartbeat()], bytes_max);
     let state = cluster.state.clone();
-    stream.open(|| state);
+    stream.send_outstanding(|| state);
     Fixture {
         cluster,
         stream,
         body,
-        departures,
+        stream_ends,
     }
 }
 
@@ -89,9 +89,9 @@ async fn the_end_of_a_task_that_was_lost_is_sent_with_the_update_that_waits() {
     let task = cluster.state.task(&key).expect("its update waits");
     assert!(task.is_terminal() && task.unacked.is_some());
     let first = [Event::heartbeat()];
-    let (stream, mut body, _departures) = stream(&key.framework, 1, &first, 1 << 20);
+    let (stream, mut body, _stream_ends) = stream(&key.framework, 1, &first, 1 << 20);
     let state = cluster.state.clone();
-    stream.open(|| state);
+    stream.send_outstanding(|| state);
     assert_eq!(events(&mut body).await, ["HEARTBEAT", "UPDATE", "UPDATE"]);
 }
 
@@ -139,9 +139,9 @@ async fn initial_events_come_in_batches_and_do_not_overflow_the_buffer() {
         let agent = cluster.agent(n, &large);
         cluster.offer(&framework, "eng", &agent, &large);
     }
-    let (stream, mut body, _departures) = stream(&framework, 1, &[Event::heartbeat()], 2000);
+    let (stream, mut body, _stream_ends) = stream(&framework, 1, &[Event::heartbeat()], 2000);
     let state = cluster.state.clone();
-    stream.open(|| state);
+    stream.send_outstanding(|| state);
     stream.send(&Event::heartbeat());
     let sent = events(&mut body).await;
     assert_eq!(
@@ -158,11 +158,11 @@ async fn initial_events_come_in_batches_and_do_not_overflow_the_buffer() {
 #[tokio::test]
 async fn dropping_the_body_reports_that_the_framework_left() {
     let mut opened = open(1 << 20);
-    assert!(opened.departures.try_recv().is_err());
+    assert!(opened.stream_ends.try_recv().is_err());
     drop(opened.body);
-    let departure = opened.departures.try_recv().expect("a departure");
-    assert_eq!(departure.stream, StreamId(1));
-    assert!(departure.closed_by_framework);
+    let stream_end = opened.stream_ends.try_recv().expect("a departure");
+    assert_eq!(stream_end.stream, StreamId(1));
+    assert!(stream_end.closed_by_framework);
 }
 
 #[tokio::test]
@@ -177,8 +177,8 @@ async fn a_framework_has_not_left_when_this_master_stops_serving() {
     serves.store(false, Relaxed);
     assert!(body.next().await.is_none(), "what waits is not sent");
     drop(body);
-    let departure = opened.departures.try_recv().expect("a departure");
-    assert!(!departure.closed_by_framework);
+    let stream_end = opened.stream_ends.try_recv().expect("a departure");
+    assert!(!stream_end.closed_by_framework);
 }
 
 #[tokio::test]
@@ -195,10 +195,10 @@ async fn a_close_with_an_error_sends_it_as_the_last_event() {
 #[tokio::test]
 async fn a_stream_opened_after_the_term_ends_immediately() {
     let mut opened = open(1 << 20);
-    let (departures, _) = mpsc::unbounded_channel();
-    let streams = super::FrameworkStreams::new(departures);
+    let (stream_ends, _) = mpsc::unbounded_channel();
+    let streams = super::FrameworkStreams::new(stream_ends);
     streams.close_all();
-    assert!(streams.insert_if(std::sync::Arc::clone(&opened.stream), || true));
+    assert!(streams.insert_if_newest(std::sync::Arc::clone(&opened.stream), || true));
     assert!(streams.all().is_empty());
     assert_eq!(events(&mut opened.body).await, ["HEARTBEAT", "OFFERS"]);
     assert!(opened.body.next().await.is_none(), "the stream ended");
@@ -214,12 +214,12 @@ async fn a_subscription_begins_with_what_is_outstanding_in_the_order_of_mesos() 
     let master = crate::query::master::info(&term.master, None);
     let subscribed = Event::subscribed((&key.framework).into(), master);
     let first = [subscribed, Event::heartbeat()];
-    let (stream, mut body, _departures) = stream(&key.framework, 1, &first, 1 << 20);
+    let (stream, mut body, _stream_ends) = stream(&key.framework, 1, &first, 1 << 20);
     // From the moment in which others know the stream, they may send on it.
     let offers: Vec<_> = cluster.state.offers().map(|offer| offer.id).collect();
     stream.send_offers(&cluster.state, &offers);
     let state = cluster.state.clone();
-    stream.open(|| state);
+    stream.send_outstanding(|| state);
     assert_eq!(
         events(&mut body).await,
         ["SUBSCRIBED", "HEARTBEAT", "OFFERS", "UPDATE"]
@@ -230,20 +230,20 @@ async fn a_subscription_begins_with_what_is_outstanding_in_the_order_of_mesos() 
 async fn a_stream_that_this_leader_closed_is_not_a_disconnection() {
     let mut opened = open(1 << 20);
     let framework = opened.stream.framework.clone();
-    let (departures, _) = mpsc::unbounded_channel();
-    let streams = super::FrameworkStreams::new(departures);
-    assert!(streams.insert_if(std::sync::Arc::clone(&opened.stream), || true));
+    let (stream_ends, _) = mpsc::unbounded_channel();
+    let streams = super::FrameworkStreams::new(stream_ends);
+    assert!(streams.insert_if_newest(std::sync::Arc::clone(&opened.stream), || true));
     let (newer, _body, _departed) = stream(&framework, 2, &[], 1 << 20);
     let (overtaken, _body2, _departed2) = stream(&framework, 3, &[], 1 << 20);
     // A newer subscription takes its place: its end is not the framework's.
-    assert!(streams.insert_if(newer, || true));
+    assert!(streams.insert_if_newest(newer, || true));
     // A stream that a newer subscription has superseded replaces no other stream.
-    assert!(!streams.insert_if(overtaken, || false));
+    assert!(!streams.insert_if_newest(overtaken, || false));
     drop(opened.body);
-    let departure = opened.departures.try_recv().expect("a departure");
+    let stream_end = opened.stream_ends.try_recv().expect("a departure");
     assert!(
         streams
-            .remove(&departure.framework, departure.stream)
+            .remove(&stream_end.framework, stream_end.stream)
             .is_none()
     );
     assert!(streams.get(&framework).is_some());
@@ -257,31 +257,41 @@ async fn answers_wait_until_the_framework_has_read() {
     use futures::FutureExt as _;
     let framework = ClusterId(1).framework_id(1);
     let large = Event::error("e".repeat(300));
-    let (stream, mut body, _departures) = stream(&framework, 1, &[large], 1000);
-    let mut sending = Box::pin(stream.send_when_read(|| vec![Event::heartbeat()]));
+    let (stream, mut body, _stream_ends) = stream(&framework, 1, &[large], 1000);
+    let mut sending = Box::pin(stream.send_when_caught_up(|| vec![Event::heartbeat()]));
     assert_eq!((&mut sending).now_or_never(), None);
     let (was_sent, first) = tokio::join!(sending, body.next());
     assert!(was_sent && first.is_some() && body.next().await.is_some());
 
     drop(body);
     stream.send(&Event::heartbeat());
-    assert!(!stream.send_when_read(|| vec![Event::heartbeat()]).await);
+    assert!(
+        !stream
+            .send_when_caught_up(|| vec![Event::heartbeat()])
+            .await
+    );
 }
 
 #[tokio::test]
 async fn reconciliations_that_wait_count_as_unread() {
-    let (stream, mut body, _departures) = stream(&ClusterId(1).framework_id(1), 1, &[], 1000);
+    let (stream, mut body, _stream_ends) = stream(&ClusterId(1).framework_id(1), 1, &[], 1000);
     let queue = |bytes| stream.queue_reconciliation(Reconciliation::new(Vec::new()), bytes);
     assert!(queue(5000), "one alone is taken, and starts the task");
     assert!(stream.next_reconciliation().is_some());
     assert!(!queue(600) && !queue(400), "the task runs");
     assert_eq!(
-        (stream.unread_bytes(), stream.reconciliations_waiting()),
+        (
+            stream.unread_bytes(),
+            stream.count_reconciliations_or_finish()
+        ),
         (1000, Some(2))
     );
     assert!(!queue(1));
     assert_eq!(
-        (stream.unread_bytes(), stream.reconciliations_waiting()),
+        (
+            stream.unread_bytes(),
+            stream.count_reconciliations_or_finish()
+        ),
         (0, None)
     );
     assert!(body.next().await.is_none());

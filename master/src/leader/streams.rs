@@ -21,14 +21,14 @@ struct OpenStreams {
 #[derive(Debug)]
 pub(crate) struct FrameworkStreams {
     open: Mutex<OpenStreams>,
-    pub(crate) departures: mpsc::UnboundedSender<StreamEnd>,
+    pub(crate) stream_ends: mpsc::UnboundedSender<StreamEnd>,
 }
 
 impl FrameworkStreams {
-    pub(crate) fn new(departures: mpsc::UnboundedSender<StreamEnd>) -> Self {
+    pub(crate) fn new(stream_ends: mpsc::UnboundedSender<StreamEnd>) -> Self {
         Self {
             open: Mutex::default(),
-            departures,
+            stream_ends,
         }
     }
 
@@ -39,7 +39,7 @@ impl FrameworkStreams {
     /// Registers a stream for its framework if it is still the newest, and closes the previous stream with an error
     /// event. Returns `false` if it is not the newest. After the term has ended, the new stream is closed immediately,
     /// without an event.
-    pub(crate) fn insert_if(
+    pub(crate) fn insert_if_newest(
         &self,
         stream: Arc<FrameworkStream>,
         is_newest: impl FnOnce() -> bool,

@@ -51,17 +51,17 @@ fn core_duties() -> Vec<Duty> {
     ]
 }
 
-/// Follows leadership until this master stops, and runs `frameworks`, the built-in ones, beside the core duties.
+/// Follows leadership until this master stops, and runs the built-in frameworks beside the core duties.
 /// Leadership that is lost and regained starts a new [`Leader`]; it never continues the old one.
 pub(crate) async fn supervise(
     consensus: Consensus,
     clock: Arc<dyn Clock>,
     config: LeaderConfig,
-    frameworks: Vec<Duty>,
+    framework_duties: Vec<Duty>,
     current_leader: watch::Sender<Option<Arc<Leader>>>,
 ) {
     let mut duties = core_duties();
-    duties.extend(frameworks);
+    duties.extend(framework_duties);
     let mut leadership = consensus.leadership();
     let mut gate = consensus.gate();
     loop {
@@ -78,16 +78,16 @@ pub(crate) async fn supervise(
 
 /// Publishes a leader in the [`LeaderWatch`] until it is dropped. Leader, engines and watch form a reference cycle:
 /// without this guard, a cancelled supervisor would leak the leader and the lock of the data directory.
-struct Publication<'a>(&'a watch::Sender<Option<Arc<Leader>>>);
+struct PublishedLeader<'a>(&'a watch::Sender<Option<Arc<Leader>>>);
 
-impl<'a> Publication<'a> {
+impl<'a> PublishedLeader<'a> {
     fn new(current_leader: &'a watch::Sender<Option<Arc<Leader>>>, leader: &Arc<Leader>) -> Self {
         current_leader.send_replace(Some(Arc::clone(leader)));
         Self(current_leader)
     }
 }
 
-impl Drop for Publication<'_> {
+impl Drop for PublishedLeader<'_> {
     fn drop(&mut self) {
         self.0.send_replace(None);
     }
@@ -116,8 +116,8 @@ async fn lead(
         return;
     };
     // Unbounded, because the sender is a destructor, which cannot wait. The queue cannot grow: each subscription
-    // departs once, and the receiving duty never waits for anything else.
-    let (departures, departure_receiver) = mpsc::unbounded_channel();
+    // ends once, and the receiving duty never waits for anything else.
+    let (stream_ends, stream_end_receiver) = mpsc::unbounded_channel();
     let began_ms = clock.monotonic_ms();
     let leader = Arc::new(Leader {
         term: initial_leadership.term,
@@ -126,7 +126,7 @@ async fn lead(
         clock: Arc::clone(clock),
         config: config.clone(),
         began_ms,
-        streams: FrameworkStreams::new(departures),
+        streams: FrameworkStreams::new(stream_ends),
         attachments: Attachments::default(),
         member_addresses: watch::Sender::new(member_addresses::current(consensus)),
         refused_agents: Mutex::default(),
@@ -147,7 +147,7 @@ async fn lead(
     tasks.spawn_endless("effects", effects::run(Arc::clone(&leader), effects));
     tasks.spawn_endless(
         "departures",
-        frameworks::handle_stream_ends(Arc::clone(&leader), departure_receiver),
+        frameworks::handle_stream_ends(Arc::clone(&leader), stream_end_receiver),
     );
     for duty in duties {
         duty.spawn(&leader, &mut tasks);
@@ -163,8 +163,8 @@ async fn lead(
         cluster_id: cluster.to_string(),
     }
     .log();
-    leader.allocation_requests.notify_full();
-    let publication = Publication::new(current_leader, &leader);
+    leader.allocation_requests.request_full_round();
+    let publication = PublishedLeader::new(current_leader, &leader);
 
     let mut gate = consensus.gate();
     let mut has_failed = false;
@@ -194,6 +194,21 @@ async fn lead(
     let served_seconds = leader.serving_ms() / 1000;
     leader.close();
     tasks.stop().await;
+    log_step_down(consensus, initial_leadership, has_failed, served_seconds);
+    if has_failed {
+        if let Err(error) = consensus.resign().await {
+            tracing::warn!(%error, "cannot transfer leadership after a failed duty");
+        }
+        tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+    }
+}
+
+fn log_step_down(
+    consensus: &Consensus,
+    initial_leadership: &Leadership,
+    has_failed: bool,
+    served_seconds: u64,
+) {
     let latest_leadership = consensus.leadership().borrow().clone();
     let has_successor = latest_leadership
         .leader
@@ -214,10 +229,4 @@ async fn lead(
         served_seconds,
     }
     .log();
-    if has_failed {
-        if let Err(error) = consensus.resign().await {
-            tracing::warn!(%error, "cannot transfer leadership after a failed duty");
-        }
-        tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
-    }
 }

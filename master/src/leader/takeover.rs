@@ -38,16 +38,16 @@ impl FailoverProgress {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An agent attached.
-    pub(crate) fn attached(&self, agent: &AgentId, now_ms: u64) {
-        if self.resumption().attached(agent, now_ms) {
+    pub(crate) fn record_attachment(&self, agent: &AgentId, now_ms: u64) {
+        let has_new_deadline = self.resumption().attached(agent, now_ms);
+        if has_new_deadline {
             self.deadline_changed.notify_one();
         }
     }
 
-    /// A framework was sent offers.
-    pub(crate) fn offered(&self, now_ms: u64) {
-        if self.resumption().offered(now_ms) {
+    pub(crate) fn record_offers_sent(&self, now_ms: u64) {
+        let has_new_deadline = self.resumption().offered(now_ms);
+        if has_new_deadline {
             self.deadline_changed.notify_one();
         }
     }
@@ -72,13 +72,13 @@ pub(crate) async fn run(leader: Arc<Leader>, takeover: Takeover) {
         takeover.reason,
         takeover.stages,
     );
-    log(&leader, &change);
-    write(&leader, change).await;
+    log_leader_change(&leader, &change);
+    commit_record(&leader, change).await;
     std::future::pending().await
 }
 
 /// Proposes the record until it gets a verdict. Waits for the feature level, because older masters cannot apply it.
-async fn write(leader: &Leader, change: RecordLeaderChange) {
+async fn commit_record(leader: &Leader, change: RecordLeaderChange) {
     let command = Command::RecordLeaderChange(change);
     loop {
         let is_supported = leader.state().state.feature_level() >= command.feature_level();
@@ -99,7 +99,7 @@ async fn write(leader: &Leader, change: RecordLeaderChange) {
     }
 }
 
-fn log(leader: &Leader, change: &RecordLeaderChange) {
+fn log_leader_change(leader: &Leader, change: &RecordLeaderChange) {
     let ms = |stage: Option<DurationMs>| stage.map(|stage| stage.0);
     let stages = &change.stages;
     ClusterEvent::LeaderChanged {

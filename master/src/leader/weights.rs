@@ -20,7 +20,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let (needs_weights, level) = {
             let state = &states.get().state;
             (
-                are_wanted(state, &leader.config.weights),
+                needs_initial_weights(state, &leader.config.weights),
                 state.feature_level(),
             )
         };
@@ -41,14 +41,18 @@ pub(crate) async fn run(leader: Arc<Leader>) {
                     tokio::time::sleep(RETRY_AFTER).await;
                 }
             }
-        } else if states.changed().await.is_err() {
-            return std::future::pending().await;
+        } else {
+            // Wait for the feature level to be raised.
+            let has_stopped = states.changed().await.is_err();
+            if has_stopped {
+                return std::future::pending().await;
+            }
         }
     }
 }
 
 /// Whether the flags have weights and the state has none.
-fn are_wanted(state: &State, weights: &[RoleWeight]) -> bool {
+fn needs_initial_weights(state: &State, weights: &[RoleWeight]) -> bool {
     !weights.is_empty() && state.role_configs().all(|config| config.weight.is_none())
 }
 
@@ -77,11 +81,11 @@ mod tests {
             .iter()
             .map(|text| text.parse().expect("a weight"))
             .collect();
-        assert!(!are_wanted(&cluster.state, &[]));
-        assert!(are_wanted(&cluster.state, &flags));
+        assert!(!needs_initial_weights(&cluster.state, &[]));
+        assert!(needs_initial_weights(&cluster.state, &flags));
         cluster.ok(command(&flags));
         assert_eq!(cluster.state.weight_of("b/c"), Milli(500));
-        assert!(!are_wanted(&cluster.state, &flags));
+        assert!(!needs_initial_weights(&cluster.state, &flags));
         // Another leader may have other flags; they come too late.
         let others: Vec<RoleWeight> = vec!["a=7".parse().expect("a weight")];
         cluster.ok(command(&others));

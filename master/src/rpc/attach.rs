@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use super::authorize::AgentAuthorizer;
 use super::pending_attach::PendingAttach;
 use super::pings::{Pinger, ms};
-use super::session::{Admission, SessionDriver};
+use super::session::{AdmittedAgent, SessionDriver};
 use super::{convert, leader_hints, outgoing};
 use crate::leader::{AgentReachability, Leader, LeaderWatch};
 use crate::metrics;
@@ -30,9 +30,9 @@ use crate::metrics;
 /// Maximum number of unread messages queued for an agent.
 const OUTGOING_MAX: usize = 64;
 /// Free queue slots that a ping needs: for itself, for a new ping schedule, and for a refusal after them.
-pub(super) const PING_ROOM: usize = 3;
+pub(super) const FREE_SLOTS_FOR_PING: usize = 3;
 /// Free queue slots that other messages need, so that a ping still fits.
-pub(super) const MESSAGE_ROOM: usize = PING_ROOM + 1;
+pub(super) const FREE_SLOTS_FOR_MESSAGE: usize = FREE_SLOTS_FOR_PING + 1;
 /// The longest waits for an election to end, and then for an admission permit. Waiting is cheaper than a new
 /// connection; the sum is below the agents' timeout of 2 s.
 const LEADER_WAIT: Duration = Duration::from_millis(500);
@@ -51,7 +51,7 @@ pub(crate) struct AttachService {
 }
 
 /// The sender side of one attachment's stream.
-pub(super) struct Outbox {
+pub(super) struct AgentSender {
     /// The fields that all messages of the stream share. Its `term` is 0 unless they are sent as the leader.
     header: wire::MasterMessage,
     messages: mpsc::Sender<Box<wire::MasterMessage>>,
@@ -64,20 +64,20 @@ pub(super) struct Outbox {
 #[derive(Debug)]
 pub(super) struct SessionEnded;
 
-impl Outbox {
+impl AgentSender {
     /// Waits while the leadership is in doubt: only a confirmed leader may send messages with its term.
-    pub(super) async fn confirmed(&self) -> Result<(), SessionEnded> {
+    pub(super) async fn wait_for_confirmed_leadership(&self) -> Result<(), SessionEnded> {
         let may_speak = self.header.term == 0 || self.gate.confirmed().await;
-        may_speak.then_some(()).ok_or(SessionEnded)
+        if may_speak { Ok(()) } else { Err(SessionEnded) }
     }
 
     pub(super) async fn send(&self, message: ToAgent) -> Result<(), SessionEnded> {
-        self.confirmed().await?;
+        self.wait_for_confirmed_leadership().await?;
         if self.header.term > 0 {
             self.gate.note_send("a message to an agent");
         }
         if matches!(message, ToAgent::Attached(_)) {
-            self.pending.end(Ok(()));
+            self.pending.record_answer(Ok(()));
         }
         let message = wire::MasterMessage {
             message: Some(message),
@@ -94,28 +94,28 @@ impl Outbox {
         self.messages.capacity() >= n_messages
     }
 
-    /// Waits until there is [`MESSAGE_ROOM`].
+    /// Waits until the queue has [`FREE_SLOTS_FOR_MESSAGE`].
     pub(super) async fn wait_for_room(&self) -> Result<(), SessionEnded> {
-        let permits = self.messages.reserve_many(MESSAGE_ROOM).await;
+        let permits = self.messages.reserve_many(FREE_SLOTS_FOR_MESSAGE).await;
         permits.map(drop).map_err(|_| SessionEnded)
     }
 
     pub(super) async fn refuse(&self, refusal: AttachRefusal) {
         ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "refused").increment(1);
-        self.pending.end(Err(&refusal));
+        self.pending.record_answer(Err(&refusal));
         // The attachment ends whether or not the agent receives this.
         let refusal = ToAgent::Refused(outgoing::refused(refusal));
         let _ = self.send(refusal).await;
     }
 
     /// Refuses the attachment for now, and sends the agent a retry delay.
-    async fn defer(&self, leader: &Leader, is_new: bool) {
+    async fn defer(&self, leader: &Leader, is_new_agent: bool) {
         ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "deferred").increment(1);
-        leader.load.note_deferred();
+        leader.load.record_deferred_attachment();
         let n_agents = leader.state().state.n_agents();
         let n_absent = n_agents.saturating_sub(leader.attachments.n_attached());
         let mut delay = retry_after(n_absent.max(leader.load.attaching.n_waiting()));
-        if is_new {
+        if is_new_agent {
             let registration_delay = leader
                 .load
                 .registrations()
@@ -197,7 +197,7 @@ impl AttachService {
     }
 
     /// This master's leader, waiting briefly during an election; `None` at a follower or after the timeout.
-    async fn leader(&self) -> Option<Arc<Leader>> {
+    async fn wait_for_local_leader(&self) -> Option<Arc<Leader>> {
         let mut local_leader = self.leader.clone();
         let mut leadership = self.consensus.leadership();
         let election = async {
@@ -238,14 +238,14 @@ impl AttachService {
                     "no request within {:?} (--agent-handshake-timeout)",
                     self.handshake_timeout
                 );
-                let outbox = Box::new(self.outbox(None, messages));
-                return Box::pin(outbox.refuse(AttachRefusal::new(Reason::Retry, reason))).await;
+                let sender = Box::new(self.sender(None, messages));
+                return Box::pin(sender.refuse(AttachRefusal::new(Reason::Retry, reason))).await;
             }
         };
-        let leader = Box::pin(self.leader()).await;
-        let outbox = self.outbox(leader.as_deref(), messages);
+        let leader = Box::pin(self.wait_for_local_leader()).await;
+        let sender = self.sender(leader.as_deref(), messages);
         let admitted =
-            Box::pin(self.admit(leader.as_ref(), certificate_name, attach, &outbox)).await;
+            Box::pin(self.admit(leader.as_ref(), certificate_name, attach, &sender)).await;
         let (Some(leader), Some((admission, revocation))) = (&leader, admitted) else {
             return;
         };
@@ -253,15 +253,15 @@ impl AttachService {
             // Dropping the stream is enough notice for the agent: another master is or will be the leader.
             () = leader.term_ended() => {}
             () = revocation => {}
-            _ = SessionDriver::run(leader, &outbox, certificate_name, admission, &mut incoming) => {}
+            _ = SessionDriver::run(leader, &sender, certificate_name, admission, &mut incoming) => {}
         }
     }
 
-    fn outbox(
+    fn sender(
         &self,
         leader: Option<&Leader>,
         messages: mpsc::Sender<Box<wire::MasterMessage>>,
-    ) -> Outbox {
+    ) -> AgentSender {
         let header = wire::MasterMessage {
             cluster_id: leader
                 .as_ref()
@@ -274,7 +274,7 @@ impl AttachService {
             leader: self.consensus.node().0,
             message: None,
         };
-        Outbox {
+        AgentSender {
             header,
             messages,
             gate: self.consensus.gate(),
@@ -288,7 +288,11 @@ impl AttachService {
 
     /// Whether the agent's certificate and cluster id are acceptable. Only such requests count as evidence that agents
     /// reach this master, to which a leader that no agent reaches may then transfer leadership.
-    fn could_admit(&self, certificate_name: Option<&str>, attach: &wire::Attach) -> bool {
+    fn has_acceptable_identity(
+        &self,
+        certificate_name: Option<&str>,
+        attach: &wire::Attach,
+    ) -> bool {
         let applied = self.consensus.state().get();
         // An ancestor is a cluster from whose backup this one was restored. A new agent names no cluster. An agent sets
         // `own_cluster_only` if it has this address from its cluster, and not from its operator.
@@ -318,14 +322,14 @@ impl AttachService {
         leader: Option<&'a Arc<Leader>>,
         certificate_name: Option<&'a str>,
         attach: Option<Box<wire::Attach>>,
-        outbox: &Outbox,
-    ) -> Option<(Box<Admission>, BoxFuture<'a, ()>)> {
+        sender: &AgentSender,
+    ) -> Option<(Box<AdmittedAgent>, BoxFuture<'a, ()>)> {
         let Some(attach) = attach else {
             let refusal = AttachRefusal::new(Reason::BadInfo, "the first message must be Attach");
-            outbox.refuse(refusal).await;
+            sender.refuse(refusal).await;
             return None;
         };
-        if self.could_admit(certificate_name, &attach) {
+        if self.has_acceptable_identity(certificate_name, &attach) {
             self.reachability.count_request();
         }
         let Some(leader) = leader else {
@@ -333,52 +337,52 @@ impl AttachService {
                 leader: self.other_leader_address(),
                 ..AttachRefusal::new(Reason::NotLeader, "this master does not lead")
             };
-            outbox.refuse(refusal).await;
+            sender.refuse(refusal).await;
             return None;
         };
         let Some(permit) = wait_for_permit(leader, &attach).await else {
-            outbox.defer(leader, attach.agent_id.is_empty()).await;
+            sender.defer(leader, attach.agent_id.is_empty()).await;
             return None;
         };
         let pings = Pinger::new(leader, attach.follows_ping_schedule);
         let own_cluster_only = attach.own_cluster_only;
         // Until the host name is decoded, a refusal is recorded with the address as the name of the agent.
-        outbox
+        sender
             .pending
-            .begin(leader, &attach.address, &attach.address);
+            .set_requester(leader, &attach.address, &attach.address);
         let attach = match convert::attach(*attach) {
             Ok(attach) => attach,
             Err(error) => {
                 let refusal = AttachRefusal::new(Reason::BadInfo, error);
-                outbox.refuse(refusal).await;
+                sender.refuse(refusal).await;
                 return None;
             }
         };
-        outbox
+        sender
             .pending
-            .begin(leader, &attach.spec.address, &attach.spec.hostname);
+            .set_requester(leader, &attach.spec.address, &attach.spec.hostname);
         if own_cluster_only && let Some(cluster) = attach.former_cluster(leader.cluster) {
             let message = format!(
                 "the agent belongs to cluster {cluster}, which had a master at this address; it joins another \
                  cluster only through a master in its --master"
             );
-            outbox
+            sender
                 .refuse(AttachRefusal::new(Reason::WrongCluster, message))
                 .await;
             return None;
         }
-        let revocation = self.access.withdrawn(certificate_name, &attach);
+        let revocation = self.access.permission_revoked(certificate_name, &attach);
         let authorization = self
             .access
             .check(&leader.state().state, certificate_name, &attach);
         if let Err(reason) = authorization {
             // With `Retry` the agent keeps its tasks, and attaches once certificate or ACLs are corrected.
-            outbox
+            sender
                 .refuse(AttachRefusal::new(Reason::Retry, reason))
                 .await;
             return None;
         }
-        let admission = Box::new(Admission {
+        let admission = Box::new(AdmittedAgent {
             attach,
             pings,
             permit,

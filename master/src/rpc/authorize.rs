@@ -44,7 +44,7 @@ pub(crate) struct AgentAuthorizer {
 
 impl AgentAuthorizer {
     /// Completes when the ACLs no longer let the agent attach.
-    pub(super) fn withdrawn(
+    pub(super) fn permission_revoked(
         &self,
         name: Option<&str>,
         attach: &AttachRequest,
@@ -100,10 +100,11 @@ impl AgentAuthorizer {
 
 /// The command that binds an agent to the name in its certificate; `None` if it is bound, or the feature level is too
 /// low.
-pub(super) fn claim(state: &State, agent: &AgentId, name: &str) -> Option<Command> {
+pub(super) fn set_owner_command(state: &State, agent: &AgentId, name: &str) -> Option<Command> {
     let owned = OwnedId::Agent(agent.clone());
-    let is_due = state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned) != Some(name);
-    is_due.then(|| {
+    let needs_owner =
+        state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned) != Some(name);
+    needs_owner.then(|| {
         Command::SetOwner(SetOwner {
             owned,
             principal: name.to_owned(),

@@ -7,7 +7,7 @@ use regency_types::BATCH_BYTES_MAX;
 
 /// Appends the reports of consecutive messages in `backlog` to `first`. Returns the first message that was not
 /// merged.
-pub(super) fn join_reports(
+pub(super) fn merge_reports(
     first: &mut AgentMessage,
     mut backlog: impl Iterator<Item = AgentMessage>,
 ) -> Option<AgentMessage> {
@@ -56,7 +56,7 @@ mod tests {
         for barrier in [exits, reports(&vec![4; BATCH_BYTES_MAX / 4])] {
             let mut first = reports(&[1]);
             let mut arrived = [reports(&[2, 3]), barrier.clone(), reports(&[5])].into_iter();
-            assert_eq!(join_reports(&mut first, &mut arrived), Some(barrier));
+            assert_eq!(merge_reports(&mut first, &mut arrived), Some(barrier));
             assert_eq!(first, reports(&[1, 2, 3]));
             assert_eq!(arrived.next(), Some(reports(&[5])));
         }

@@ -74,12 +74,13 @@ pub(super) fn faults(message: &wire::Faults) -> Result<&[String], MessageError> 
         let mut bytes = name.bytes();
         name.len() <= NAME_BYTES_MAX && bytes.all(|it| it.is_ascii_lowercase() || it == b'-')
     };
-    match message.names.len() <= FAULTS_MAX && message.names.iter().all(is_name) {
-        true => Ok(&message.names),
-        false => Err(invalid_field(
+    if message.names.len() <= FAULTS_MAX && message.names.iter().all(is_name) {
+        Ok(&message.names)
+    } else {
+        Err(invalid_field(
             "faults",
             format!("not at most {FAULTS_MAX} short lower-case words"),
-        )),
+        ))
     }
 }
 
@@ -141,13 +142,13 @@ pub(crate) fn attach(message: wire::Attach) -> Result<AttachRequest, MessageErro
     spec.set_faults(faults(&fault_report)?);
     spec.set_discovery(unbound_ports(&fault_report)?.as_deref());
     Ok(AttachRequest {
-        cluster: optional(&message.cluster_id)
+        cluster: non_empty(&message.cluster_id)
             .map(|bytes| {
                 ClusterId::from_bytes(bytes)
                     .ok_or_else(|| invalid_field("cluster_id", "not 16 bytes"))
             })
             .transpose()?,
-        agent: optional(&message.agent_id)
+        agent: non_empty(&message.agent_id)
             .map(|id| AgentId::new(id).map_err(|error| invalid_field("agent_id", error)))
             .transpose()?,
         epoch: AgentEpoch::from_bytes(&message.epoch)
@@ -167,7 +168,7 @@ pub(crate) fn attach(message: wire::Attach) -> Result<AttachRequest, MessageErro
 }
 
 /// `None` for an empty field, which is how protobuf represents an absent string or byte array.
-fn optional<T: AsRef<[u8]> + ?Sized>(value: &T) -> Option<&T> {
+fn non_empty<T: AsRef<[u8]> + ?Sized>(value: &T) -> Option<&T> {
     (!value.as_ref().is_empty()).then_some(value)
 }
 
@@ -204,9 +205,10 @@ pub(crate) fn report(
                     format!("no state has number {}", status.state),
                 )
             })?,
-            status: match message.status.len() > status_bytes_max {
-                true => without_data(status, message.status.len(), status_bytes_max),
-                false => message.status,
+            status: if message.status.len() > status_bytes_max {
+                without_data(status, message.status.len(), status_bytes_max)
+            } else {
+                message.status
             },
         })
     };

@@ -32,7 +32,7 @@ fn key_and_generation(
 ///
 /// # Errors
 /// If a field is invalid.
-pub(super) fn exit(message: wire::executor_exits::Exit) -> Result<ExecutorExit, MessageError> {
+pub(super) fn read_exit(message: wire::executor_exits::Exit) -> Result<ExecutorExit, MessageError> {
     let (executor, instance) = key_and_generation(message.executor)?;
     Ok(ExecutorExit {
         report_seq: message.report_seq,
@@ -46,7 +46,7 @@ pub(super) fn exit(message: wire::executor_exits::Exit) -> Result<ExecutorExit, 
 ///
 /// # Errors
 /// If a field is invalid.
-pub(super) fn reported(
+pub(super) fn read_reported(
     message: wire::ReportedExecutor,
     inventory: bool,
 ) -> Result<ReportedExecutor, MessageError> {
@@ -78,7 +78,7 @@ pub(super) fn spec(info: &v1::ExecutorInfo) -> Option<ExecutorSpec> {
 ///
 /// # Errors
 /// If a field is invalid.
-pub(super) fn sender(message: &wire::ExecutorMessage) -> Result<ExecutorKey, MessageError> {
+pub(super) fn read_sender(message: &wire::ExecutorMessage) -> Result<ExecutorKey, MessageError> {
     key(&message.framework_id, &message.executor_id)
 }
 
@@ -101,11 +101,11 @@ mod tests {
             executor_info: bytes.into(),
         };
         let whole = message(info.encode_to_vec());
-        let read = |message, inventory| reported(message, inventory).expect("it can be read");
+        let read = |message, inventory| read_reported(message, inventory).expect("it can be read");
         assert_eq!(read(whole.clone(), false).spec, None);
         assert_eq!(read(whole, true).spec, spec(&info));
         assert_eq!(read(message(vec![1, 2, 3]), true).spec, None);
         let nameless = wire::ReportedExecutor::default();
-        assert!(reported(nameless, true).is_err());
+        assert!(read_reported(nameless, true).is_err());
     }
 }

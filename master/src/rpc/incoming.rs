@@ -34,7 +34,7 @@ pub(super) fn reports(
 /// # Errors
 /// If a field is invalid.
 pub(super) fn exits(message: wire::ExecutorExits) -> Result<InboundMessage, MessageError> {
-    let exits = message.exits.into_iter().map(executor::exit);
+    let exits = message.exits.into_iter().map(executor::read_exit);
     Ok(InboundMessage::ExecutorExits {
         exits: exits.collect::<Result<_, _>>()?,
         command_seq: message.command_seq,
@@ -54,7 +54,7 @@ pub(super) fn resync(
 ) -> Result<InboundMessage, MessageError> {
     let executors: Vec<_> = std::mem::take(&mut message.executors)
         .into_iter()
-        .map(|entry| executor::reported(entry, message.inventory))
+        .map(|entry| executor::read_reported(entry, message.inventory))
         .collect::<Result<_, _>>()?;
     Ok(InboundMessage::Resync {
         report_seq: message.report_seq,

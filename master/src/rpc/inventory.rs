@@ -139,9 +139,10 @@ fn last_status(
         decode(encoded).map_err(|error| invalid_field("last_status", error))?;
     Ok(Some(LastStatus {
         task_seq: message.last_task_seq,
-        status: match encoded.len() > bytes_max {
-            true => without_data(status, encoded.len(), bytes_max),
-            false => encoded.clone(),
+        status: if encoded.len() > bytes_max {
+            without_data(status, encoded.len(), bytes_max)
+        } else {
+            encoded.clone()
         },
     }))
 }
@@ -158,9 +159,10 @@ fn inventory_task(
     status_bytes_max: usize,
 ) -> Result<InventoryTask, MessageError> {
     // Tasks of apps and jobs may hold the values of secrets, which must not reach the log.
-    let info = match regency_workload::framework::is_reserved(&message.framework_id) {
-        true => crate::secrets::delivery::redact(&message.task_info),
-        false => message.task_info.clone(),
+    let info = if regency_workload::framework::is_reserved(&message.framework_id) {
+        crate::secrets::delivery::redact(&message.task_info)
+    } else {
+        message.task_info.clone()
     };
     let last_status = last_status(&message, status_bytes_max)?;
     let report = report(message, status_bytes_max)?;
@@ -172,12 +174,14 @@ fn inventory_task(
     } else {
         launched_task(&info, &report, agent)
     };
-    let (spec, role) = launch.unzip();
+    let (spec, role) = match launch {
+        Some((spec, role)) => (Some(spec), role),
+        None => (None, None),
+    };
     Ok(InventoryTask {
         report,
         spec,
-        // `None` without a spec, or if the resources name no role.
-        role: role.flatten(),
+        role,
         last_status,
     })
 }

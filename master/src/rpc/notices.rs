@@ -8,7 +8,7 @@ use regency_state::{State, TaskReport};
 use crate::metrics;
 use crate::metrics::mesos::{self, Count, count_either};
 
-pub(super) fn report(session: &Session, notice: Notice) {
+pub(super) fn log_and_count(session: &Session, notice: Notice) {
     match notice {
         Notice::Attached(attachment) => {
             if attachment == Attachment::Adopted && !session.attach().stores_reservations {
@@ -63,7 +63,7 @@ pub(super) fn report(session: &Session, notice: Notice) {
 }
 
 /// Counts an agent's status updates and executor exits under Mesos' metric keys.
-pub(super) fn count(message: &InboundMessage, state: &State) {
+pub(super) fn count_message(message: &InboundMessage, state: &State) {
     match message {
         InboundMessage::Reports { reports, .. } => {
             mesos::count_n(Count::MessagesStatusUpdate, reports.len() as u64);

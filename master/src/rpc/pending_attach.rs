@@ -17,7 +17,7 @@ struct Requester {
 pub(super) struct PendingAttach(Mutex<Option<Box<Requester>>>);
 
 impl PendingAttach {
-    pub(super) fn begin(&self, leader: &Arc<Leader>, address: &str, name: &str) {
+    pub(super) fn set_requester(&self, leader: &Arc<Leader>, address: &str, name: &str) {
         let requester = Requester {
             leader: Arc::clone(leader),
             address: address.to_owned(),
@@ -27,15 +27,17 @@ impl PendingAttach {
     }
 
     /// Records a refusal, or removes an earlier one if the agent is accepted. Does nothing if no request is pending.
-    pub(super) fn end(&self, answer: Result<(), &AttachRefusal>) {
-        let Some(agent) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+    pub(super) fn record_answer(&self, answer: Result<(), &AttachRefusal>) {
+        let Some(requester) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take() else {
             return;
         };
-        let now_ms = agent.leader.clock.monotonic_ms();
-        let mut refused_agents = agent.leader.refused_agents();
+        let now_ms = requester.leader.clock.monotonic_ms();
+        let mut refused_agents = requester.leader.refused_agents();
         match answer {
-            Ok(()) => refused_agents.remove(&agent.address),
-            Err(refusal) => refused_agents.record(&agent.address, &agent.name, refusal, now_ms),
+            Ok(()) => refused_agents.remove(&requester.address),
+            Err(refusal) => {
+                refused_agents.record(&requester.address, &requester.name, refusal, now_ms)
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ use regency_types::AgentId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::attach::{Outbox, PING_ROOM, SessionEnded};
+use super::attach::{AgentSender, FREE_SLOTS_FOR_PING, SessionEnded};
 use crate::leader::Leader;
 
 /// Agents that attach together are pinged at this many different moments of the interval.
@@ -29,9 +29,9 @@ pub(super) struct Pinger {
     /// Whether the agent accepts changes of the schedule.
     follows_schedule: bool,
     member_addresses: watch::Receiver<Vec<String>>,
-    next: Instant,
+    next_ping_at: Instant,
     /// The agent, while its timeout is extended for a large command that is sent again.
-    slow_agent: Option<AgentId>,
+    agent_with_large_command: Option<AgentId>,
 }
 
 impl Pinger {
@@ -42,25 +42,25 @@ impl Pinger {
             schedule: leader.ping_schedule(),
             member_addresses,
             follows_schedule,
-            next: Instant::now(),
-            slow_agent: None,
+            next_ping_at: Instant::now(),
+            agent_with_large_command: None,
         }
     }
 
     /// Starts the schedule. The attachment's `generation` selects the phase of the first ping.
-    pub(super) fn begin(&mut self, leader: &Leader, agent: &AgentId, generation: u64) {
-        // Each agent begins as slow. `current_schedule` clears that unless a large command awaits confirmation.
-        self.slow_agent = Some(agent.clone());
+    pub(super) fn start_schedule(&mut self, leader: &Leader, agent: &AgentId, generation: u64) {
+        // Assume that a large command awaits confirmation. `current_schedule` clears the field if there is none.
+        self.agent_with_large_command = Some(agent.clone());
         self.schedule = self.current_schedule(leader);
         let phase = (generation % u64::from(PHASES)) as u32;
-        self.next = slot_within(leader, self.schedule.interval * phase / PHASES);
+        self.next_ping_at = slot_within(leader, self.schedule.interval * phase / PHASES);
     }
 
     /// The cluster's schedule, with a longer timeout while a large command is resent: agents up to 0.3.0 apply their
     /// timeout to whole messages.
     fn current_schedule(&mut self, leader: &Leader) -> PingSchedule {
         let mut schedule = leader.ping_schedule();
-        if let Some(id) = self.slow_agent.take() {
+        if let Some(id) = self.agent_with_large_command.take() {
             let applied = leader.state();
             let transfer_duration = applied
                 .state
@@ -71,7 +71,7 @@ impl Pinger {
                 .min(leader.config.agent_timeout);
             if timeout > schedule.timeout {
                 schedule.timeout = timeout;
-                self.slow_agent = Some(id);
+                self.agent_with_large_command = Some(id);
             }
         }
         schedule
@@ -82,11 +82,11 @@ impl Pinger {
         self.current_schedule(leader).timeout
     }
 
-    pub(super) fn next(&self) -> Instant {
-        self.next
+    pub(super) fn next_ping_at(&self) -> Instant {
+        self.next_ping_at
     }
 
-    pub(super) fn schedule(&self) -> wire::PingSchedule {
+    pub(super) fn wire_schedule(&self) -> wire::PingSchedule {
         wire::PingSchedule {
             interval_ms: ms(self.schedule.interval),
             timeout_ms: ms(self.schedule.timeout),
@@ -95,40 +95,43 @@ impl Pinger {
     }
 
     /// The addresses of all masters, for the first ping and after a change. Otherwise the list is empty.
-    fn unsent_members(&mut self) -> Vec<String> {
+    fn take_changed_addresses(&mut self) -> Vec<String> {
         let addresses = self.member_addresses.borrow_and_update();
-        match addresses.has_changed() {
-            true => addresses.clone(),
-            false => Vec::new(),
+        if addresses.has_changed() {
+            addresses.clone()
+        } else {
+            Vec::new()
         }
     }
 
     pub(super) async fn send(
         &mut self,
         leader: &Leader,
-        outbox: &Outbox,
+        sender: &AgentSender,
     ) -> Result<(), SessionEnded> {
-        if !outbox.has_room(PING_ROOM) {
+        if !sender.has_room(FREE_SLOTS_FOR_PING) {
             // The queued messages already show the agent that the leader is alive.
-            self.next = slot_within(leader, self.schedule.interval);
+            self.next_ping_at = slot_within(leader, self.schedule.interval);
             return Ok(());
         }
         let schedule = self.current_schedule(leader);
         if self.follows_schedule && schedule != self.schedule {
             self.schedule = schedule;
-            outbox.send(ToAgent::PingSchedule(self.schedule())).await?;
+            sender
+                .send(ToAgent::PingSchedule(self.wire_schedule()))
+                .await?;
         }
         // The ping tells how long ago a quorum last acknowledged this leader. Wait for confirmed leadership first, so
         // that this age is current when it is sent.
-        outbox.confirmed().await?;
+        sender.wait_for_confirmed_leadership().await?;
         let age = leader.consensus.last_quorum_ack();
         let quorum_ack_age_ms = age.map_or(u64::MAX, ms);
         let ping = ToAgent::Ping(wire::Ping {
             quorum_ack_age_ms,
-            member_addresses: self.unsent_members(),
+            member_addresses: self.take_changed_addresses(),
         });
-        outbox.send(ping).await?;
-        self.next = slot_within(leader, self.schedule.interval);
+        sender.send(ping).await?;
+        self.next_ping_at = slot_within(leader, self.schedule.interval);
         Ok(())
     }
 }

@@ -17,19 +17,19 @@ const BATCH_BYTES_MAX: usize = 32 << 10;
 const MESSAGES_MAX: usize = 1024;
 
 #[derive(Debug)]
-enum Entry {
+enum QueueEntry {
     /// A command that is not encoded yet. It is encoded late, because secrets can make it much larger than it is in the
     /// state.
-    Instruction(NumberedInstruction),
+    UnencodedCommand(NumberedInstruction),
     /// An encoded command that did not fit into the previous batch.
-    Command(wire::Command),
+    EncodedCommand(wire::Command),
     Message(ToAgent),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SendQueue {
-    entries: VecDeque<Entry>,
-    n_messages: usize,
+    entries: VecDeque<QueueEntry>,
+    n_non_commands: usize,
 }
 
 impl SendQueue {
@@ -38,17 +38,17 @@ impl SendQueue {
     }
 
     pub(super) fn is_overfull(&self) -> bool {
-        self.n_messages > MESSAGES_MAX
+        self.n_non_commands > MESSAGES_MAX
     }
 
     pub(super) fn push_commands(&mut self, commands: Vec<NumberedInstruction>) {
         self.entries
-            .extend(commands.into_iter().map(Entry::Instruction));
+            .extend(commands.into_iter().map(QueueEntry::UnencodedCommand));
     }
 
     pub(super) fn push(&mut self, message: ToAgent) {
-        self.n_messages += 1;
-        self.entries.push_back(Entry::Message(message));
+        self.n_non_commands += 1;
+        self.entries.push_back(QueueEntry::Message(message));
     }
 
     /// The next message to send. Consecutive commands are joined into one message, a batch.
@@ -62,28 +62,31 @@ impl SendQueue {
             && let Some(entry) = self.pop_entry()
         {
             let command = match entry {
-                Entry::Instruction(instruction) => encode(instruction),
-                Entry::Command(command) => command,
-                Entry::Message(message) if commands.is_empty() => {
-                    self.n_messages -= 1;
+                QueueEntry::UnencodedCommand(instruction) => encode(instruction),
+                QueueEntry::EncodedCommand(command) => command,
+                QueueEntry::Message(message) if commands.is_empty() => {
+                    self.n_non_commands -= 1;
                     return Some(message);
                 }
-                message @ Entry::Message(_) => {
+                message @ QueueEntry::Message(_) => {
                     self.entries.push_front(message);
                     break;
                 }
             };
             n_bytes += command.encoded_len();
             if n_bytes > BATCH_BYTES_MAX && !commands.is_empty() {
-                self.entries.push_front(Entry::Command(command));
+                self.entries.push_front(QueueEntry::EncodedCommand(command));
                 break;
             }
             commands.push(command);
         }
-        (!commands.is_empty()).then_some(ToAgent::Commands(wire::Commands { commands }))
+        if commands.is_empty() {
+            return None;
+        }
+        Some(ToAgent::Commands(wire::Commands { commands }))
     }
 
-    fn pop_entry(&mut self) -> Option<Entry> {
+    fn pop_entry(&mut self) -> Option<QueueEntry> {
         let entry = self.entries.pop_front();
         if self.entries.is_empty() {
             // There is a queue per agent, so idle ones must not keep their memory.
@@ -133,6 +136,6 @@ mod tests {
             .collect();
         let expected: [&[u64]; 6] = [&[1, 2, 3], &[4], &[5], &[6], &[], &[7]];
         assert_eq!(sent, expected);
-        assert_eq!((queue.entries.capacity(), queue.n_messages), (0, 0));
+        assert_eq!((queue.entries.capacity(), queue.n_non_commands), (0, 0));
     }
 }

@@ -32,7 +32,7 @@ use regency_workload::framework::is_reserved;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep_until;
 
-use super::attach::{MESSAGE_ROOM, Outbox, SessionEnded};
+use super::attach::{AgentSender, FREE_SLOTS_FOR_MESSAGE, SessionEnded};
 use super::pings::{Pinger, ms};
 use super::resync::ResyncParts;
 use super::send_queue::SendQueue;
@@ -43,7 +43,7 @@ use crate::metrics::mesos::{self, Count, count_either};
 use crate::secrets::delivery;
 
 /// The request of an agent that may attach now.
-pub(super) struct Admission {
+pub(super) struct AdmittedAgent {
     pub(super) attach: AttachRequest,
     pub(super) pings: Pinger,
     /// The admission permit, which is released when the agent has its answer.
@@ -53,26 +53,26 @@ pub(super) struct Admission {
 /// A session with one leader, and the handles to carry out its actions.
 pub(super) struct SessionDriver<'a> {
     leader: &'a Leader,
-    outbox: &'a Outbox,
+    sender: &'a AgentSender,
     /// The name in the agent's certificate.
     certificate_name: Option<&'a str>,
     session: Session,
     pings: Pinger,
     mailbox: Arc<Mailbox>,
     /// Set once the session has joined the leader's attachments. Its proposals count as reports from then on.
-    registration: Option<RegistrationGuard<'a>>,
+    attachment: Option<AttachmentGuard<'a>>,
     resync_parts: ResyncParts,
     send_queue: SendQueue,
 }
 
 /// Removes the session from the leader's attachments however it ends.
-struct RegistrationGuard<'a> {
+struct AttachmentGuard<'a> {
     leader: &'a Leader,
     agent: AgentId,
     generation: u64,
 }
 
-impl Drop for RegistrationGuard<'_> {
+impl Drop for AttachmentGuard<'_> {
     fn drop(&mut self) {
         let attachments = &self.leader.attachments;
         let was_current = attachments.detach(&self.agent, self.generation);
@@ -96,9 +96,9 @@ impl<'a> SessionDriver<'a> {
     /// Serves an admitted agent until its session ends. Each step is boxed, so that an idle session is small.
     pub(super) async fn run(
         leader: &'a Leader,
-        outbox: &'a Outbox,
+        sender: &'a AgentSender,
         certificate_name: Option<&'a str>,
-        admission: Box<Admission>,
+        admission: Box<AdmittedAgent>,
         incoming: &mut AgentMessages,
     ) -> Result<(), SessionEnded> {
         let context = LeaderContext {
@@ -114,7 +114,7 @@ impl<'a> SessionDriver<'a> {
         let mailbox = Arc::new(Mailbox::default());
         let beginning = Box::pin(async {
             // The braces around `admission` move the whole box, so that it is freed here.
-            let Admission {
+            let AdmittedAgent {
                 attach,
                 pings,
                 permit,
@@ -122,16 +122,16 @@ impl<'a> SessionDriver<'a> {
             let (session, actions) = Session::begin(context, attach, &leader.state().state);
             let mut driver = Box::new(Self {
                 leader,
-                outbox,
+                sender,
                 certificate_name,
                 session,
                 pings,
                 mailbox: Arc::clone(&mailbox),
-                registration: None,
+                attachment: None,
                 resync_parts: ResyncParts::default(),
                 send_queue: SendQueue::default(),
             });
-            driver.carry_out(actions).await?;
+            driver.execute_actions(actions).await?;
             drop(permit);
             Ok(driver)
         });
@@ -141,17 +141,17 @@ impl<'a> SessionDriver<'a> {
             let step = tokio::select! {
                 message = arrivals.observe(incoming.message(), || driver.record_contact()) => {
                     let Ok(Some(message)) = message else { return Ok(()) };
-                    driver.read_backlog(message, incoming).boxed()
+                    driver.handle_with_backlog(message, incoming).boxed()
                 }
-                capacity = outbox.wait_for_room(), if !driver.send_queue.is_empty() => {
+                capacity = sender.wait_for_room(), if !driver.send_queue.is_empty() => {
                     capacity?;
                     driver.flush().boxed()
                 }
                 // Messages of frameworks are taken only while the send queue is empty.
                 mail = mailbox.next(driver.send_queue.is_empty()) => match mail {
-                    Mail::Sync => driver.input(Input::Sync).boxed(),
-                    Mail::End(AttachmentEnd::Superseded) => driver.input(Input::Superseded).boxed(),
-                    Mail::End(AttachmentEnd::Removed) => driver.input(Input::Removed).boxed(),
+                    Mail::Sync => driver.handle_input(Input::Sync).boxed(),
+                    Mail::End(AttachmentEnd::Superseded) => driver.handle_input(Input::Superseded).boxed(),
+                    Mail::End(AttachmentEnd::Removed) => driver.handle_input(Input::Removed).boxed(),
                     Mail::End(AttachmentEnd::TermEnded) => return Ok(()),
                     Mail::Message(message) => {
                         let message = wire::ExecutorMessage {
@@ -163,11 +163,11 @@ impl<'a> SessionDriver<'a> {
                         driver.flush().boxed()
                     }
                 },
-                () = sleep_until(driver.pings.next()) => {
+                () = sleep_until(driver.pings.next_ping_at()) => {
                     if driver.is_silent() {
                         return Ok(());
                     }
-                    driver.pings.send(leader, outbox).boxed()
+                    driver.pings.send(leader, sender).boxed()
                 }
             };
             step.await?;
@@ -175,7 +175,7 @@ impl<'a> SessionDriver<'a> {
     }
 
     /// Handles a message together with the reports that wait behind it.
-    async fn read_backlog(
+    async fn handle_with_backlog(
         &mut self,
         mut first: wire::AgentMessage,
         incoming: &mut AgentMessages,
@@ -189,34 +189,34 @@ impl<'a> SessionDriver<'a> {
                 None
             }
         });
-        let next = backlog::join_reports(&mut first, arrived);
+        let next = backlog::merge_reports(&mut first, arrived);
         for message in std::iter::once(first).chain(next) {
-            self.read(message).await?;
+            self.handle_message(message).await?;
         }
         stream_status
     }
 
     /// Handles a message of the agent, which may be a part of a resync.
-    async fn read(&mut self, message: wire::AgentMessage) -> Result<(), SessionEnded> {
+    async fn handle_message(&mut self, message: wire::AgentMessage) -> Result<(), SessionEnded> {
         self.record_contact();
-        self.note_faults(&message).await?;
-        self.input(Input::Contact).await?;
-        let joined = message
-            .message
-            .map_or(Ok(None), |message| self.resync_parts.join(message));
-        let joined = joined.map_err(|error| {
+        self.record_faults(&message).await?;
+        self.handle_input(Input::Contact).await?;
+        let Some(part) = message.message else {
+            return Ok(());
+        };
+        let joined = self.resync_parts.join(part).map_err(|error| {
             tracing::warn!(agent_id = ?self.session.agent(), %error, "invalid message from agent");
             SessionEnded
         });
         if let Some(message) = joined? {
             let _in_progress = mesos::MESSAGES.enter();
-            self.receive(message).await?;
+            self.handle_complete_message(message).await?;
         }
         Ok(())
     }
 
     /// Records the faults, discovery status and notices of a pong.
-    async fn note_faults(&mut self, message: &wire::AgentMessage) -> Result<(), SessionEnded> {
+    async fn record_faults(&mut self, message: &wire::AgentMessage) -> Result<(), SessionEnded> {
         if let Some(FromAgent::Pong(pong)) = &message.message
             && let Some(faults) = &pong.faults
         {
@@ -230,7 +230,7 @@ impl<'a> SessionDriver<'a> {
                     self.session.set_discovery(ports.as_deref());
                 }
                 (Err(error), _) | (_, Err(error)) => {
-                    return self.input(Input::Invalid(error.to_string())).await;
+                    return self.handle_input(Input::Invalid(error.to_string())).await;
                 }
             }
         }
@@ -246,21 +246,21 @@ impl<'a> SessionDriver<'a> {
     }
 
     /// Passes an input to the session, with the newest state.
-    fn handle(&mut self, input: Input) -> Vec<Action> {
+    fn decide_actions(&mut self, input: Input) -> Vec<Action> {
         self.session.handle(input, &self.leader.state().state)
     }
 
-    async fn input(&mut self, input: Input) -> Result<(), SessionEnded> {
-        let actions = self.handle(input);
+    async fn handle_input(&mut self, input: Input) -> Result<(), SessionEnded> {
+        let actions = self.decide_actions(input);
         if actions.is_empty() {
             return Ok(());
         }
         // Boxed, so that an idle session does not hold the memory of a busy one.
-        Box::pin(self.carry_out(actions)).await
+        Box::pin(self.execute_actions(actions)).await
     }
 
     /// Executes the session's actions, and the further actions that result from them.
-    async fn carry_out(&mut self, actions: Vec<Action>) -> Result<(), SessionEnded> {
+    async fn execute_actions(&mut self, actions: Vec<Action>) -> Result<(), SessionEnded> {
         let mut actions = VecDeque::from(actions);
         while let Some(action) = actions.pop_front() {
             let answer = match action {
@@ -269,7 +269,7 @@ impl<'a> SessionDriver<'a> {
                     continue;
                 }
                 Action::Note(notice) => {
-                    self.note(notice);
+                    self.handle_notice(notice);
                     continue;
                 }
                 // Checks that this master still leads.
@@ -281,36 +281,38 @@ impl<'a> SessionDriver<'a> {
                     let now_ms = self.leader.clock.monotonic_ms();
                     let attachments = &self.leader.attachments;
                     let contacts =
-                        attachments.probe(&incumbent.agent, self.leader.began_ms, now_ms);
-                    let missed_ms = self.leader.missed_ms(contacts.last_contact_ms, now_ms);
+                        attachments.contact_history(&incumbent.agent, self.leader.began_ms, now_ms);
+                    let missed_ms = self
+                        .leader
+                        .not_listening_ms(contacts.last_contact_ms, now_ms);
                     let timeout = DurationMs(ms(self.leader.ping_schedule().timeout) + missed_ms);
                     Input::ConflictResolved(incumbent.judge(contacts, now_ms, timeout))
                 }
-                Action::Propose(command) if self.registration.is_some() => {
-                    Input::Verdict(self.report(command).await?)
+                Action::Propose(command) if self.attachment.is_some() => {
+                    Input::Verdict(self.commit_report(command).await?)
                 }
                 Action::Propose(command) => {
                     Input::Verdict(propose(self.leader, command, None).await)
                 }
                 Action::Join(agent) => {
-                    self.claim(&agent).await?;
-                    self.join(agent)?;
+                    self.bind_to_certificate(&agent).await?;
+                    self.register_attachment(agent)?;
                     Input::Joined
                 }
                 Action::Refuse(refused) => {
-                    self.outbox.refuse(refused).await;
+                    self.sender.refuse(refused).await;
                     return Err(SessionEnded);
                 }
                 Action::End => return Err(SessionEnded),
             };
-            actions.extend(self.handle(answer));
+            actions.extend(self.decide_actions(answer));
         }
         Ok(())
     }
 
     /// Waits for a permit, and commits an agent's report. During this the agent is pinged but not read from, and does
     /// not count as silent.
-    async fn report(
+    async fn commit_report(
         &mut self,
         command: Command,
     ) -> Result<Result<Verdict, ProposalFailure>, SessionEnded> {
@@ -322,18 +324,18 @@ impl<'a> SessionDriver<'a> {
         loop {
             tokio::select! {
                 verdict = &mut committed => return Ok(verdict),
-                () = sleep_until(self.pings.next()) => {
+                () = sleep_until(self.pings.next_ping_at()) => {
                     self.record_contact();
-                    self.pings.send(leader, self.outbox).await?;
+                    self.pings.send(leader, self.sender).await?;
                 }
             }
         }
     }
 
     /// Binds the agent to the name in its certificate, once in its life.
-    async fn claim(&self, agent: &AgentId) -> Result<(), SessionEnded> {
+    async fn bind_to_certificate(&self, agent: &AgentId) -> Result<(), SessionEnded> {
         let claim = self.certificate_name.and_then(|certificate_name| {
-            authorize::claim(&self.leader.state().state, agent, certificate_name)
+            authorize::set_owner_command(&self.leader.state().state, agent, certificate_name)
         });
         let Some(claim) = claim else { return Ok(()) };
         let reason = match propose(self.leader, claim, None).await {
@@ -343,26 +345,26 @@ impl<'a> SessionDriver<'a> {
             }
             Err(error) => error.message,
         };
-        self.outbox
+        self.sender
             .refuse(AttachRefusal::new(Reason::Retry, reason))
             .await;
         Err(SessionEnded)
     }
 
     /// Enters the session into the leader's attachments, unless the term is over.
-    fn join(&mut self, agent: AgentId) -> Result<(), SessionEnded> {
+    fn register_attachment(&mut self, agent: AgentId) -> Result<(), SessionEnded> {
         let now_ms = self.leader.clock.monotonic_ms();
         let attachments = &self.leader.attachments;
         let last_contact_ms = attachments
             .last_contact_ms(&agent)
-            .filter(|_| attachments.has_left(&agent));
+            .filter(|_| attachments.has_detached(&agent));
         // After a longer absence the agent was unreachable, and its return is logged as a different event.
         let timeout_ms = self.leader.config.agent_timeout.as_millis();
-        let was_brief =
+        let was_briefly_absent =
             last_contact_ms.is_some_and(|at| u128::from(now_ms.saturating_sub(at)) < timeout_ms);
         let generation = attachments.attach(agent.clone(), Arc::clone(&self.mailbox), now_ms);
-        self.leader.failover.attached(&agent, now_ms);
-        if was_brief
+        self.leader.failover.record_attachment(&agent, now_ms);
+        if was_briefly_absent
             && generation.is_some()
             && let Some(agent) = self.leader.state().state.agent(&agent)
         {
@@ -373,8 +375,8 @@ impl<'a> SessionDriver<'a> {
             .log();
         }
         let generation = generation.ok_or(SessionEnded)?;
-        self.pings.begin(self.leader, &agent, generation);
-        self.registration = Some(RegistrationGuard {
+        self.pings.start_schedule(self.leader, &agent, generation);
+        self.attachment = Some(AttachmentGuard {
             leader: self.leader,
             agent,
             generation,
@@ -389,11 +391,13 @@ impl<'a> SessionDriver<'a> {
         }
     }
 
-    fn note(&self, notice: Notice) {
+    fn handle_notice(&self, notice: Notice) {
         if let (Notice::Attached(_), Some(agent)) = (&notice, self.session.agent()) {
-            self.leader.allocation_requests.notify_free([agent.clone()]);
+            self.leader
+                .allocation_requests
+                .request_partial_round([agent.clone()]);
         }
-        notices::report(&self.session, notice);
+        notices::log_and_count(&self.session, notice);
     }
 
     /// Replaces the names of secrets in a launch by their values. Only apps and jobs, whose frameworks have reserved
@@ -417,13 +421,13 @@ impl<'a> SessionDriver<'a> {
     /// Sends as much of the queue as the stream has room for.
     async fn flush(&mut self) -> Result<(), SessionEnded> {
         let leader = self.leader;
-        while self.outbox.has_room(MESSAGE_ROOM) {
+        while self.sender.has_room(FREE_SLOTS_FOR_MESSAGE) {
             let next = self
                 .send_queue
                 .pop(|it| outgoing::command(Self::with_secrets(leader, it)));
             let Some(message) = next else { break };
             failpoint!(before_commands(&message));
-            self.outbox.send(message).await?;
+            self.sender.send(message).await?;
         }
         if self.send_queue.is_overfull() {
             tracing::warn!(agent_id = ?self.session.agent(), "agent does not read its messages; closing its stream");
@@ -450,9 +454,9 @@ impl<'a> SessionDriver<'a> {
             } => ToAgent::Attached(wire::Attached {
                 agent_id: agent.to_string(),
                 applied_report_seq,
-                ping_interval_ms: self.pings.schedule().interval_ms,
-                ping_timeout_ms: self.pings.schedule().timeout_ms,
-                reattach_spread_ms: self.pings.schedule().reattach_spread_ms,
+                ping_interval_ms: self.pings.wire_schedule().interval_ms,
+                ping_timeout_ms: self.pings.wire_schedule().timeout_ms,
+                reattach_spread_ms: self.pings.wire_schedule().reattach_spread_ms,
                 adoption: adoption.map(outgoing::adoption),
                 master_hostname,
             }),
@@ -488,7 +492,7 @@ impl<'a> SessionDriver<'a> {
     }
 
     /// Converts a message from the agent and passes it to the session.
-    async fn receive(&mut self, message: FromAgent) -> Result<(), SessionEnded> {
+    async fn handle_complete_message(&mut self, message: FromAgent) -> Result<(), SessionEnded> {
         let Some(agent) = self.session.agent() else {
             return Err(SessionEnded);
         };
@@ -523,21 +527,21 @@ impl<'a> SessionDriver<'a> {
         };
         let input = match inbound {
             Ok(inbound) => {
-                notices::count(&inbound, &applied.state);
+                notices::count_message(&inbound, &applied.state);
                 Input::Message(inbound)
             }
             Err(message) => Input::Invalid(message),
         };
         drop(applied);
-        self.input(input).await
+        self.handle_input(input).await
     }
 
     /// Forwards an executor's message to its framework: immediately or never, as in Mesos.
     fn forward_to_framework(&self, agent: &AgentId, message: wire::ExecutorMessage) {
-        let Ok(sender) = executor::sender(&message) else {
+        let Ok(executor_key) = executor::read_sender(&message) else {
             return;
         };
-        let stream = self.leader.streams.get(&sender.framework);
+        let stream = self.leader.streams.get(&executor_key.framework);
         mesos::count(Count::MessagesExecutorToFramework);
         count_either(
             stream.is_some(),
@@ -545,7 +549,7 @@ impl<'a> SessionDriver<'a> {
             Count::InvalidExecutorMessages,
         );
         if let Some(stream) = stream {
-            let executor = (&sender.executor).into();
+            let executor = (&executor_key.executor).into();
             stream.send(&Event::message(agent.into(), executor, message.data));
         }
     }

@@ -21,7 +21,7 @@ use crate::leader::Leader;
 use crate::metrics::scaling::RESTARTS;
 use crate::services::Services;
 use crate::workload::EngineError;
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, Pace, RoundContext, Rounds};
 
 /// The maximum number of concurrent queries; Prometheus' own default is 20 (`--query.max-concurrency`).
 const QUERIES_MAX: usize = 16;
@@ -36,7 +36,7 @@ pub(crate) struct AutoscaleRounds {
 
 impl Rounds for AutoscaleRounds {
     const NAME: &str = "autoscaler of apps";
-    const RESTARTS: &str = RESTARTS;
+    const RESTART_COUNTER: &str = RESTARTS;
     type Memory = ();
 
     fn pace(&self) -> Pace<'_> {
@@ -50,12 +50,12 @@ impl Rounds for AutoscaleRounds {
         *self.scaling.autoscaler() = Autoscaler::default();
     }
 
-    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<bool, EngineError> {
+    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<NextRound, EngineError> {
         let leader = &cx.leader;
         let measurements = self.measure(leader).await;
         let _engine_guard = self.services.engine.lock().await;
         let Some(now) = leader.consensus.cluster_time() else {
-            return Ok(false);
+            return Ok(NextRound::AfterPause);
         };
         let catalog = self.services.catalog(&leader.consensus);
         let writes =
@@ -66,7 +66,7 @@ impl Rounds for AutoscaleRounds {
             cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
                 .await?;
         }
-        Ok(false)
+        Ok(NextRound::AfterPause)
     }
 }
 

@@ -22,7 +22,7 @@ use crate::leader::Leader;
 use crate::metrics::scaling::RESTARTS;
 use crate::scheduler::session::SessionError;
 use crate::services::Services;
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, OnNewEntry, Pace, RoundContext, Rounds};
 use crate::workload::{self, EngineError};
 
 /// The operation of a finished call, with the program's output or an error message.
@@ -57,14 +57,14 @@ impl Default for ScalerMemory {
 
 impl Rounds for GroupRounds {
     const NAME: &str = "scaler of agent groups";
-    const RESTARTS: &str = RESTARTS;
+    const RESTART_COUNTER: &str = RESTARTS;
     type Memory = ScalerMemory;
 
     fn pace(&self) -> Pace<'_> {
         Pace {
             pause_max: self.scaling.flags.agent_group_interval,
-            eager_rounds: None,
-            request: Some(&self.scaling.groups_changed),
+            on_new_entry: OnNewEntry::Ignore,
+            wake_signal: Some(&self.scaling.groups_changed),
         }
     }
 
@@ -76,7 +76,7 @@ impl Rounds for GroupRounds {
         &self,
         cx: &RoundContext,
         memory: &mut ScalerMemory,
-    ) -> Result<bool, EngineError> {
+    ) -> Result<NextRound, EngineError> {
         let mut report = GroupReport {
             index: cx.leader.state().index,
             ..GroupReport::default()
@@ -89,8 +89,7 @@ impl Rounds for GroupRounds {
             memory.scaler = None;
         }
         self.scaling.last_round.send_replace(Some(Arc::new(report)));
-        // The next round never follows without a pause.
-        Ok(false)
+        Ok(NextRound::AfterPause)
     }
 }
 
@@ -116,7 +115,7 @@ impl GroupRounds {
             .await
             .map_err(|_| SessionError::Closed)?;
         let rounds = self.clone();
-        let decision = cx.decide(move |leader, now| {
+        let decision = cx.spawn_decision(move |leader, now| {
             (
                 rounds.decide(leader, &leader.state().state, &mut scaler, now),
                 scaler,

@@ -94,11 +94,8 @@ impl MachineProgram {
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {}", self.path.display()))?;
-        let (stdout, stderr) = child
-            .stdout
-            .take()
-            .zip(child.stderr.take())
-            .context("no pipes")?;
+        let stdout = child.stdout.take().context("no pipes")?;
+        let stderr = child.stderr.take().context("no pipes")?;
         let mut output = Vec::new();
         let mut error_output = Vec::new();
         let limit = self.flags.machine_program_timeout;

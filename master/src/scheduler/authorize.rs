@@ -33,7 +33,7 @@ pub(super) fn acl_subject(access: &Access, caller: &Caller, spec: &FrameworkSpec
 }
 
 /// Completes when the caller loses its credential, or the permission for one of the framework's current roles.
-pub(super) fn withdrawn(
+pub(super) fn permission_revoked(
     cx: CallContext<'_>,
     framework: FrameworkId,
 ) -> impl Future<Output = ()> + use<> {
@@ -61,11 +61,9 @@ pub(crate) fn check_owner(
     framework: &FrameworkId,
     caller: &Caller,
 ) -> Result<(), NotOwner> {
-    match caller
-        .principal()
-        .zip(state.owner(&OwnedId::Framework(framework.clone())))
-    {
-        Some((principal, owner)) if principal != owner => Err(NotOwner {
+    let owned = OwnedId::Framework(framework.clone());
+    match (caller.principal(), state.owner(&owned)) {
+        (Some(principal), Some(owner)) if principal != owner => Err(NotOwner {
             principal: principal.to_owned(),
             owner: owner.to_owned(),
             framework: framework.clone(),
@@ -76,26 +74,32 @@ pub(crate) fn check_owner(
 
 /// Returns the command that makes the caller the owner of a framework that has none.
 ///
-/// `stated_principal` is the principal in the SUBSCRIBE. If it differs from the framework's principal, the call will be refused; a
-/// claim would persist anyway, and lock the framework out.
-pub(super) fn claim(
+/// `stated_principal` is the principal in the SUBSCRIBE. If it differs from the framework's principal, the call will be
+/// refused. An owner that was set first would persist anyway, and lock the framework out.
+pub(super) fn set_owner_command(
     state: &State,
     framework: &FrameworkId,
     stated_principal: Option<&str>,
     caller: &Caller,
 ) -> Option<Command> {
-    state
-        .framework(framework)
-        .filter(|record| record.spec.principal.as_deref() == stated_principal)?;
+    if state.framework(framework)?.spec.principal.as_deref() != stated_principal {
+        return None;
+    }
     let owned = OwnedId::Framework(framework.clone());
     let principal = caller.principal()?.to_owned();
     // The state stores owners only from this feature level on.
-    let is_due = state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned).is_none();
-    is_due.then_some(Command::SetOwner(SetOwner { owned, principal }))
+    let needs_owner =
+        state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned).is_none();
+    needs_owner.then_some(Command::SetOwner(SetOwner { owned, principal }))
 }
 
 /// Marks the tasks and operations of an ACCEPT that are not allowed. The rest is carried out, as in Mesos.
-pub(super) fn accept(access: &Access, caller: &Caller, state: &State, accept: &mut AcceptOffers) {
+pub(super) fn mark_denied_operations(
+    access: &Access,
+    caller: &Caller,
+    state: &State,
+    accept: &mut AcceptOffers,
+) {
     // Nothing needs marking for a framework that has ended: the state refuses its whole call.
     let Some(framework) = state.framework(&accept.framework) else {
         return;
@@ -118,7 +122,7 @@ pub(super) fn accept(access: &Access, caller: &Caller, state: &State, accept: &m
             Operation::Launch(tasks) => {
                 for task in tasks {
                     if let Some(denied) = denial(task) {
-                        refuse(state, task, &denied);
+                        mark_unauthorized(state, task, &denied);
                     }
                 }
             }
@@ -126,7 +130,7 @@ pub(super) fn accept(access: &Access, caller: &Caller, state: &State, accept: &m
                 if let Some(denied) = tasks.iter().find_map(denial) {
                     // One denied task fails its whole group.
                     for task in tasks {
-                        refuse(state, task, &denied);
+                        mark_unauthorized(state, task, &denied);
                     }
                 }
             }
@@ -145,7 +149,7 @@ pub(super) fn accept(access: &Access, caller: &Caller, state: &State, accept: &m
 }
 
 /// Marks a valid task as unauthorized, or as invalid at a feature level that lacks that variant.
-fn refuse(state: &State, task: &mut LaunchSpec, denied: &AccessDenied) {
+fn mark_unauthorized(state: &State, task: &mut LaunchSpec, denied: &AccessDenied) {
     let LaunchSpec::Valid(spec) = task else {
         return;
     };
@@ -196,7 +200,7 @@ mod tests {
         };
         let caller = Access::default().caller(Some("ops"));
         let claims = |stated_principal| {
-            claim(&cluster.state, &framework, stated_principal, &caller).is_some()
+            set_owner_command(&cluster.state, &framework, stated_principal, &caller).is_some()
         };
         assert!(!claims(Some("ops")));
         assert!(claims(None));

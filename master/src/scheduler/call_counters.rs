@@ -9,13 +9,13 @@ use regency_wire::v1::scheduler::call::Type;
 use crate::metrics::mesos::{Count, OfferOutcome, count, count_either, framework_counters};
 
 /// Counts a call of a subscribed framework.
-pub(super) fn call(framework: &FrameworkId, state: &State, call: &Call, call_type: Type) {
+pub(super) fn count_call(framework: &FrameworkId, state: &State, call: &Call, call_type: Type) {
     let counters = framework_counters(framework, state);
     counters.call(call_type);
     for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
         counters.operation(operation.r#type());
     }
-    let launches = |call: &Call| {
+    let launches_tasks = |call: &Call| {
         let mut operations = call.accept.iter().flat_map(|accept| &accept.operations);
         operations.any(|operation| {
             matches!(
@@ -25,7 +25,7 @@ pub(super) fn call(framework: &FrameworkId, state: &State, call: &Call, call_typ
         })
     };
     let message = match call_type {
-        Type::Accept if launches(call) => Count::MessagesLaunchTasks,
+        Type::Accept if launches_tasks(call) => Count::MessagesLaunchTasks,
         Type::Decline => Count::MessagesDeclineOffers,
         Type::Revive => Count::MessagesReviveOffers,
         Type::Suppress => Count::MessagesSuppressOffers,

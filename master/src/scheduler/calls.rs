@@ -53,18 +53,18 @@ pub(super) async fn carry_out(
 ) -> Result<(), CallError> {
     let leader = cx.leader;
     // The state is dropped before the commit. Otherwise each waiting call would keep an old version in memory.
-    let decision = {
+    let action = {
         let applied = leader.state();
-        let mut decision = decide(&applied.state, cx.ids, &framework, *call, call_type);
-        if let CallAction::Propose(Command::AcceptOffers(accept)) = &mut decision {
-            authorize::accept(cx.access, cx.caller, &applied.state, accept);
+        let mut action = action_for_call(&applied.state, cx.ids, &framework, *call, call_type);
+        if let CallAction::Propose(Command::AcceptOffers(accept)) = &mut action {
+            authorize::mark_denied_operations(cx.access, cx.caller, &applied.state, accept);
         }
-        if !matches!(decision, CallAction::Propose(_)) {
-            Box::pin(confirm(leader, &applied.state, &framework)).await;
+        if !matches!(action, CallAction::Propose(_)) {
+            Box::pin(record_id_confirmed(leader, &applied.state, &framework)).await;
         }
-        decision
+        action
     };
-    match decision {
+    match action {
         CallAction::Nothing => Ok(()),
         CallAction::SendToExecutor(agent, message) => {
             leader.attachments.send_to_executor(&agent, message);
@@ -98,20 +98,21 @@ async fn revive(leader: &Leader, call: ReviveOffers) -> Result<(), ProposeError>
         .framework(&framework)
         .is_some_and(|it| call.roles.iter().all(|role| it.spec.roles.contains(role)));
     if is_settled && has_roles && state.has_nothing_to_revive(&framework) {
-        leader.allocation_requests.notify_full();
+        leader.allocation_requests.request_full_round();
         return Ok(());
     }
     let proposing = propose(leader, &framework, Command::ReviveOffers(call.clone()));
     let call = Arc::new(call);
     // Offers are planned without waiting for the commit. The proposal is polled first, so that they follow it into
     // the log.
-    let (result, ()) = tokio::join!(biased; proposing, async { leader.allocate_ahead(&call) });
+    let (result, ()) =
+        tokio::join!(biased; proposing, async { leader.allocate_for_pending_revive(&call) });
     result
 }
 
 /// Records that a framework knows its id, which any call proves; an unconfirmed framework is not awaited for long. For
 /// calls that change nothing else, an empty DECLINE is proposed, once in the framework's life.
-async fn confirm(leader: &Leader, state: &State, framework: &FrameworkId) {
+async fn record_id_confirmed(leader: &Leader, state: &State, framework: &FrameworkId) {
     if state.framework(framework).is_none_or(|f| f.confirmed) {
         return;
     }
@@ -145,14 +146,14 @@ pub(super) async fn propose(
         )),
         _ => None,
     };
-    let about = call_counters::CountedCommand::from_command(&command);
+    let counted_command = call_counters::CountedCommand::from_command(&command);
     let verdict = leader.propose_batched(command, None).await?;
-    about.count_verdict(framework, &leader.state().state, &verdict);
+    counted_command.count_verdict(framework, &leader.state().state, &verdict);
     match verdict {
         Ok(Outcome::TaskUnknown) => {
             // The verdict is committed, so it may be sent to the framework.
             if let Some(item) = killed_task {
-                answer_kill(leader, framework, item);
+                answer_kill_of_unknown_task(leader, framework, item);
             }
         }
         Ok(_) => {}
@@ -184,7 +185,11 @@ async fn reconcile_operations(
 }
 
 /// Answers the KILL of an unknown task as a reconciliation of that task.
-fn answer_kill(leader: &Leader, framework: &FrameworkId, item: reconcile::ReconcileItem) {
+fn answer_kill_of_unknown_task(
+    leader: &Leader,
+    framework: &FrameworkId,
+    item: reconcile::ReconcileItem,
+) {
     let Some(stream) = leader.streams.get(framework) else {
         return;
     };
@@ -195,7 +200,7 @@ fn answer_kill(leader: &Leader, framework: &FrameworkId, item: reconcile::Reconc
 }
 
 /// Translates a call into the action that carries it out.
-pub(super) fn decide(
+pub(super) fn action_for_call(
     state: &State,
     ids: &dyn IdGenerator,
     framework: &FrameworkId,
@@ -288,7 +293,7 @@ fn accept(
         role: offer.map_or("*", |offer| &offer.role),
         agent: agent.map(|agent| &agent.spec),
     };
-    let mut operations = launch::operations(accept.operations, target, ids);
+    let mut operations = launch::convert_operations(accept.operations, target, ids);
     same_executor::unify_descriptions(state, &framework, &mut operations);
     CallAction::Propose(Command::AcceptOffers(AcceptOffers {
         framework,
@@ -365,7 +370,7 @@ pub(crate) fn grace(policy: &KillPolicy) -> Option<DurationMs> {
 }
 
 /// The executor's key; `None` if the id is invalid.
-fn executor(framework: FrameworkId, id: &v1::ExecutorId) -> Option<ExecutorKey> {
+fn executor_key(framework: FrameworkId, id: &v1::ExecutorId) -> Option<ExecutorKey> {
     let executor = ExecutorId::new(&id.value).ok()?;
     Some(ExecutorKey {
         framework,
@@ -375,7 +380,7 @@ fn executor(framework: FrameworkId, id: &v1::ExecutorId) -> Option<ExecutorKey> 
 
 fn shutdown(state: &State, framework: FrameworkId, shutdown: Option<call::Shutdown>) -> CallAction {
     let command = shutdown.and_then(|call| {
-        let executor = executor(framework, &call.executor_id)?;
+        let executor = executor_key(framework, &call.executor_id)?;
         let agent = AgentId::new(&call.agent_id.value).ok()?;
         let command = match command_task(state, &executor, &agent) {
             // A command executor ends with its only task (Mesos, launcher/executor.cpp).
@@ -406,7 +411,7 @@ fn command_task(state: &State, executor: &ExecutorKey, agent: &AgentId) -> Optio
 fn message(framework: FrameworkId, message: Option<call::Message>) -> CallAction {
     let delivery = message.and_then(|call| {
         let executor_message = FrameworkMessage {
-            executor: executor(framework, &call.executor_id)?,
+            executor: executor_key(framework, &call.executor_id)?,
             data: call.data,
         };
         Some((AgentId::new(&call.agent_id.value).ok()?, executor_message))
@@ -475,7 +480,7 @@ mod tests {
             match shutdown(&cluster.state, key.framework.clone(), Some(call)) {
                 CallAction::Propose(Command::KillTask(kill)) => Some((kill.task, kill.grace)),
                 CallAction::Propose(Command::ShutdownExecutor(_)) => None,
-                decision => panic!("{decision:?}"),
+                action => panic!("{action:?}"),
             }
         };
         let task = key.task.as_str();

@@ -15,7 +15,7 @@ use super::launch_target::LaunchTarget;
 ///
 /// # Errors
 /// If the executor is invalid, or is the default executor.
-pub(super) fn spec(
+pub(super) fn spec_for_single_task(
     info: &ExecutorInfo,
     target: LaunchTarget<'_>,
 ) -> Result<ExecutorSpec, LaunchError> {
@@ -49,7 +49,7 @@ pub(super) fn spec_of_any_type(
         });
     }
     match (info.r#type(), &info.command) {
-        (Type::Default, None) => check_nested(info)?,
+        (Type::Default, None) => check_default_executor_container(info)?,
         (Type::Default, Some(_)) => {
             return Err(LaunchError::DefaultExecutorCommand);
         }
@@ -84,7 +84,7 @@ pub(super) fn spec_of_any_type(
 }
 
 /// The part of an `ExecutorInfo` that is stored with a task: type and ids. The rest is stored with the executor, and
-/// the agent completes what it passes on.
+/// the agent fills it in before it passes the task on.
 pub(super) fn ids_only(info: &ExecutorInfo) -> ExecutorInfo {
     ExecutorInfo {
         r#type: info.r#type,
@@ -103,7 +103,7 @@ pub(super) fn set_allocation_role(resources: &mut [v1::Resource], role: &str) {
 }
 
 /// Checks that the default executor's container can have nested containers.
-fn check_nested(info: &ExecutorInfo) -> Result<(), LaunchError> {
+fn check_default_executor_container(info: &ExecutorInfo) -> Result<(), LaunchError> {
     let Some(container) = &info.container else {
         return Ok(());
     };
@@ -138,7 +138,7 @@ mod tests {
             role: "*",
             agent: None,
         };
-        spec(&info, target).map_err(|error| error.to_string())
+        spec_for_single_task(&info, target).map_err(|error| error.to_string())
     }
 
     #[test]

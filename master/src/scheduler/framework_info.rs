@@ -152,11 +152,11 @@ fn failover_timeout(info: &FrameworkInfo) -> Result<DurationMs, FrameworkInfoErr
         return Ok(DurationMs(0));
     }
     DurationMs::from_secs_f64(seconds)
-        .ok_or_else(|| FrameworkInfoError::FailoverTimeout(general_float(seconds)))
+        .ok_or_else(|| FrameworkInfoError::FailoverTimeout(format_like_printf_g(seconds)))
 }
 
 /// A number as C's `%g` writes large ones, which is how the message reads in Mesos: `1e+40`.
-fn general_float(number: f64) -> String {
+fn format_like_printf_g(number: f64) -> String {
     let text = format!("{number:e}");
     match text.split_once('e') {
         Some((digits, exponent)) if !exponent.starts_with('-') => format!("{digits}e+{exponent}"),

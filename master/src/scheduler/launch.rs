@@ -20,11 +20,11 @@ use super::launch_target::LaunchTarget;
 use super::{executor, task_group};
 use crate::convert::resource_operation;
 
-/// Converts the operations of an ACCEPT. One of an unknown type is refused like any invalid one, and the rest are
-/// carried out.
+/// Converts the operations of an ACCEPT. An unknown type is refused like any invalid operation, and the rest
+/// are carried out.
 ///
 /// `ids` generates the uuids of the statuses of operations for which the framework wants feedback.
-pub(super) fn operations(
+pub(super) fn convert_operations(
     wire: Vec<WireOperation>,
     target: LaunchTarget<'_>,
     ids: &dyn IdGenerator,
@@ -32,7 +32,7 @@ pub(super) fn operations(
     let operations: Vec<Operation> = wire
         .into_iter()
         .map(|operation| match operation.r#type() {
-            Type::Launch => Operation::Launch(launch(operation, target)),
+            Type::Launch => Operation::Launch(convert_launch(operation, target)),
             Type::LaunchGroup => Operation::LaunchGroup(task_group::tasks(operation, target)),
             _ => Operation::Convert(conversion(&operation, target, ids)),
         })
@@ -78,12 +78,12 @@ fn log_refused(operations: &[Operation], target: LaunchTarget<'_>) {
 }
 
 /// Converts the tasks of a LAUNCH. Their outcome is reported in their own status updates (Mesos 1.11).
-fn launch(operation: WireOperation, target: LaunchTarget<'_>) -> Vec<LaunchSpec> {
+fn convert_launch(operation: WireOperation, target: LaunchTarget<'_>) -> Vec<LaunchSpec> {
     let has_id = operation.id.is_some();
     let tasks = operation.launch.unwrap_or_default().task_infos;
     tasks
         .into_iter()
-        .map(|task| match spec(task, target) {
+        .map(|task| match launch_spec(task, target) {
             LaunchSpec::Valid(task) if has_id => LaunchSpec::Invalid {
                 task_id: task.task.to_string(),
                 agent: Some(task.agent),
@@ -95,9 +95,9 @@ fn launch(operation: WireOperation, target: LaunchTarget<'_>) -> Vec<LaunchSpec>
 }
 
 /// Validates and converts one task.
-fn spec(mut info: TaskInfo, target: LaunchTarget<'_>) -> LaunchSpec {
+fn launch_spec(mut info: TaskInfo, target: LaunchTarget<'_>) -> LaunchSpec {
     let agent = AgentId::new(&info.agent_id.value).ok();
-    match check(&mut info, target) {
+    match task_spec(&mut info, target) {
         Ok(spec) => LaunchSpec::Valid(spec),
         Err(error) => LaunchSpec::Invalid {
             task_id: info.task_id.value,
@@ -108,7 +108,7 @@ fn spec(mut info: TaskInfo, target: LaunchTarget<'_>) -> LaunchSpec {
 }
 
 /// Parses the task id and the agent id.
-pub(super) fn ids(info: &TaskInfo) -> Result<(TaskId, AgentId), LaunchError> {
+pub(super) fn parse_ids(info: &TaskInfo) -> Result<(TaskId, AgentId), LaunchError> {
     let task = TaskId::new(&info.task_id.value).map_err(|error| LaunchError::Id {
         field: "TaskInfo.task_id",
         error,
@@ -121,9 +121,9 @@ pub(super) fn ids(info: &TaskInfo) -> Result<(TaskId, AgentId), LaunchError> {
 }
 
 /// Validates and converts a task of a LAUNCH, which needs either a command or an executor.
-fn check(info: &mut TaskInfo, target: LaunchTarget<'_>) -> Result<TaskSpec, LaunchError> {
+fn task_spec(info: &mut TaskInfo, target: LaunchTarget<'_>) -> Result<TaskSpec, LaunchError> {
     // An invalid id is reported before any other error.
-    ids(info)?;
+    parse_ids(info)?;
     let executor = match (&info.command, &info.executor) {
         // Reserved ids are those of the built-in frameworks of apps and jobs. Their tasks were validated with their
         // definitions, and may name secrets, which the leader resolves later.
@@ -135,7 +135,7 @@ fn check(info: &mut TaskInfo, target: LaunchTarget<'_>) -> Result<TaskSpec, Laun
                 .map_err(LaunchError::Validation)?;
             None
         }
-        (None, Some(info)) => Some(executor::spec(info, target)?),
+        (None, Some(info)) => Some(executor::spec_for_single_task(info, target)?),
         _ => return Err(LaunchError::CommandOrExecutor),
     };
     common_spec(info, executor, target)
@@ -148,7 +148,7 @@ pub(super) fn common_spec(
     executor: Option<ExecutorSpec>,
     target: LaunchTarget<'_>,
 ) -> Result<TaskSpec, LaunchError> {
-    let (task, agent) = ids(info)?;
+    let (task, agent) = parse_ids(info)?;
     let role = target.role;
     if let Some(container) = &info.container {
         container::container(container).map_err(LaunchError::Validation)?;
@@ -163,7 +163,7 @@ pub(super) fn common_spec(
     let resources = target.read_resources("Task", &info.resources)?;
     check_revocable(&resources, executor.as_ref())?;
     check_durations(info)?;
-    target.check(info)?;
+    target.check_agent_abilities(info)?;
     executor::set_allocation_role(&mut info.resources, role);
     if let Some(executor) = &mut info.executor {
         *executor = executor::ids_only(executor);
@@ -240,7 +240,7 @@ mod tests {
             role: "*",
             agent: Some(agent),
         };
-        spec(info, target)
+        launch_spec(info, target)
     }
 
     fn agent(abilities: &[&str]) -> AgentSpec {

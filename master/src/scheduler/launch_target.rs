@@ -48,12 +48,12 @@ impl LaunchTarget<'_> {
         Ok(allocated.resources)
     }
 
-    /// Checks that the agent supports what a task and its executor need. If it supports less later, earlier offers
-    /// become invalid.
+    /// Checks that the agent supports what a task and its executor need. If the agent loses an ability later,
+    /// its earlier offers become invalid.
     ///
     /// # Errors
     /// If the agent lacks an ability.
-    pub(super) fn check(&self, task: &TaskInfo) -> Result<(), LaunchError> {
+    pub(super) fn check_agent_abilities(&self, task: &TaskInfo) -> Result<(), LaunchError> {
         let Some(agent) = self.agent else {
             return Ok(());
         };
@@ -62,13 +62,14 @@ impl LaunchTarget<'_> {
         else {
             return Ok(());
         };
-        Err(match agent.abilities.is_empty() {
-            true => LaunchError::OldAgent {
+        Err(if agent.abilities.is_empty() {
+            LaunchError::OldAgent {
                 missing,
                 hostname: agent.hostname.clone(),
                 version: agent.version.clone(),
-            },
-            false => LaunchError::MissingAbility { missing },
+            }
+        } else {
+            LaunchError::MissingAbility { missing }
         })
     }
 }

@@ -67,14 +67,14 @@ pub(crate) async fn call(
     call: Box<Call>,
     call_type: Type,
 ) -> Result<(), CallError> {
-    call_counters::call(&framework, &cx.leader.state().state, &call, call_type);
+    call_counters::count_call(&framework, &cx.leader.state().state, &call, call_type);
     let kind = call_kind(call_type);
     let queued_call = match kind {
-        Some(kind) => Some(cx.leader.calls.enter(&framework, kind).await?),
+        Some(kind) => Some(cx.leader.calls.wait_for_turn(&framework, kind).await?),
         None => None,
     };
     if call_type == Type::Accept {
-        cx.leader.delay_accept().await;
+        cx.leader.delay_accept_while_backed_up().await;
     }
     if call_type == Type::UpdateFramework {
         let call = call.update_framework.unwrap_or_default();
@@ -83,7 +83,9 @@ pub(crate) async fn call(
         calls::carry_out(cx, framework, call, call_type).await?;
     }
     // A lookup, such as RECONCILE, may succeed without a log entry, so its success does not prove that one was applied.
-    if let Some(queued_call) = queued_call.filter(|_| kind != Some(CallKind::Lookup)) {
+    if let Some(queued_call) = queued_call
+        && kind != Some(CallKind::Lookup)
+    {
         queued_call.end_with_verdict();
     }
     Ok(())

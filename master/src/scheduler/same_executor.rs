@@ -22,7 +22,7 @@ pub(super) fn unify_descriptions(
     operations: &mut [Operation],
 ) {
     let mut infos_in_call: BTreeMap<(AgentId, ExecutorId), Bytes> = BTreeMap::new();
-    for task in tasks(operations) {
+    for task in valid_tasks(operations) {
         let Some(executor) = &mut task.executor else {
             continue;
         };
@@ -44,7 +44,7 @@ pub(super) fn unify_descriptions(
     }
 }
 
-fn tasks(operations: &mut [Operation]) -> impl Iterator<Item = &mut TaskSpec> {
+fn valid_tasks(operations: &mut [Operation]) -> impl Iterator<Item = &mut TaskSpec> {
     let launches = operations
         .iter_mut()
         .filter_map(|operation| match operation {
@@ -60,12 +60,12 @@ fn tasks(operations: &mut [Operation]) -> impl Iterator<Item = &mut TaskSpec> {
 fn are_equivalent_bytes(one: &Bytes, other: &Bytes) -> bool {
     let read = |bytes: &Bytes| ExecutorInfo::decode(bytes.clone());
     one == other
-        || matches!((read(one), read(other)), (Ok(one), Ok(other)) if is_same(&one, &other))
+        || matches!((read(one), read(other)), (Ok(one), Ok(other)) if are_equivalent(&one, &other))
 }
 
 /// Returns whether both describe the same executor, as Mesos compares them: labels and the shutdown grace period are
 /// ignored, and unset fields count as their defaults.
-pub(super) fn is_same(one: &ExecutorInfo, other: &ExecutorInfo) -> bool {
+pub(super) fn are_equivalent(one: &ExecutorInfo, other: &ExecutorInfo) -> bool {
     let resources = |info: &ExecutorInfo| {
         let read = resources::from_wire(&info.resources);
         read.ok().map(|allocated| allocated.resources)
@@ -150,7 +150,7 @@ mod tests {
             |i| i["labels"] = json!({"labels": [{"key": "k"}]}),
         ];
         for (n, change) in same.into_iter().enumerate() {
-            assert!(is_same(&first, &info(change)), "change {n}");
+            assert!(are_equivalent(&first, &info(change)), "change {n}");
         }
         let other: [fn(&mut Value); 6] = [
             |i| i["resources"][0]["scalar"]["value"] = json!(2.0),
@@ -161,7 +161,7 @@ mod tests {
             |i| i["name"] = json!("n"),
         ];
         for (n, change) in other.into_iter().enumerate() {
-            assert!(!is_same(&first, &info(change)), "change {n}");
+            assert!(!are_equivalent(&first, &info(change)), "change {n}");
         }
     }
 
@@ -188,7 +188,7 @@ mod tests {
             role: "*",
             agent: None,
         };
-        let mut operations = launch::operations(vec![launch], target, &ids);
+        let mut operations = launch::convert_operations(vec![launch], target, &ids);
         unify_descriptions(&cluster.state, &framework, &mut operations);
         let infos: Vec<Bytes> = super::tasks(&mut operations)
             .map(|task| task.executor.clone().expect("an executor").info)

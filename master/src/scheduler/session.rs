@@ -72,14 +72,14 @@ impl BuiltinSession {
             suppressed_roles,
             ..Subscribe::default()
         };
-        let parsed = parse(leader, FrameworkRegistration::from(&call))?;
+        let parsed = parse_registration(leader, FrameworkRegistration::from(&call))?;
         let stream = ids.stream_id();
         let command = subscribe::command(leader, parsed, call.suppressed_roles, stream);
         let framework = match leader.consensus.propose(command).await? {
             Ok(Outcome::Subscribed { framework }) => framework,
             other => return Err(SessionError::Refused(format!("{other:?}"))),
         };
-        let events = subscribe::open(leader, &framework, stream, ContentType::Protobuf)
+        let events = subscribe::open_stream(leader, &framework, stream, ContentType::Protobuf)
             .map_err(|_| SessionError::Closed)?;
         let session = Self {
             framework,
@@ -96,12 +96,12 @@ impl BuiltinSession {
         } = self;
         let applied = leader.state();
         let call_type = call.r#type();
-        call_counters::call(framework, &applied.state, &call, call_type);
+        call_counters::count_call(framework, &applied.state, &call, call_type);
         if let Some(call) = &call.update_framework {
             let command = update_framework::command(
                 leader,
                 framework.clone(),
-                parse(leader, FrameworkRegistration::from(call))?,
+                parse_registration(leader, FrameworkRegistration::from(call))?,
                 call,
             );
             let verdict = leader.consensus.propose(command).await?;
@@ -123,16 +123,19 @@ impl BuiltinSession {
             )
         });
         let others = join_all(others.into_iter().map(|it| self.call(it)));
-        let (others, shared) = join(others, self.call_together(shared)).await;
-        others.into_iter().chain([shared]).collect()
+        let (other_results, shared_result) = join(others, self.call_together(shared)).await;
+        for result in other_results {
+            result?;
+        }
+        shared_result
     }
 
     /// Commits the calls as one transaction if possible, and otherwise separately.
     async fn call_together(&self, calls: Vec<Call>) -> Result<(), SessionError> {
         let state = self.leader.state().state.clone();
-        let commands = self.commands(&state, calls)?;
+        let commands = self.count_and_convert(&state, calls)?;
         if commands.len() > 1 && state.feature_level() >= FEATURE_LEVEL_TRANSACTIONS {
-            match self.commit(transaction(commands.clone())?).await {
+            match self.commit(into_transaction(commands.clone())?).await {
                 Ok(verdict @ Ok(_)) => {
                     for command in &commands {
                         CountedCommand::from_command(command).count_verdict(
@@ -170,12 +173,12 @@ impl BuiltinSession {
         claims: Vec<ClaimChange>,
     ) -> Result<Result<(), TransactionFailure>, SessionError> {
         let state = self.leader.state().state.clone();
-        let commands = self.commands(&state, calls)?;
+        let commands = self.count_and_convert(&state, calls)?;
         let counted: Vec<_> = commands.iter().map(CountedCommand::from_command).collect();
         let transaction = Transaction {
             writes,
             claims,
-            ..transaction(commands)?
+            ..into_transaction(commands)?
         };
         if let Some(invalid) = first_invalid_task(&state, &transaction) {
             return Ok(Err(invalid));
@@ -188,9 +191,13 @@ impl BuiltinSession {
     }
 
     /// Counts and converts calls.
-    fn commands(&self, state: &State, calls: Vec<Call>) -> Result<Vec<Command>, SessionError> {
+    fn count_and_convert(
+        &self,
+        state: &State,
+        calls: Vec<Call>,
+    ) -> Result<Vec<Command>, SessionError> {
         let commands = calls.into_iter().map(|call| {
-            call_counters::call(&self.framework, state, &call, call.r#type());
+            call_counters::count_call(&self.framework, state, &call, call.r#type());
             self.command(state, call)
         });
         commands.collect()
@@ -198,7 +205,7 @@ impl BuiltinSession {
 
     fn command(&self, state: &State, call: Call) -> Result<Command, SessionError> {
         let call_type = call.r#type();
-        match calls::decide(state, &*self.ids, &self.framework, call, call_type) {
+        match calls::action_for_call(state, &*self.ids, &self.framework, call, call_type) {
             CallAction::Propose(command) => Ok(command),
             _ => Err(SessionError::Refused(format!(
                 "{} changes nothing",
@@ -226,7 +233,7 @@ impl BuiltinSession {
     }
 }
 
-fn transaction(commands: Vec<Command>) -> Result<Transaction, SessionError> {
+fn into_transaction(commands: Vec<Command>) -> Result<Transaction, SessionError> {
     let mut transaction = Transaction::default();
     for command in commands {
         match command {
@@ -273,7 +280,7 @@ fn first_invalid_task(state: &State, transaction: &Transaction) -> Option<Transa
     })
 }
 
-fn parse(
+fn parse_registration(
     leader: &Leader,
     registration: FrameworkRegistration<'_>,
 ) -> Result<ParsedRegistration, SessionError> {

@@ -65,10 +65,11 @@ pub(crate) async fn subscribe(
     let principal = registration.spec.principal.clone();
     // To claim a framework id is to make the caller its owner if it has none, and to fail if it has another. A known id
     // is claimed before its stream is taken over, and a new one before any client learns it.
-    let claim = async |id: &FrameworkId| {
-        let claim = authorize::claim(&leader.state().state, id, principal.as_deref(), caller);
-        if let Some(claim) = claim
-            && let Err(error) = leader.consensus.propose(claim).await
+    let claim_ownership = async |id: &FrameworkId| {
+        let set_owner =
+            authorize::set_owner_command(&leader.state().state, id, principal.as_deref(), caller);
+        if let Some(set_owner) = set_owner
+            && let Err(error) = leader.consensus.propose(set_owner).await
         {
             return Err(failed(error));
         }
@@ -77,11 +78,11 @@ pub(crate) async fn subscribe(
     // The subscription of a known framework is ordered with its other calls, in the leader's call queue.
     let mut queued_call = None;
     if let Some(id) = &registration.framework {
-        claim(id).await?;
+        claim_ownership(id).await?;
         queued_call = Some(
             leader
                 .calls
-                .enter(id, CallKind::Update)
+                .wait_for_turn(id, CallKind::Update)
                 .await
                 .map_err(failed)?,
         );
@@ -98,8 +99,8 @@ pub(crate) async fn subscribe(
             return Err(failed(CallError::Internal("unexpected outcome")));
         }
     };
-    claim(&framework).await?;
-    let body = open(leader, &framework, stream, content).map_err(|error| match error {
+    claim_ownership(&framework).await?;
+    let body = open_stream(leader, &framework, stream, content).map_err(|error| match error {
         OpenStreamError::NoTerm => failed(CallError::NoLeader),
         OpenStreamError::FailedOver => refused("Framework failed over"),
     })?;
@@ -116,7 +117,7 @@ pub(crate) async fn subscribe(
     });
     // When the caller's credential or right is withdrawn, the stream ends. It gets no ERROR event, on which drivers
     // abort: the framework may have a new secret to subscribe with.
-    Ok(body.take_until(authorize::withdrawn(cx, framework)))
+    Ok(body.take_until(authorize::permission_revoked(cx, framework)))
 }
 
 /// Proposes a subscription. For a new framework, its first offers are planned during the commit.
@@ -132,7 +133,7 @@ async fn propose(leader: &Arc<Leader>, command: Command) -> Result<Verdict, Prop
         // caller has left: the entry still consumes a framework id.
         let _expected = call;
         let proposal = leader.consensus.propose(command);
-        let allocation = async { leader.allocate_for_subscription() };
+        let allocation = async { leader.allocate_for_pending_subscription() };
         let (verdict, ()) = tokio::join!(biased; proposal, allocation);
         verdict
     });
@@ -164,7 +165,7 @@ pub(super) enum OpenStreamError {
 }
 
 /// Opens the stream of a committed subscription.
-pub(super) fn open(
+pub(super) fn open_stream(
     leader: &Leader,
     framework: &FrameworkId,
     stream: StreamId,
@@ -189,23 +190,28 @@ pub(super) fn open(
             Event::heartbeat(),
         ],
         leader.config.stream_buffer_bytes_max,
-        leader.streams.departures.clone(),
+        leader.streams.stream_ends.clone(),
         counters,
     );
     // Two subscriptions may be answered in another order than they were committed in: only the
     // newest may become the framework's stream.
     let current_stream = || leader.state().state.framework(framework)?.stream();
     let is_newest = || current_stream() == Some(stream);
-    if !leader.streams.insert_if(Arc::clone(&events), is_newest) {
+    let was_newest = leader
+        .streams
+        .insert_if_newest(Arc::clone(&events), is_newest);
+    if !was_newest {
         return Err(OpenStreamError::FailedOver);
     }
     tracing::debug!(framework_id = %framework, "framework stream opened");
-    // Sends the outstanding offers and updates. Such offers count for the "first offer" time of a failover.
-    events.open(|| leader.state().state.clone());
+    events.send_outstanding(|| leader.state().state.clone());
+    // Outstanding offers count for the "first offer" time of a failover.
     let record = leader.state().state.framework(framework).cloned();
     if record.is_some_and(|framework| !framework.offers.is_empty()) {
-        leader.failover.offered(leader.clock.monotonic_ms());
+        leader
+            .failover
+            .record_offers_sent(leader.clock.monotonic_ms());
     }
-    leader.allocation_requests.notify_full();
+    leader.allocation_requests.request_full_round();
     Ok(body)
 }

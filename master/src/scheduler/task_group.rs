@@ -86,9 +86,11 @@ fn spec(
 }
 
 fn check(task: &TaskInfo, executor: &ExecutorInfo) -> Result<(), LaunchError> {
-    launch::ids(task)?;
+    launch::parse_ids(task)?;
     let task_executor = task.executor.as_ref();
-    if task_executor.is_some_and(|task_executor| !same_executor::is_same(task_executor, executor)) {
+    if task_executor
+        .is_some_and(|task_executor| !same_executor::are_equivalent(task_executor, executor))
+    {
         return Err(LaunchError::GroupTaskExecutor);
     }
     match &task.command {

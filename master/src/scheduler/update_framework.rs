@@ -15,7 +15,7 @@ use super::framework_info::{self, FrameworkRegistration, ParsedRegistration};
 use super::{CallContext, CallError};
 use crate::access::permissions;
 use crate::convert::offer_constraints;
-use crate::leader::{Leader, LeaderConfig, fits};
+use crate::leader::{Leader, LeaderConfig, could_be_offered};
 
 /// UPDATE_FRAMEWORK: the one call whose refusal is returned to the caller, not sent as an event.
 pub(super) async fn update(
@@ -115,7 +115,7 @@ fn fitting_offers(
                 return false;
             };
             let capabilities = &registration.spec.capabilities;
-            if !fits(agent, &offer.role, &offer.resources, capabilities, config) {
+            if !could_be_offered(agent, &offer.role, &offer.resources, capabilities, config) {
                 return false;
             }
             let Some(constraints) = registration.constraints.get(&offer.role) else {

@@ -13,21 +13,23 @@ const TASK_BYTES_MAX: usize = 1 << 20;
 /// The name of each secret in a task that was adopted from its agent. No secret can have it.
 pub(crate) const UNKNOWN_NAME: &str = "(unknown)";
 
-/// The values for one task, or the reason why it cannot have them.
+/// The decrypted values of the secrets that one task names, or the reason why the task cannot have them.
 pub(crate) fn values(
     state: &State,
     keyring: &Keyring,
     names: &[String],
 ) -> Result<Vec<Bytes>, SecretError> {
     let mut n_bytes = 0;
-    let values = names.iter().map(|name| {
+    let mut values = Vec::new();
+    for name in names {
         let value = store::value(state, keyring, name)?;
         n_bytes += value.len();
-        (n_bytes <= TASK_BYTES_MAX)
-            .then_some(value)
-            .ok_or(SecretError::TaskLimit(TASK_BYTES_MAX))
-    });
-    values.collect()
+        if n_bytes > TASK_BYTES_MAX {
+            return Err(SecretError::TaskLimit(TASK_BYTES_MAX));
+        }
+        values.push(value);
+    }
+    Ok(values)
 }
 
 pub(crate) fn referenced_names(task: &mut TaskInfo) -> Vec<String> {
@@ -37,7 +39,8 @@ pub(crate) fn referenced_names(task: &mut TaskInfo) -> Vec<String> {
         .collect()
 }
 
-/// Replaces names by values in an encoded task of an app or job. After an error it is unchanged, and its agent refuses it.
+/// Replaces names by values in an encoded task of an app or job. After an error the task is unchanged,
+/// and its agent refuses it.
 pub(crate) fn resolve(
     state: &State,
     keyring: &Keyring,

@@ -73,9 +73,10 @@ impl Keyring {
             Ok(MasterKey::derive(line))
         });
         let keys: Vec<_> = keys.collect::<Result<_, _>>()?;
-        match keys.is_empty() {
-            true => Err(SecretError::EmptyKeyFile),
-            false => Ok(Self(keys)),
+        if keys.is_empty() {
+            Err(SecretError::EmptyKeyFile)
+        } else {
+            Ok(Self(keys))
         }
     }
 
@@ -83,8 +84,8 @@ impl Keyring {
         self.0.first().is_some_and(|it| it.id == key)
     }
 
-    /// A digest of a value under the first key, without which it cannot be used to guess the value. Empty if there is
-    /// no key.
+    /// A digest of a value under the first key. Without that key, the digest cannot be used to guess the value.
+    /// Empty if there is no key.
     pub(crate) fn fingerprint(&self, value: &[u8]) -> Bytes {
         let tag = self
             .0
@@ -128,7 +129,7 @@ impl Keyring {
         })
     }
 
-    /// Checks that it has the key of a value.
+    /// Checks that the keyring has the key that encrypted a value.
     pub(crate) fn check(&self, name: &str, value: &Ciphertext) -> Result<(), SecretError> {
         self.key(name, value).map(drop)
     }

@@ -39,7 +39,7 @@ struct LoadedKeys {
     error: Option<String>,
 }
 
-fn read(path: &Path) -> anyhow::Result<Arc<Keyring>> {
+fn read_keyring(path: &Path) -> anyhow::Result<Arc<Keyring>> {
     let text = regency_runtime::text::read_file(path).map_err(anyhow::Error::from);
     let keyring = text.and_then(|it| Keyring::parse(&it).map_err(|reason| anyhow!(reason)));
     keyring
@@ -56,15 +56,15 @@ impl KeyFile {
         let file = Self {
             path: Some(Arc::new(Mutex::new(path.to_owned()))),
             loaded: watch::Sender::new(LoadedKeys {
-                keyring: read(path)?,
+                keyring: read_keyring(path)?,
                 error: None,
             }),
         };
-        regency_runtime::spawn(file.clone().follow());
+        regency_runtime::spawn(file.clone().reload_periodically());
         Ok(file)
     }
 
-    async fn follow(self) {
+    async fn reload_periodically(self) {
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             self.reload().await;
@@ -76,7 +76,7 @@ impl KeyFile {
         let Some(path) = &self.path else { return };
         let path_guard = path.lock().await;
         let path = path_guard.clone();
-        let result = regency_runtime::spawn_blocking(move || read(&path))
+        let result = regency_runtime::spawn_blocking(move || read_keyring(&path))
             .await
             .map_err(anyhow::Error::from)
             .flatten();

@@ -9,7 +9,7 @@ use regency_state::{Audited, Command, WriteDocuments};
 
 use super::ServiceRounds;
 use crate::access::audit;
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, Pace, RoundContext, Rounds};
 use crate::workload::{EngineError, WorkloadRights};
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ pub(crate) struct RollbackRounds(pub(crate) ServiceRounds);
 
 impl Rounds for RollbackRounds {
     const NAME: &str = "automatic rollbacks";
-    const RESTARTS: &str = ServiceRounds::RESTARTS;
+    const RESTART_COUNTER: &str = ServiceRounds::RESTART_COUNTER;
     /// The deployments that could not be undone. They stay in progress, and so in the status.
     type Memory = BTreeSet<String>;
 
@@ -34,21 +34,21 @@ impl Rounds for RollbackRounds {
         &self,
         cx: &RoundContext,
         refused_ids: &mut Self::Memory,
-    ) -> Result<bool, EngineError> {
+    ) -> Result<NextRound, EngineError> {
         let ServiceRounds {
             services, access, ..
         } = &self.0;
         let consensus = &cx.leader.consensus;
         let _engine_guard = services.engine.lock().await;
         let Some(now) = consensus.cluster_time() else {
-            return Ok(false);
+            return Ok(NextRound::AfterPause);
         };
         let catalog = services.catalog(consensus);
         let wall = cx.leader.clock.wall();
         let Some(rollback) =
             auto_rollback::due(&catalog, now, wall).find(|it| !refused_ids.contains(&it.failed.id))
         else {
-            return Ok(false);
+            return Ok(NextRound::AfterPause);
         };
         let deployment = rollback.failed;
         let plan = rollback.plan(
@@ -81,7 +81,7 @@ impl Rounds for RollbackRounds {
                 match cx.commit(command).await {
                     Err(EngineError::Refused(refusal)) => refusal.to_string(),
                     Err(error) => return Err(error),
-                    Ok(()) => return Ok(false),
+                    Ok(()) => return Ok(NextRound::AfterPause),
                 }
             }
         };
@@ -91,6 +91,6 @@ impl Rounds for RollbackRounds {
             "cannot roll back deployment"
         );
         refused_ids.insert(deployment.id.clone());
-        Ok(false)
+        Ok(NextRound::AfterPause)
     }
 }

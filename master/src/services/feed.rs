@@ -26,8 +26,8 @@ pub(crate) struct ServiceFeed {
 
 #[derive(Debug)]
 struct EventLog {
-    /// All events after this are kept.
-    since: EventPosition,
+    /// All events after this position are kept.
+    complete_after: EventPosition,
     events: VecDeque<(EventPosition, Arc<Event>)>,
     bytes: usize,
 }
@@ -35,7 +35,7 @@ struct EventLog {
 impl EventLog {
     fn after(index: u64) -> Self {
         Self {
-            since: EventPosition::after_entry(index),
+            complete_after: EventPosition::after_entry(index),
             events: VecDeque::new(),
             bytes: 0,
         }
@@ -79,7 +79,7 @@ impl ServiceFeed {
                 && let Some((position, event)) = log.events.pop_front()
             {
                 log.bytes -= event.data.len();
-                log.since = position;
+                log.complete_after = position;
             }
             for (part, event) in (0..).zip(events) {
                 log.bytes += event.data.len();
@@ -112,7 +112,7 @@ impl ServiceFeed {
             let newest = log
                 .events
                 .back()
-                .map_or(log.since, |(position, _)| *position);
+                .map_or(log.complete_after, |(position, _)| *position);
             newest > after
         };
         let log = log
@@ -122,7 +122,9 @@ impl ServiceFeed {
         let start = log
             .events
             .partition_point(|(position, _)| *position <= after);
-        let are_all_kept = log.since <= after;
-        are_all_kept.then(|| log.events.range(start..).take(BATCH_MAX).cloned().collect())
+        if after < log.complete_after {
+            return None;
+        }
+        Some(log.events.range(start..).take(BATCH_MAX).cloned().collect())
     }
 }

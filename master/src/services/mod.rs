@@ -39,7 +39,7 @@ pub(crate) struct Services {
     /// definition that has just been replaced.
     pub(crate) engine: Arc<Mutex<Engine>>,
     /// Wakes the driver for new offers.
-    pub(crate) assigned: Notify,
+    pub(crate) offers_assigned: Notify,
     /// The last time at which this master removed history for lack of room.
     pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
     /// `None` before the first round of a term.
@@ -63,7 +63,7 @@ impl Services {
             feed: ServiceFeed::new(flags.service_events_kept_bytes),
             streams: SlotLimit::new(flags.max_service_event_streams.into()),
             engine: Arc::default(),
-            assigned: Notify::new(),
+            offers_assigned: Notify::new(),
             last_pruning: watch::Sender::new(None),
             last_round: watch::Sender::new(None),
         })

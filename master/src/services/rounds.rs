@@ -22,14 +22,14 @@ use tokio::time::Instant;
 use super::{RoundReport, Services};
 use crate::leader::Leader;
 use crate::metrics::services::{ENGINE_RESTARTS, ROUND_SECONDS};
-use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::driver::{NextRound, OnNewEntry, Pace, RoundContext, Rounds};
 use crate::workload::{self, EngineError, WorkloadRights};
 
 /// The longest pause between rounds: back-offs end and agents attach without a log entry.
 const IDLE_MAX: Duration = Duration::from_millis(200);
 
-/// That pause grows by this much for each waiting app, unless one is in a back-off. Apps that wait only for resources
-/// need no polling, because the planner wakes the engine for them.
+/// The longest pause grows by this much for each waiting app, unless one is in a back-off. Apps that wait only for
+/// resources need no polling, because the planner wakes the engine for them.
 const PAUSE_PER_APP: Duration = Duration::from_millis(2);
 const PAUSE_APPS_MAX: usize = 400;
 
@@ -43,7 +43,7 @@ pub(crate) struct ServiceRounds {
 
 impl Rounds for ServiceRounds {
     const NAME: &str = "service engine";
-    const RESTARTS: &str = ENGINE_RESTARTS;
+    const RESTART_COUNTER: &str = ENGINE_RESTARTS;
     type Memory = ();
 
     fn framework(&self) -> Option<(BuiltinFramework, &str)> {
@@ -55,9 +55,10 @@ impl Rounds for ServiceRounds {
         let n_apps = waiting.map_or(0, |it| it.queue().take(PAUSE_APPS_MAX).count());
         Pace {
             pause_max: IDLE_MAX + PAUSE_PER_APP * n_apps as u32,
-            // A new log entry ends the pause too, but only after a minimum time.
-            eager_rounds: Some(0),
-            request: Some(&self.services.assigned),
+            on_new_entry: OnNewEntry::Wake {
+                undelayed_rounds: 0,
+            },
+            wake_signal: Some(&self.services.offers_assigned),
         }
     }
 
@@ -73,12 +74,16 @@ impl Rounds for ServiceRounds {
         self.services.last_round.send_replace(None);
     }
 
-    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<bool, EngineError> {
+    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<NextRound, EngineError> {
         let mut engine = Arc::clone(&self.services.engine).lock_owned().await;
         let rounds = self.clone();
         // The guard moves to the deciding thread and back, so the engine stays locked until the round is committed.
-        let decision =
-            cx.decide(move |leader, now| (decide(&rounds, leader, &mut engine, now), engine));
+        let decision = cx.spawn_decision(move |leader, now| {
+            (
+                decide_and_publish(&rounds, leader, &mut engine, now),
+                engine,
+            )
+        });
         let (round, _engine_guard) = decision.await?;
         let mut has_work = !round.calls.is_empty() || !round.writes.is_empty() || round.needs_entry;
         let session = cx.session();
@@ -122,7 +127,11 @@ impl Rounds for ServiceRounds {
             // command is harmless: it only removes expired filters.
             cx.commit(Command::ExpireFilters(ExpireFilters)).await?;
         }
-        Ok(has_work)
+        Ok(if has_work {
+            NextRound::Immediately
+        } else {
+            NextRound::AfterPause
+        })
     }
 
     async fn recover(&self, leader: &Leader) {
@@ -135,16 +144,21 @@ impl Rounds for ServiceRounds {
 }
 
 /// Lets the engine decide a round, publishes its report, and notifies the planner if the demands have changed.
-fn decide(cx: &ServiceRounds, leader: &Leader, engine: &mut Engine, now: ClusterTime) -> Round {
+fn decide_and_publish(
+    rounds: &ServiceRounds,
+    leader: &Leader,
+    engine: &mut Engine,
+    now: ClusterTime,
+) -> Round {
     let start = Instant::now();
     let index = leader.state().index;
     // Read before the catalog, so that the catalog contains every offer that the report names.
     let planner = leader.planner_report();
     let round = engine.round(Inputs {
-        catalog: &cx.services.catalog(&leader.consensus),
+        catalog: &rounds.services.catalog(&leader.consensus),
         is_attached: &|agent| leader.attachments.is_attached(agent),
         authorize: &|definition| {
-            WorkloadRights(cx.access.caller(definition.author.as_deref())).check_launch(
+            WorkloadRights(rounds.access.caller(definition.author.as_deref())).check_launch(
                 &definition.app.run_as(),
                 &leader.state().state,
                 &leader.config.secret_keys,
@@ -152,16 +166,19 @@ fn decide(cx: &ServiceRounds, leader: &Leader, engine: &mut Engine, now: Cluster
         },
         assignments: &planner.assignments,
         region: workload::region(leader),
-        default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
-        versions_max: cx.services.flags.service_versions_kept.into(),
+        default_roles: rounds
+            .services
+            .flags
+            .accepted_resource_roles_default_behavior,
+        versions_max: rounds.services.flags.service_versions_kept.into(),
         now,
         wall: leader.clock.wall(),
     });
     if round.prunes_for_room {
-        cx.services.last_pruning.send_replace(Some(now));
+        rounds.services.last_pruning.send_replace(Some(now));
     }
     let waiting = engine.waiting().cloned().unwrap_or_default();
-    let has_new_demands = cx
+    let has_new_demands = rounds
         .services
         .waiting()
         .is_none_or(|previous| waiting.differs_from(&previous));
@@ -170,9 +187,12 @@ fn decide(cx: &ServiceRounds, leader: &Leader, engine: &mut Engine, now: Cluster
         waiting,
         set_aside: engine.set_aside(),
     };
-    cx.services.last_round.send_replace(Some(Arc::new(report)));
+    rounds
+        .services
+        .last_round
+        .send_replace(Some(Arc::new(report)));
     if has_new_demands {
-        leader.allocation_requests.notify_demands();
+        leader.allocation_requests.request_round_for_demands();
     }
     ::metrics::histogram!(ROUND_SECONDS).record(start.elapsed());
     round

@@ -24,16 +24,17 @@ use crate::leader::{Duty, Leader, Restartable};
 use crate::scheduler::session::{BuiltinSession, SessionError};
 
 /// The pause of an idle engine before it looks at new entries, which are mostly those of other frameworks.
-const IDLE_MIN: Duration = Duration::from_millis(20);
-/// This many pauses after an engine's start skip `IDLE_MIN`, because requests that waited for a failover arrive then.
+const NEW_ENTRY_DELAY: Duration = Duration::from_millis(20);
+/// This many pauses after an engine's start skip `NEW_ENTRY_DELAY`, because requests that waited for a failover arrive
+/// then.
 const TAKEOVER_PAUSES: u32 = 12;
 
 /// The interface of an engine to the driver.
 pub(crate) trait Rounds: Send + Sync + 'static {
     /// The engine's name in log messages.
     const NAME: &'static str;
-    /// The counter of its restarts.
-    const RESTARTS: &'static str;
+    /// The name of the metric that counts the engine's restarts.
+    const RESTART_COUNTER: &'static str;
     /// The state that is kept between rounds, until a restart.
     type Memory: Default + Send;
 
@@ -52,12 +53,12 @@ pub(crate) trait Rounds: Send + Sync + 'static {
     /// Clears the engine's reports when the term ends.
     fn end_term(&self) {}
 
-    /// Decides a round and carries it out. Returns whether the next one follows at once.
+    /// Decides a round and carries it out.
     fn round(
         &self,
         cx: &RoundContext,
         memory: &mut Self::Memory,
-    ) -> impl Future<Output = Result<bool, EngineError>> + Send;
+    ) -> impl Future<Output = Result<NextRound, EngineError>> + Send;
 
     /// Marks the app or job that made a round fail, so that later rounds skip it.
     fn recover(&self, _leader: &Leader) -> impl Future<Output = ()> + Send {
@@ -65,16 +66,31 @@ pub(crate) trait Rounds: Send + Sync + 'static {
     }
 }
 
+/// The time at which an engine's next round begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NextRound {
+    Immediately,
+    AfterPause,
+}
+
+/// The effect of a new log entry on an engine's pause.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum OnNewEntry {
+    #[default]
+    Ignore,
+    /// The entry ends the pause. After more than `undelayed_rounds` idle rounds in a row, it does so no sooner than
+    /// [`NEW_ENTRY_DELAY`].
+    Wake { undelayed_rounds: u32 },
+}
+
 /// The events that end an engine's pause.
 #[derive(Debug, Default)]
 pub(crate) struct Pace<'a> {
     /// The pause ends after this time at the latest.
     pub(crate) pause_max: Duration,
-    /// If set, a new log entry ends the pause: immediately for this many idle rounds, afterwards no sooner than
-    /// [`IDLE_MIN`].
-    pub(crate) eager_rounds: Option<u32>,
+    pub(crate) on_new_entry: OnNewEntry,
     /// If set, a notification ends the pause immediately.
-    pub(crate) request: Option<&'a Notify>,
+    pub(crate) wake_signal: Option<&'a Notify>,
 }
 
 /// The leader and the framework session that a round works with.
@@ -91,7 +107,7 @@ impl RoundContext {
     }
 
     /// Runs a decision, with the cluster's time, on a thread that may block.
-    pub(crate) async fn decide<T: Send + 'static>(
+    pub(crate) async fn spawn_decision<T: Send + 'static>(
         &self,
         decide: impl FnOnce(&Leader, ClusterTime) -> T + Send + 'static,
     ) -> Result<T, EngineError> {
@@ -177,7 +193,7 @@ impl<E: Rounds> Restartable for Driver<E> {
 
     fn report_restart(&self, error: Option<EngineError>) {
         tracing::warn!(error = %error.unwrap_or(EngineError::Panicked), "restarting {}", E::NAME);
-        ::metrics::counter!(E::RESTARTS).increment(1);
+        ::metrics::counter!(E::RESTART_COUNTER).increment(1);
     }
 }
 
@@ -194,32 +210,35 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
             // After a restore, agents reported tasks with a newer framework id. Restart, and subscribe with that one.
             return Err(SessionError::Closed.into());
         }
-        let has_work = engine.round(&cx, &mut memory).await?;
-        if has_work {
+        let next_round = engine.round(&cx, &mut memory).await?;
+        if next_round == NextRound::Immediately {
             n_idle_in_a_row = 0;
             continue;
         }
         let pace = engine.pace();
         n_idle_in_a_row = n_idle_in_a_row.saturating_add(1);
         n_pauses_since_start = n_pauses_since_start.saturating_add(1);
-        let request = async {
-            match pace.request {
-                Some(request) => request.notified().await,
+        let wake_signal = async {
+            match pace.wake_signal {
+                Some(wake_signal) => wake_signal.notified().await,
                 None => pending().await,
             }
         };
         let new_entry = async {
             let is_taking_over = n_pauses_since_start <= TAKEOVER_PAUSES;
-            match pace.eager_rounds {
-                Some(eager_rounds) if n_idle_in_a_row <= eager_rounds || is_taking_over => {}
-                Some(_) => sleep(IDLE_MIN).await,
-                None => pending().await,
+            match pace.on_new_entry {
+                OnNewEntry::Ignore => pending().await,
+                OnNewEntry::Wake { undelayed_rounds } => {
+                    if n_idle_in_a_row > undelayed_rounds && !is_taking_over {
+                        sleep(NEW_ENTRY_DELAY).await;
+                    }
+                }
             }
             states.changed().await
         };
         tokio::select! {
             biased;
-            () = request => n_idle_in_a_row = 0,
+            () = wake_signal => n_idle_in_a_row = 0,
             changed = new_entry => drop(changed.map_err(|_| SessionError::Closed)?),
             () = sleep(pace.pause_max) => {}
         }

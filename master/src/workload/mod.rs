@@ -32,8 +32,8 @@ pub(crate) enum EngineError {
     Panicked,
 }
 
-/// Subscribes a built-in framework, and runs its `rounds` until they fail or the subscription is closed. A new one has
-/// only `default_role`, and wants no offers.
+/// Subscribes a built-in framework, and runs its `rounds` until they fail or the subscription is closed. A new
+/// framework has only `default_role`, and wants no offers.
 async fn while_subscribed<F: Future<Output = Result<Infallible, EngineError>>>(
     framework: BuiltinFramework,
     default_role: &str,

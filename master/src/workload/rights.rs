@@ -26,8 +26,8 @@ impl WorkloadRights {
         self.may_view_frameworks() && self.0.may_all(Action::ViewRoles)
     }
 
-    /// Checks that its author may still run an app or job, and that its secrets can be read. Refusals are not counted,
-    /// because the engine calls this in every round.
+    /// Checks that the author of an app or job may still run it, and that its secrets can be read. Refusals are not
+    /// counted, because the engine calls this in every round.
     pub(crate) fn check_launch(
         &self,
         app: &RunAs,
@@ -36,18 +36,18 @@ impl WorkloadRights {
     ) -> Result<(), Denial> {
         let first_denied =
             required_actions(app).find(|(action, object)| !self.0.may(*action, Some(object)));
-        let Some((action, object)) = first_denied else {
-            return delivery::values(state, &keys.keyring(), &app.secrets)
-                .map(drop)
-                .map_err(|error| Denial(error.to_string()));
-        };
-        let principal = self.principal().map(str::to_owned);
-        let denied = AccessDenied::Unauthorized {
-            principal,
-            action,
-            object: Some(object.to_owned()),
-        };
-        Err(Denial(denied.to_string()))
+        if let Some((action, object)) = first_denied {
+            let principal = self.principal().map(str::to_owned);
+            let denied = AccessDenied::Unauthorized {
+                principal,
+                action,
+                object: Some(object.to_owned()),
+            };
+            return Err(Denial(denied.to_string()));
+        }
+        delivery::values(state, &keys.keyring(), &app.secrets)
+            .map(drop)
+            .map_err(|error| Denial(error.to_string()))
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn view(
     connected: &BTreeSet<FrameworkId>,
     domain: Option<&DomainInfo>,
 ) -> ClusterView {
-    let mut view = allocation::view(state, attached, connected, remote_from(domain));
+    let mut view = allocation::view(state, attached, connected, remote_agent_predicate(domain));
     set_offer_minimums(state, &mut view);
     let mut loans = Loans::default();
     loans.follow(state, state.now());
@@ -45,7 +45,7 @@ pub(super) fn set_offer_minimums(state: &State, view: &mut ClusterView) {
 }
 
 /// Returns a predicate for agents in a different region than masters with this domain.
-pub(super) fn remote_from(domain: Option<&DomainInfo>) -> impl Fn(&Agent) -> bool {
+pub(super) fn remote_agent_predicate(domain: Option<&DomainInfo>) -> impl Fn(&Agent) -> bool {
     let region = domain.and_then(regency_wire::flags::region);
     move |agent| region.is_some_and(|region| is_remote(agent, region))
 }
@@ -66,7 +66,7 @@ pub(super) fn is_remote(agent: &Agent, region: &str) -> bool {
 }
 
 /// Whether these resources could be offered to a framework with these capabilities.
-pub(crate) fn fits(
+pub(crate) fn could_be_offered(
     agent: &Agent,
     role: &str,
     resources: &Resources,
@@ -74,7 +74,7 @@ pub(crate) fn fits(
     config: &LeaderConfig,
 ) -> bool {
     let view = AgentView {
-        remote: remote_from(config.domain.as_ref())(agent),
+        remote: remote_agent_predicate(config.domain.as_ref())(agent),
         ..AgentView::new(agent.id.clone(), agent.total.clone())
     };
     let capabilities = allocation::capabilities(capabilities);

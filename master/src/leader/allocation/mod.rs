@@ -8,7 +8,7 @@
 //!
 //! For example, a task ends on one agent. That requests a partial round, which plans for this agent, commits any
 //! claims and preemptions, and then the offers. If planning took 2 ms, the next partial round starts no sooner than 8
-//! ms later ([`REST_FACTOR`]).
+//! ms later ([`PAUSE_FACTOR`]).
 //!
 //! | file | job |
 //! |---|---|
@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 use regency_workload::framework::{JOBS, SERVICES};
 
-pub(crate) use self::cluster_view::{fits, view};
+pub(crate) use self::cluster_view::{could_be_offered, view};
 use self::planning::AllocationRounds;
 use self::proposals::commit;
 use super::Leader;
@@ -41,10 +41,10 @@ use super::allocation_requests::DueRound;
 
 /// Pause between two rounds, as a multiple of the first one's duration: allocation for a large cluster must not keep
 /// the leader busy.
-const REST_FACTOR: u32 = 4;
+const PAUSE_FACTOR: u32 = 4;
 /// The factor after a plan that reached its size limit. The engines wait for the next plan, and their backlog already
 /// paces the planner.
-const FULL_PLAN_REST_FACTOR: u32 = 1;
+const SIZE_LIMITED_PLAN_PAUSE_FACTOR: u32 = 1;
 /// After a round shorter than this, the pause applies only to partial rounds.
 const LONG_ROUND: Duration = Duration::from_millis(10);
 /// A round over more agents is planned on a thread of its own.
@@ -55,27 +55,27 @@ pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(leader.config.allocation_interval);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut rounds = AllocationRounds::default();
-    let mut rest_until = Instant::now();
+    let mut pause_until = Instant::now();
     // The time at which the planner wants to run again, even if nothing requests a round.
-    let mut next_pass = None;
+    let mut replan_at = None;
     loop {
-        let next_pass_due = async {
-            match next_pass {
-                Some(at) => tokio::time::sleep_until(Instant::max(at, rest_until).into()).await,
+        let replan_due = async {
+            match replan_at {
+                Some(at) => tokio::time::sleep_until(Instant::max(at, pause_until).into()).await,
                 None => std::future::pending().await,
             }
         };
         let round = tokio::select! {
-            round = leader.allocation_requests.next(rest_until) => round,
-            tick = period.tick() => leader.allocation_requests.take_all(tick.into_std()),
-            () = next_pass_due => {
-                next_pass = None;
-                leader.allocation_requests.notify_demands();
+            round = leader.allocation_requests.next(pause_until) => round,
+            tick = period.tick() => leader.allocation_requests.take_as_full_round(tick.into_std()),
+            () = replan_due => {
+                replan_at = None;
+                leader.allocation_requests.request_round_for_demands();
                 continue;
             }
         };
         let started = Instant::now();
-        let round_plan = if is_long(&leader, &round) {
+        let round_plan = if needs_blocking_thread(&leader, &round) {
             let leader = Arc::clone(&leader);
             let planning = move || (rounds.plan(&leader, &round), rounds);
             let (round_plan, updated_rounds) = match regency_runtime::spawn_blocking(planning).await
@@ -90,27 +90,28 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             rounds.plan(&leader, &round)
         };
         let duration = started.elapsed();
-        let rest_factor = match round_plan.plan.is_full && !leader.is_backed_up() {
-            true => FULL_PLAN_REST_FACTOR,
-            false => REST_FACTOR,
+        let pause_factor = if round_plan.plan.is_full && !leader.is_backed_up() {
+            SIZE_LIMITED_PLAN_PAUSE_FACTOR
+        } else {
+            PAUSE_FACTOR
         };
-        rest_until = Instant::now() + duration * rest_factor;
-        let pause = commit(&leader, round_plan).await;
-        next_pass = pause.map(|it| Instant::now() + it);
+        pause_until = Instant::now() + duration * pause_factor;
+        let replan_delay = commit(&leader, round_plan).await;
+        replan_at = replan_delay.map(|delay| Instant::now() + delay);
         let applied = leader.state();
         rounds.planner.assign(&applied.state);
-        leader.publish_planner(&rounds.planner, &applied.state);
+        leader.publish_planner_report(&rounds.planner, &applied.state);
         drop(applied);
         if duration > LONG_ROUND {
-            // Full rounds rest as well.
-            tokio::time::sleep_until(rest_until.into()).await;
+            // Full rounds pause as well.
+            tokio::time::sleep_until(pause_until.into()).await;
         }
     }
 }
 
 /// Whether the round may take too long to run on a thread of the async runtime: it covers many agents, or the
 /// framework of a built-in engine exists.
-fn is_long(leader: &Leader, round: &DueRound) -> bool {
+fn needs_blocking_thread(leader: &Leader, round: &DueRound) -> bool {
     let n_agents = round.agents.as_ref().map(BTreeSet::len);
     let state = &leader.state().state;
     n_agents.unwrap_or_else(|| state.n_agents()) > INLINE_AGENTS_MAX

@@ -13,18 +13,21 @@ use crate::leader::Leader;
 
 impl Leader {
     /// Plans the first offers of a new framework without waiting for the commit of its SUBSCRIBE, in a small cluster.
-    pub(crate) fn allocate_for_subscription(&self) {
+    pub(crate) fn allocate_for_pending_subscription(&self) {
         if self.state().state.n_agents() <= INLINE_AGENTS_MAX {
-            self.allocation_requests.notify_full();
+            self.allocation_requests.request_full_round();
         }
     }
 
     /// Plans offers without waiting for the commit of a REVIVE, so that both entries are replicated together. In a large
-    /// cluster that would gain little, and cost a second long round after the commit. The caller drops `call` before
-    /// it answers the framework, whose next DECLINE must not be lifted by a round that is late.
-    pub(crate) fn allocate_ahead(&self, call: &Arc<ReviveOffers>) {
+    /// cluster that would gain little, and cost a second long round after the commit.
+    ///
+    /// The caller drops `call` before it answers the framework. Otherwise a late round could apply the REVIVE again, and
+    /// ignore the filter of the framework's next DECLINE.
+    pub(crate) fn allocate_for_pending_revive(&self, call: &Arc<ReviveOffers>) {
         if self.state().state.n_agents() <= INLINE_AGENTS_MAX {
-            self.allocation_requests.notify_revive(Arc::downgrade(call));
+            self.allocation_requests
+                .request_round_for_revive(Arc::downgrade(call));
         }
     }
 }

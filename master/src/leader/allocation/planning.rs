@@ -17,7 +17,7 @@ use regency_state::{OfferPlan, State};
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
 use regency_workload::framework;
 
-use super::cluster_view::{remote_from, set_offer_minimums};
+use super::cluster_view::{remote_agent_predicate, set_offer_minimums};
 use super::pending_calls::{apply_pending_subscription, with_pending_revives};
 use super::round_metrics::{count_withheld, record_allocation, record_stage};
 use crate::leader::Leader;
@@ -46,7 +46,7 @@ pub(super) struct AllocationRounds {
     exclusions: ExclusionCache,
     pub(super) planner: Planner,
     /// Until this time the demands of the engines are left out.
-    paused_until: ClusterTime,
+    engines_paused_until: ClusterTime,
 }
 
 impl AllocationRounds {
@@ -61,12 +61,12 @@ impl AllocationRounds {
         record_stage("wait", waited);
         // Pending SUBSCRIBE and REVIVE calls are applied to a copy of the state, so that planning need not wait for
         // their commit. The SUBSCRIBE is read before the state, so that the state contains every earlier one.
-        let subscription = leader.allocation_requests.sole_subscription();
+        let subscription = leader.allocation_requests.sole_pending_subscription();
         let engines = leader
             .config
             .engines
             .as_ref()
-            .filter(|_| now >= self.paused_until);
+            .filter(|_| now >= self.engines_paused_until);
         let mut snapshot = engines.map(|it| it.snapshot());
         let mut state = with_pending_revives(leader.state().state.clone(), &round.revives);
         let new_framework =
@@ -94,7 +94,7 @@ impl AllocationRounds {
             record_allocation(started);
             return RoundPlan::default();
         }
-        let is_remote = remote_from(leader.config.domain.as_ref());
+        let is_remote = remote_agent_predicate(leader.config.domain.as_ref());
         let mut view = self
             .tracker
             .view(selected_agents.as_ref(), &connected, is_remote);
@@ -166,7 +166,7 @@ impl AllocationRounds {
             tracing::error!("planner panicked; apps and jobs get no resources for 5 s");
             ::metrics::counter!(metrics::jobs::ENGINE_RESTARTS).increment(1);
             self.planner = Planner::default();
-            self.paused_until = now + PANIC_PAUSE;
+            self.engines_paused_until = now + PANIC_PAUSE;
             Plan::default()
         })
     }

@@ -24,15 +24,16 @@ pub(super) async fn commit(leader: &Leader, round: RoundPlan) -> Option<Duration
         Some(engines) if has_transaction => !engines.commit(&round.plan).await,
         _ => false,
     };
-    issue(leader, round.offers).await;
-    match is_refused {
-        true => Some(REFUSAL_PAUSE),
-        false => round.plan.pause.map(DurationMs::to_std),
+    issue_offers(leader, round.offers).await;
+    if is_refused {
+        Some(REFUSAL_PAUSE)
+    } else {
+        round.plan.pause.map(DurationMs::to_std)
     }
 }
 
 /// Proposes the offers of a round. While the leader is backed up, entries after the first are withheld.
-async fn issue(leader: &Leader, plans: Vec<OfferPlan>) {
+async fn issue_offers(leader: &Leader, plans: Vec<OfferPlan>) {
     let timeout = leader.config.offer_timeout.unwrap_or(OFFER_TIMEOUT);
     let timeout = DurationMs(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
     let entries = allocation::entries(plans, Some(timeout));
