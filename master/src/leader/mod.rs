@@ -14,6 +14,7 @@ mod allocation_requests;
 mod batchable;
 mod batcher;
 mod call_queue;
+mod config;
 mod duty;
 mod effects;
 mod engines;
@@ -47,19 +48,14 @@ mod write_probe;
 mod stream_tests;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use regency_allocator::constraints::PatternLimits;
 use regency_leader_core::decline_history::DeclineHistory;
 use regency_leader_core::held_offers::HeldOffers;
 use regency_leader_core::outboxes::OutboxProgress;
 use regency_leader_core::refused_agents::RefusedAgents;
-use regency_leader_core::registry::RegistryLimits;
 use regency_raft_store::{AppliedState, Consensus};
 use regency_runtime::Clock;
 use regency_state::model::Offer;
-#[cfg(test)]
-use regency_types::DurationMs;
 use regency_types::{AgentId, ClusterId, ClusterTime, NodeId, Term};
 use tokio::sync::watch;
 
@@ -68,6 +64,7 @@ pub(crate) use allocation::could_be_offered;
 #[cfg(test)]
 pub(crate) use allocation::view;
 pub(crate) use allocation_requests::AllocationRequests;
+pub(crate) use config::{LeaderConfig, OFFER_TIMEOUT};
 pub(crate) use duty::{Duty, Restartable};
 pub(crate) use engines::{EngineSnapshot, Engines};
 pub(crate) use isolation::{AgentReachability, monitor as monitor_isolation};
@@ -79,110 +76,8 @@ pub(crate) use stream::{EventBody, FrameworkStream, Subscription};
 pub(crate) use streams::FrameworkStreams;
 pub(crate) use supervise::{LeaderWatch, supervise};
 
-use crate::flags::{AdmissionFlags, Allocator, MasterFlags};
+use crate::flags::Allocator;
 use crate::metrics;
-
-/// Default for the maximum time that an offer may be held while other frameworks wait.
-pub(crate) const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The settings of the leader's duties.
-#[derive(Debug, Clone)]
-pub(crate) struct LeaderConfig {
-    pub(crate) secret_keys: crate::secrets::KeyFile,
-    /// `None` in tests without engines.
-    pub(crate) engines: Option<Arc<dyn Engines>>,
-    pub(crate) allocation_interval: Duration,
-    pub(crate) offer_timeout: Option<Duration>,
-    /// How long before its maintenance window an agent is evacuated; `None` disables that.
-    pub(crate) maintenance_lead: Option<Duration>,
-    pub(crate) allocator: Allocator,
-    /// Maximum number of declines that determine the order of frameworks.
-    pub(crate) remembered_declines_max: usize,
-    pub(crate) options: regency_allocator::Options,
-    pub(crate) weights: Vec<crate::flags::RoleWeight>,
-    /// Size limits for the patterns of offer constraints.
-    pub(crate) pattern_limits: PatternLimits,
-    /// Silence after which an agent is marked unreachable.
-    pub(crate) agent_timeout: Duration,
-    pub(crate) admission: AdmissionFlags,
-    /// Interval of the registry's garbage collection.
-    pub(crate) registry_gc_interval: Duration,
-    pub(crate) registry_limits: RegistryLimits,
-    /// Other clusters whose agents are taken over when they attach.
-    pub(crate) adopt_agents_of: Vec<ClusterId>,
-    /// Least time that a framework newer than the backup gets to subscribe after a restore.
-    pub(crate) recovered_framework_timeout: Duration,
-    /// Time for a framework to resubscribe after a leader change, before its offers are rescinded.
-    pub(crate) offer_grace: Duration,
-    /// Time for a framework to resubscribe after a leader change, before it counts as disconnected.
-    pub(crate) framework_grace: Duration,
-    pub(crate) stream_buffer_bytes_max: usize,
-    /// The fault domain of the masters, if configured.
-    pub(crate) domain: Option<regency_wire::v1::DomainInfo>,
-}
-
-impl LeaderConfig {
-    pub(crate) fn new(flags: &MasterFlags, options: regency_allocator::Options) -> Self {
-        Self {
-            secret_keys: crate::secrets::KeyFile::default(),
-            engines: None,
-            allocation_interval: flags.allocation_interval,
-            offer_timeout: flags.offer_timeout,
-            maintenance_lead: (!flags.scaling.no_maintenance_drain)
-                .then_some(flags.scaling.maintenance_drain_lead),
-            allocator: flags.offers.allocator,
-            remembered_declines_max: flags.offers.max_remembered_declines,
-            options,
-            weights: flags.weights.clone(),
-            pattern_limits: flags.offers.pattern_limits(),
-            agent_timeout: flags.agent_ping_timeout * flags.max_agent_ping_timeouts,
-            admission: flags.admission,
-            registry_gc_interval: flags.registry.registry_gc_interval,
-            registry_limits: flags.registry.limits(),
-            adopt_agents_of: flags.registry.adopt_agents_of.clone(),
-            recovered_framework_timeout: flags.registry.recovered_framework_timeout,
-            offer_grace: flags.offer_grace,
-            framework_grace: flags.framework_grace,
-            stream_buffer_bytes_max: flags.max_stream_buffer_bytes,
-            domain: flags.domain.clone(),
-        }
-    }
-
-    /// Returns the configuration of a master without flags.
-    #[cfg(test)]
-    pub(crate) fn for_tests() -> Self {
-        Self {
-            secret_keys: crate::secrets::KeyFile::default(),
-            engines: None,
-            allocation_interval: Duration::from_secs(1),
-            offer_timeout: None,
-            maintenance_lead: None,
-            allocator: Allocator::Fair,
-            remembered_declines_max: 100,
-            options: regency_allocator::Options::default(),
-            weights: Vec::new(),
-            pattern_limits: PatternLimits::NONE,
-            agent_timeout: Duration::from_secs(75),
-            admission: AdmissionFlags {
-                max_attaching_agents: 1,
-                max_reporting_agents: 1,
-                agent_outbox_stall_timeout: Duration::from_secs(30),
-                agent_handshake_timeout: Duration::from_secs(10),
-            },
-            registry_gc_interval: Duration::from_secs(900),
-            adopt_agents_of: Vec::new(),
-            recovered_framework_timeout: Duration::from_secs(3600),
-            registry_limits: RegistryLimits {
-                max_age: DurationMs::from_secs(3600),
-                max_count: 100,
-            },
-            offer_grace: Duration::from_secs(30),
-            framework_grace: Duration::from_secs(75),
-            stream_buffer_bytes_max: 1024,
-            domain: None,
-        }
-    }
-}
 
 /// One term of leadership at this master.
 #[derive(Debug)]

@@ -8,31 +8,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use regency_leader_core::pacing::retry_after;
 use regency_leader_core::session::message::{AttachRefusal, Reason};
-use regency_raft_store::{Consensus, Role, ServingGate};
+use regency_raft_store::{Consensus, Role};
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_rpc::proto::regency::agent::v1::agent_message::Message as FromAgent;
-use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
 use regency_rpc::{AgentMessages, MasterMessages};
 use regency_tls::{Identity, Transport};
 use regency_types::ClusterId;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+use super::agent_sender::AgentSender;
 use super::authorize::AgentAuthorizer;
-use super::pending_attach::PendingAttach;
-use super::pings::{Pinger, ms};
+use super::pings::Pinger;
 use super::session::{AdmittedAgent, SessionDriver};
-use super::{convert, leader_hints, outgoing};
+use super::{convert, leader_hints};
 use crate::leader::{AgentReachability, Leader, LeaderWatch};
-use crate::metrics;
 
 /// Maximum number of unread messages queued for an agent.
 const OUTGOING_MAX: usize = 64;
-/// Free queue slots that a ping needs: for itself, for a new ping schedule, and for a refusal after them.
-pub(super) const FREE_SLOTS_FOR_PING: usize = 3;
-/// Free queue slots that other messages need, so that a ping still fits.
-pub(super) const FREE_SLOTS_FOR_MESSAGE: usize = FREE_SLOTS_FOR_PING + 1;
 /// The longest waits for an election to end, and then for an admission permit. Waiting is cheaper than a new
 /// connection; the sum is below the agents' timeout of 2 s.
 const LEADER_WAIT: Duration = Duration::from_millis(500);
@@ -48,127 +41,6 @@ pub(crate) struct AttachService {
     pub(crate) access: AgentAuthorizer,
     pub(crate) reachability: Arc<AgentReachability>,
     pub(crate) handshake_timeout: Duration,
-}
-
-/// The sender side of one attachment's stream.
-pub(super) struct AgentSender {
-    /// The fields that all messages of the stream share. Its `term` is 0 unless they are sent as the leader.
-    header: wire::MasterMessage,
-    messages: mpsc::Sender<Box<wire::MasterMessage>>,
-    gate: ServingGate,
-    /// The request until it is answered. The answer goes into the leader's record of refused agents.
-    pending: PendingAttach,
-}
-
-/// The end of a session: the agent is gone, does not read or was refused, or this master must not lead.
-#[derive(Debug)]
-pub(super) struct SessionEnded;
-
-impl AgentSender {
-    /// Waits while the leadership is in doubt: only a confirmed leader may send messages with its term.
-    pub(super) async fn wait_for_confirmed_leadership(&self) -> Result<(), SessionEnded> {
-        let may_speak = self.header.term == 0 || self.gate.confirmed().await;
-        if may_speak { Ok(()) } else { Err(SessionEnded) }
-    }
-
-    pub(super) async fn send(&self, message: ToAgent) -> Result<(), SessionEnded> {
-        self.wait_for_confirmed_leadership().await?;
-        if self.header.term > 0 {
-            self.gate.note_send("a message to an agent");
-        }
-        if matches!(message, ToAgent::Attached(_)) {
-            self.pending.record_answer(Ok(()));
-        }
-        let message = wire::MasterMessage {
-            message: Some(message),
-            ..self.header.clone()
-        };
-        self.messages
-            .send(Box::new(message))
-            .await
-            .map_err(|_| SessionEnded)
-    }
-
-    /// Whether so many messages can be sent without waiting for the agent.
-    pub(super) fn has_room(&self, n_messages: usize) -> bool {
-        self.messages.capacity() >= n_messages
-    }
-
-    /// Waits until the queue has [`FREE_SLOTS_FOR_MESSAGE`].
-    pub(super) async fn wait_for_room(&self) -> Result<(), SessionEnded> {
-        let permits = self.messages.reserve_many(FREE_SLOTS_FOR_MESSAGE).await;
-        permits.map(drop).map_err(|_| SessionEnded)
-    }
-
-    pub(super) async fn refuse(&self, refusal: AttachRefusal) {
-        ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "refused").increment(1);
-        self.pending.record_answer(Err(&refusal));
-        // The attachment ends whether or not the agent receives this.
-        let refusal = ToAgent::Refused(outgoing::refused(refusal));
-        let _ = self.send(refusal).await;
-    }
-
-    /// Refuses the attachment for now, and sends the agent a retry delay.
-    async fn defer(&self, leader: &Leader, is_new_agent: bool) {
-        ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "deferred").increment(1);
-        leader.load.record_deferred_attachment();
-        let n_agents = leader.state().state.n_agents();
-        let n_absent = n_agents.saturating_sub(leader.attachments.n_attached());
-        let mut delay = retry_after(n_absent.max(leader.load.attaching.n_waiting()));
-        if is_new_agent {
-            let registration_delay = leader
-                .load
-                .registrations()
-                .defer(leader.clock.monotonic_ms());
-            delay = delay.max(registration_delay);
-        }
-        let refusal = AttachRefusal::new(Reason::Retry, "the leader is overloaded");
-        let refusal = ToAgent::Refused(wire::Refused {
-            retry_after_ms: ms(delay),
-            ..outgoing::refused(refusal)
-        });
-        // The attachment ends whether or not the agent receives this.
-        let _ = self.send(refusal).await;
-    }
-}
-
-/// The request with which an agent opens a stream.
-enum FirstMessage {
-    Attach(Box<wire::Attach>),
-    WatchLeader,
-    Invalid,
-    TimedOut,
-}
-
-async fn first_message(incoming: &mut AgentMessages, timeout: Duration) -> FirstMessage {
-    let first = match incoming.first_message(timeout).await {
-        Ok(Some(first)) => first,
-        Err(status) if status.code() == tonic::Code::DeadlineExceeded => {
-            return FirstMessage::TimedOut;
-        }
-        Ok(None) | Err(_) => return FirstMessage::Invalid,
-    };
-    match first.message {
-        Some(FromAgent::Attach(attach)) => FirstMessage::Attach(Box::new(attach)),
-        Some(FromAgent::WatchLeader(_)) => FirstMessage::WatchLeader,
-        _ => FirstMessage::Invalid,
-    }
-}
-
-/// Waits for an admission permit; `None` if the agent would time out first. Agents that may have tasks go before new
-/// ones.
-async fn wait_for_permit(leader: &Leader, attach: &wire::Attach) -> Option<OwnedSemaphorePermit> {
-    let queue = &leader.load.attaching;
-    // Only new agents, which have no id yet, name a timeout.
-    if attach.registration_timeout_ms == 0 {
-        return tokio::time::timeout(PERMIT_WAIT, queue.acquire())
-            .await
-            .ok();
-    }
-    let wait = Duration::from_millis(attach.registration_timeout_ms / 2).min(REGISTRATION_WAIT_MAX);
-    tokio::time::timeout(wait, queue.acquire_with_low_priority())
-        .await
-        .ok()
 }
 
 impl AttachService {
@@ -238,12 +110,12 @@ impl AttachService {
                     "no request within {:?} (--agent-handshake-timeout)",
                     self.handshake_timeout
                 );
-                let sender = Box::new(self.sender(None, messages));
+                let sender = Box::new(AgentSender::new(&self.consensus, None, messages));
                 return Box::pin(sender.refuse(AttachRefusal::new(Reason::Retry, reason))).await;
             }
         };
         let leader = Box::pin(self.wait_for_local_leader()).await;
-        let sender = self.sender(leader.as_deref(), messages);
+        let sender = AgentSender::new(&self.consensus, leader.as_deref(), messages);
         let admitted =
             Box::pin(self.admit(leader.as_ref(), certificate_name, attach, &sender)).await;
         let (Some(leader), Some((admission, revocation))) = (&leader, admitted) else {
@@ -254,31 +126,6 @@ impl AttachService {
             () = leader.term_ended() => {}
             () = revocation => {}
             _ = SessionDriver::run(leader, &sender, certificate_name, admission, &mut incoming) => {}
-        }
-    }
-
-    fn sender(
-        &self,
-        leader: Option<&Leader>,
-        messages: mpsc::Sender<Box<wire::MasterMessage>>,
-    ) -> AgentSender {
-        let header = wire::MasterMessage {
-            cluster_id: leader
-                .as_ref()
-                .map(|leader| leader.cluster)
-                .or_else(|| self.consensus.cluster_id())
-                .map(|cluster| cluster.to_bytes().to_vec())
-                .unwrap_or_default()
-                .into(),
-            term: leader.as_ref().map_or(0, |leader| leader.term.0),
-            leader: self.consensus.node().0,
-            message: None,
-        };
-        AgentSender {
-            header,
-            messages,
-            gate: self.consensus.gate(),
-            pending: PendingAttach::default(),
         }
     }
 
@@ -389,4 +236,43 @@ impl AttachService {
         });
         Some((admission, Box::pin(revocation)))
     }
+}
+
+/// The request with which an agent opens a stream.
+enum FirstMessage {
+    Attach(Box<wire::Attach>),
+    WatchLeader,
+    Invalid,
+    TimedOut,
+}
+
+async fn first_message(incoming: &mut AgentMessages, timeout: Duration) -> FirstMessage {
+    let first = match incoming.first_message(timeout).await {
+        Ok(Some(first)) => first,
+        Err(status) if status.code() == tonic::Code::DeadlineExceeded => {
+            return FirstMessage::TimedOut;
+        }
+        Ok(None) | Err(_) => return FirstMessage::Invalid,
+    };
+    match first.message {
+        Some(FromAgent::Attach(attach)) => FirstMessage::Attach(Box::new(attach)),
+        Some(FromAgent::WatchLeader(_)) => FirstMessage::WatchLeader,
+        _ => FirstMessage::Invalid,
+    }
+}
+
+/// Waits for an admission permit; `None` if the agent would time out first. Agents that may have tasks go before new
+/// ones.
+async fn wait_for_permit(leader: &Leader, attach: &wire::Attach) -> Option<OwnedSemaphorePermit> {
+    let queue = &leader.load.attaching;
+    // Only new agents, which have no id yet, name a timeout.
+    if attach.registration_timeout_ms == 0 {
+        return tokio::time::timeout(PERMIT_WAIT, queue.acquire())
+            .await
+            .ok();
+    }
+    let wait = Duration::from_millis(attach.registration_timeout_ms / 2).min(REGISTRATION_WAIT_MAX);
+    tokio::time::timeout(wait, queue.acquire_with_low_priority())
+        .await
+        .ok()
 }

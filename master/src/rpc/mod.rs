@@ -1,5 +1,6 @@
 //! The gRPC server for agents, and the leader's sessions with them.
 
+mod agent_sender;
 mod attach;
 mod authorize;
 mod backlog;

@@ -14,7 +14,7 @@ use regency_types::AgentId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::attach::{AgentSender, FREE_SLOTS_FOR_PING, SessionEnded};
+use super::agent_sender::{AgentSender, FREE_SLOTS_FOR_PING, SessionEnded};
 use crate::leader::Leader;
 
 /// Agents that attach together are pinged at this many different moments of the interval.

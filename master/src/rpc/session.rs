@@ -32,7 +32,7 @@ use regency_workload::framework::is_reserved;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep_until;
 
-use super::attach::{AgentSender, FREE_SLOTS_FOR_MESSAGE, SessionEnded};
+use super::agent_sender::{AgentSender, FREE_SLOTS_FOR_MESSAGE, SessionEnded};
 use super::pings::{Pinger, ms};
 use super::resync::ResyncParts;
 use super::send_queue::SendQueue;

@@ -190,7 +190,7 @@ mod tests {
         };
         let mut operations = launch::convert_operations(vec![launch], target, &ids);
         unify_descriptions(&cluster.state, &framework, &mut operations);
-        let infos: Vec<Bytes> = super::tasks(&mut operations)
+        let infos: Vec<Bytes> = super::valid_tasks(&mut operations)
             .map(|task| task.executor.clone().expect("an executor").info)
             .collect();
         assert_eq!(infos.len(), 3);

@@ -22,10 +22,10 @@ use regency_wire::v1::scheduler::Call;
 use regency_wire::v1::scheduler::call::Subscribe;
 use regency_wire::v1::scheduler::call::Type as CallType;
 
+use super::call_action::{CallAction, action_for_call};
 use super::call_counters::CountedCommand;
-use super::calls::{self, CallAction};
 use super::framework_info::{self, FrameworkRegistration, ParsedRegistration};
-use super::{call_counters, subscribe, update_framework};
+use super::{call_counters, calls, subscribe, update_framework};
 use crate::leader::Leader;
 
 /// Most calls with entries of their own that are in flight. It bounds how long other writes wait behind them.
@@ -205,7 +205,7 @@ impl BuiltinSession {
 
     fn command(&self, state: &State, call: Call) -> Result<Command, SessionError> {
         let call_type = call.r#type();
-        match calls::action_for_call(state, &*self.ids, &self.framework, call, call_type) {
+        match action_for_call(state, &*self.ids, &self.framework, call, call_type) {
             CallAction::Propose(command) => Ok(command),
             _ => Err(SessionError::Refused(format!(
                 "{} changes nothing",

@@ -82,7 +82,7 @@ pub(crate) async fn subscribe(
         queued_call = Some(
             leader
                 .calls
-                .wait_for_turn(id, CallKind::Update)
+                .enter(id, CallKind::Update)
                 .await
                 .map_err(failed)?,
         );
