@@ -3,15 +3,16 @@
 //! The state stores apps, groups and deployments as JSON *documents*, and instances as tasks. This file has the
 //! catalog's fields and lookups; `advance` keeps them up to date.
 //!
-//! - A *definition* is one stored version of an app.
-//! - A *service* is all that exists under an app's id: its definitions, instances and volumes.
-//! - An *orphan* is an instance or a volume whose app has no definition, as after a restore from an older backup.
-//! - A *gate* is a step that a new version passes before it replaces the old one, such as a canary.
+//! A `Definition` is one stored version of an app. A `Service` is all that exists under an app's id: its definitions,
+//! instances and volumes. An *orphan* is an instance or a volume whose app has no definition.
 
 mod advance;
+mod documents;
+mod groups;
+mod instances;
 mod target_agents;
+mod timers;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
@@ -22,26 +23,11 @@ use regency_types::{AgentId, ClusterTime, TaskId, TaskKey, WallTime};
 use regency_workload::constraint::{Host, Hosts};
 use regency_workload::framework;
 use regency_workload::store::{Capacity, Store, StoreUsage};
-use serde::{Deserialize, Serialize};
 
+pub use self::groups::Group;
 use crate::app::ServicePorts;
 use crate::problems::orphan_message;
 use crate::{Definition, Deployment, Error, Instance, PathId, Rights, Service, Version};
-
-/// An explicitly defined group. Other groups exist only as long as they contain something.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Group {
-    /// Apps and groups that are deployed before its apps.
-    pub dependencies: Vec<PathId>,
-    /// Whether its apps have its name as their role. Only for groups at the top.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub enforce_role: bool,
-    /// The version at which the group was written.
-    pub version: Version,
-    /// The principal that wrote it.
-    #[serde(skip)]
-    pub author: Option<String>,
-}
 
 /// The mark of one edit of a service. It equals only its own clones, so equal tokens mean an unchanged service.
 #[derive(Debug, Clone, Default)]
@@ -278,47 +264,6 @@ impl Catalog {
         self.definition(id)
             .map(|it| it.app.service_ports())
             .unwrap_or_default()
-    }
-
-    /// The services at and below a path.
-    pub(crate) fn within<'a>(
-        &'a self,
-        group: &'a PathId,
-    ) -> impl Iterator<Item = &'a Arc<Service>> {
-        // Ids with a common prefix are adjacent. But `/db2` has the prefix `/db` without being in that group.
-        self.services
-            .range(group.clone()..)
-            .map(|(_, service)| service)
-            .take_while(|service| service.id.as_str().starts_with(group.as_str()))
-            .filter(|service| service.id.is_within(group))
-    }
-
-    /// The ids of the explicitly defined groups at and below a path.
-    pub(crate) fn groups_within<'a>(
-        &'a self,
-        path: &'a PathId,
-    ) -> impl Iterator<Item = &'a PathId> {
-        self.groups
-            .range(path.clone()..)
-            .map(|(id, _)| id)
-            .take_while(|id| id.as_str().starts_with(path.as_str()))
-            .filter(|id| id.is_within(path))
-    }
-
-    /// The groups that the caller may see: those around its apps, and those that it defined.
-    pub(crate) fn group_ids(&self, rights: &dyn Rights) -> BTreeSet<PathId> {
-        let may_view_all = || rights.may_view(None);
-        let is_visible =
-            |group: &Group| group.author.as_deref() == rights.principal() || may_view_all();
-        let mut ids = BTreeSet::from([PathId::root()]);
-        for (id, _) in self.groups.iter().filter(|(_, group)| is_visible(group)) {
-            ids.extend(id.ancestors().chain([id.clone()]));
-        }
-        ids.extend(
-            self.apps(rights)
-                .flat_map(|(service, _)| service.id.ancestors()),
-        );
-        ids
     }
 
     /// An instance, also one that has ended, as long as the state keeps its task.

@@ -3,34 +3,31 @@
 //! Each problem names its runbook, such as `service-down`. The `*_message` functions make the texts; `None` means that
 //! the app does not have that problem.
 //!
-//! - A *gate* is a step that a new version passes while the old one serves: dependencies, `beforeDeploy`, canary.
-//! - An app is *held*, that is, frozen until a user decides, when the agents contradict a restored backup.
-//! - An *orphan* is an instance or a volume that no defined app owns.
-//!
-//! Instances are *wiped* if a running request destroys their volumes, and *displaced* if their agent is evacuated. The
-//! *fallback* is the old version that is kept during an upgrade. A deployment is *handed over* once later ones have
-//! taken all its apps.
+//! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
+//! command, or a canary.
+
+mod availability;
+mod leftovers;
 
 use std::time::Duration;
 
 use regency_api::problems::{Problem, ProblemArea, Severity};
-use regency_api::short_id;
 use regency_state::State;
 use regency_state::model::{Agent, Evacuation};
-use regency_types::{ClusterTime, DurationMs, TaskState};
+use regency_types::{ClusterTime, DurationMs};
 
+use self::availability::{
+    degraded_message, down_message, failing_message, gated_message, is_starting,
+};
+pub(crate) use self::leftovers::orphan_message;
+use self::leftovers::{undestroyed_message, volume_message};
 use crate::autoscaler::ScalingHold;
-use crate::volume::{Ownership, WipedInstances};
 use crate::{Catalog, Definition, Deployment, PathId, Rights, Service, Status, evacuation};
 
-/// Maximum time that a new deployment may leave its app without a serving instance.
-const START_TIME: DurationMs = DurationMs::from_secs(60);
 /// A deployment that takes longer, apart from its planned delays, is stalled.
 const DEPLOYMENT_TIME_MAX: DurationMs = DurationMs::from_secs(3600);
 /// Gates that the problem of a deployment names.
 const GATES_MAX: usize = 5;
-/// Characters of a task's message that are shown.
-const CAUSE_MAX: usize = 200;
 
 /// The problems of the apps that the reader may see.
 #[must_use]
@@ -90,17 +87,6 @@ fn add_app_problems(
     }
 }
 
-/// Whether the deployment of an app has only just begun, and none of its instances is unreachable.
-fn is_starting(catalog: &Catalog, service: &Service, now: ClusterTime) -> bool {
-    let id = service.deployment.as_ref();
-    let deployment = id.and_then(|id| catalog.deployments.get(id));
-    let is_recent = deployment.is_some_and(|it| now.since(it.began) < START_TIME);
-    is_recent
-        && service
-            .instances()
-            .all(|it| it.state() != TaskState::Unreachable)
-}
-
 /// The problem of an app whose count does not follow its load, unless that passes by itself.
 #[must_use]
 pub fn for_scaling_hold(id: &PathId, hold: &ScalingHold) -> Option<Problem> {
@@ -133,71 +119,6 @@ pub fn unfinished_drains(catalog: &Catalog, state: &State, rights: &dyn Rights) 
         }
     });
     problems.collect()
-}
-
-/// An app at a gate that lacks old instances, or that has no deployment to show the gate.
-fn gated_message(service: &Service, now: ClusterTime) -> Option<String> {
-    let id = &service.id;
-    let newest = service
-        .definition()
-        .filter(|it| it.progress.is_gated() && service.counts().serving > 0)?;
-    if service.deployment.is_none() && !service.has_failed_gate() {
-        let gate = service
-            .gate_message()
-            .unwrap_or_else(|| "its canary does not serve".to_owned());
-        return Some(format!(
-            "app {id} is in an upgrade whose deployment has ended: {gate}"
-        ));
-    }
-    let old = service
-        .fallback()
-        .filter(|it| newest.progress.awaits_decision() && !it.app.every_agent)?;
-    let present = service
-        .instances()
-        .filter(|it| it.labels.config != newest.config && it.is_present());
-    let n_old = present
-        .filter(|it| it.is_serving() || now.since(it.task.launched) < START_TIME)
-        .count();
-    let wanted = old.app.instances;
-    (n_old < wanted as usize).then(|| format!("app {id} serves with {n_old} of {wanted} instances of its old version; see 'regency service status {id}'"))
-}
-
-/// An app that serves with too few instances, while no deployment, hold or crash loop accounts for that.
-fn degraded_message(catalog: &Catalog, service: &Service, now: ClusterTime) -> Option<String> {
-    let id = &service.id;
-    let wanted = service.definition()?.app.instances as usize;
-    let counts = service.counts();
-    if let Some(shortage) = service
-        .agents_without_room(catalog)
-        .filter(|_| counts.serving > 0)
-    {
-        return Some(format!("app {id}: {shortage}"));
-    }
-    let is_complete = counts.up_to_date >= wanted && counts.unhealthy == 0;
-    let has_other_cause = || {
-        let status = service.status(catalog.state.wall());
-        matches!(status, Status::Held | Status::Failing | Status::Deploying)
-    };
-    if counts.serving == 0 || is_complete || has_other_cause() {
-        return None;
-    }
-    if counts.up_to_date >= wanted {
-        return (counts.displaced > 0).then(|| format!("app {id} cannot leave an evacuated agent while an instance fails its health check; see 'regency service status {id}'"));
-    }
-    let n_starting = service
-        .instances()
-        .filter(|it| it.is_present() && !it.is_serving())
-        .filter(|it| now.since(it.task.launched) < START_TIME)
-        .count();
-    (counts.up_to_date + n_starting < wanted).then(|| {
-        let reason = service
-            .obstacle()
-            .unwrap_or_else(|| format!("see 'regency service status {id}'"));
-        format!(
-            "app {id} serves with {} of {wanted} instances of its newest version; {reason}",
-            counts.up_to_date
-        )
-    })
 }
 
 pub(crate) fn problem(runbook: &str, subject: &str, message: String) -> Problem {
@@ -237,118 +158,4 @@ fn stalled_deployment(
     });
     message.extend(gates.take(GATES_MAX));
     Some(problem("deployment-stalled", &deployment.id, message))
-}
-
-/// The orphans of an app that the reader may see, and what to do about them.
-pub(crate) fn orphan_message(
-    service: &Service,
-    wiped: &WipedInstances<'_>,
-    rights: &dyn Rights,
-) -> Option<String> {
-    let id = &service.id;
-    let n_instances = service
-        .orphans()
-        .filter(|it| rights.may_view(Some(&it.run_as())))
-        .count();
-    if n_instances > 0 {
-        return Some(format!(
-            "app {id} runs {n_instances} instance(s) without a definition; apply its file to take them over, or stop them with 'regency service remove {id}'"
-        ));
-    }
-    let mut orphans = service.volume_ownership(wiped);
-    orphans.retain(|(set, it)| {
-        *it == Ownership::Orphan && rights.may_view(service.volume_run_as(set).as_ref())
-    });
-    let (first, _) = orphans.first()?;
-    let remedy = match service.definition() {
-        None => "apply its file to take them over",
-        Some(it) if service.could_adopt(&it.app, first) => {
-            "the app has other volumes now; keep them"
-        }
-        Some(_) => "the app has another role, user or volume size now; keep them",
-    };
-    Some(format!(
-        "app {id} has left {} orphaned volume(s), such as {}; {remedy}, or use 'regency volume destroy'",
-        orphans.len(),
-        first.describe()
-    ))
-}
-
-/// A volume that should be destroyed, on an agent that is out of use. Destroying needs an offer, which such an agent
-/// does not make.
-fn undestroyed_message(
-    catalog: &Catalog,
-    service: &Service,
-    wiped: &WipedInstances<'_>,
-    rights: &dyn Rights,
-) -> Option<String> {
-    let set = service.idle_volumes().find(|set| {
-        catalog
-            .state
-            .agent(&set.agent)
-            .is_some_and(|it| !it.is_active())
-            && service.ownership(set, wiped) == Ownership::Obsolete
-            && rights.may_view(service.volume_run_as(set).as_ref())
-    })?;
-    Some(format!(
-        "the volume {} of app {} is not destroyed yet, because its agent is out of use; bring that back or reactivate it, or run 'regency agents gone {}'",
-        set.describe(),
-        service.id,
-        set.hostname
-    ))
-}
-
-/// An app that has lost a volume, or the record of which volume it used last.
-fn volume_message(service: &Service) -> Option<String> {
-    let id = &service.id;
-    let Some(lost) = service.ledger.lost.first() else {
-        return service.ledger.is_order_guessed.then(|| format!(
-            "app {id} has more volumes than instances, and the record of the one that it used last was lost; check its data, and destroy the spare ones of 'regency volume list'"
-        ));
-    };
-    let name = short_id::task(&lost.instance);
-    let host = &lost.hostname;
-    let mut sets = service.volumes.values();
-    let is_back = sets.any(|it| it.instance == lost.instance && it.has_data());
-    Some(match is_back {
-        true => format!(
-            "the lost volume {name} of app {id} is back on {host}, and not in use; copy its data, or wipe the instance that replaced it"
-        ),
-        false => format!(
-            "app {id} has lost its volume {name} on {host}, so it may run on an empty or older one; check or restore its data, then run 'regency volume destroy {name}'"
-        ),
-    })
-}
-
-fn failing_message(service: &Service) -> String {
-    if let Some(gate) = service.gate_message().filter(|_| service.has_failed_gate()) {
-        return format!("app {} is not deployed: {gate}", service.id);
-    }
-    let failures = service.failures().cloned().unwrap_or_default();
-    let cause = failures
-        .attempts
-        .front()
-        .map(|it| it.cause_of_end())
-        .unwrap_or_default();
-    let cause: String = cause
-        .lines()
-        .next()
-        .unwrap_or_default()
-        .chars()
-        .take(CAUSE_MAX)
-        .collect();
-    format!(
-        "app {} keeps failing, {} times so far; last: {cause}",
-        service.id, failures.count
-    )
-}
-
-fn down_message(service: &Service, definition: &Definition) -> String {
-    let reason = definition
-        .app
-        .unsupported()
-        .map(str::to_owned)
-        .or_else(|| service.obstacle());
-    let reason = reason.unwrap_or_else(|| format!("see 'regency service status {}'", service.id));
-    format!("app {} has no instance that serves; {reason}", service.id)
 }

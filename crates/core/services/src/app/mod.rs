@@ -15,11 +15,13 @@ pub mod schema;
 mod service_ports;
 #[cfg(test)]
 mod tests;
+mod typos;
+mod unreachable_strategy;
+mod upgrade_strategy;
 mod validate;
 
 use std::collections::BTreeMap;
 
-use regency_types::DurationMs;
 use regency_workload::framework;
 use regency_workload::template::{
     Artifact, CommandTemplate, ConfigFile, Environment, SecretSources, Upstreams,
@@ -38,6 +40,9 @@ pub use self::read::{Defaults, with_defaults};
 pub(crate) use self::read::{read, with_kept_fields};
 pub use self::rollout::{BeforeDeploy, Canary};
 pub(crate) use self::service_ports::ServicePorts;
+use self::unreachable_strategy::{UnreachableStrategy, UnreachableTimeouts};
+use self::upgrade_strategy::UpgradeStrategy;
+pub(crate) use self::upgrade_strategy::times;
 use crate::{PathId, RunAs};
 
 /// Marks an app of which only one instance may run (`Apps.LabelSingleInstanceApp` of Marathon).
@@ -310,21 +315,6 @@ impl App {
         label.is_some_and(|value| value == "true")
     }
 
-    /// Returns the timeouts for replacing unreachable instances; `None` for never. The instance of a single-instance
-    /// app may still be running, so it is not replaced unless the app sets its own timeouts.
-    pub(crate) fn unreachable_timeouts(&self) -> Option<UnreachableTimeouts> {
-        let UnreachableStrategy::After(timeouts) = self.unreachable_strategy else {
-            return None;
-        };
-        let has_own_timeouts = timeouts != UnreachableTimeouts::default();
-        (has_own_timeouts || !self.is_single_instance()).then_some(timeouts)
-    }
-
-    /// Whether its only instance is not replaced while its agent is unreachable.
-    pub(crate) fn waits_for_unreachable(&self) -> bool {
-        self.is_single_instance() && self.unreachable_timeouts().is_none()
-    }
-
     /// Returns why no instance can be launched, although Marathon accepts the definition. Such an app is still stored,
     /// so that it does not block the migration of a whole cluster.
     #[must_use]
@@ -343,70 +333,6 @@ impl App {
             None
         }
     }
-
-    /// Whether a new instance may start before the one that it replaces has ended.
-    pub(crate) fn may_overlap(&self) -> bool {
-        self.capacity().active_max > self.instances as usize
-    }
-
-    /// The time that an upgrade spends in shutdown delays: one for each batch of instances that its bounds allow.
-    pub(crate) fn upgrade_delay(&self) -> DurationMs {
-        let bounds = self.capacity();
-        let batch = match self.every_agent {
-            true => 1,
-            false => bounds.active_max.saturating_sub(bounds.healthy_min).max(1),
-        };
-        let n_batches = (self.instances as usize).div_ceil(batch).max(1) as u64;
-        DurationMs::from_secs(n_batches * u64::from(self.shutdown_delay_seconds.unwrap_or(0)))
-    }
-
-    /// The bounds of an upgrade. They always leave room to replace one instance.
-    ///
-    /// Example: 10 instances with `minimumHealthCapacity` 0.75 and `maximumOverCapacity` 0.25 keep at least 8
-    /// healthy, and have at most 12.
-    pub(crate) fn capacity(&self) -> UpgradeBounds {
-        if self.is_single_instance() {
-            return UpgradeBounds {
-                healthy_min: 0,
-                active_max: 1,
-            };
-        }
-        let strategy = &self.upgrade_strategy;
-        let healthy_min = times(self.instances, strategy.minimum_health_capacity).ceil() as usize;
-        if self.every_agent {
-            return UpgradeBounds {
-                healthy_min: healthy_min.min(self.instances.saturating_sub(1) as usize),
-                active_max: self.instances as usize,
-            };
-        }
-        let extra = times(self.instances, strategy.maximum_over_capacity).floor() as usize;
-        let mut capacity = UpgradeBounds {
-            healthy_min,
-            active_max: self.instances as usize + extra,
-        };
-        // With equal bounds no instance could be stopped or started, so one bound gives way.
-        if healthy_min == capacity.active_max {
-            match self.is_resident() {
-                // The new instance needs the volumes of the old one.
-                true => capacity.healthy_min = healthy_min.saturating_sub(1),
-                false => capacity.active_max += 1,
-            }
-        }
-        capacity
-    }
-}
-
-/// `instances * factor`, rounded to six decimals so that `ceil` and `floor` are right. In floating point, 100 times
-/// 0.07 is more than 7.
-pub(crate) fn times(instances: u32, factor: f64) -> f64 {
-    (f64::from(instances) * factor * 1e6).round() / 1e6
-}
-
-/// The bounds of an upgrade: the least number of healthy instances, and the most that may exist.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct UpgradeBounds {
-    pub(crate) healthy_min: usize,
-    pub(crate) active_max: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -425,41 +351,4 @@ pub(crate) enum ResourceLimit {
 pub(crate) enum KillSelection {
     YoungestFirst,
     OldestFirst,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct UpgradeStrategy {
-    minimum_health_capacity: f64,
-    maximum_over_capacity: f64,
-}
-
-impl Default for UpgradeStrategy {
-    fn default() -> Self {
-        Self {
-            minimum_health_capacity: 1.0,
-            maximum_over_capacity: 1.0,
-        }
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(
-    rename_all = "lowercase",
-    expecting = "expected \"disabled\", or inactiveAfterSeconds and expungeAfterSeconds as whole numbers"
-)]
-pub(crate) enum UnreachableStrategy {
-    Disabled,
-    #[serde(untagged)]
-    After(UnreachableTimeouts),
-}
-
-/// The times after which an unreachable instance is replaced and expunged.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct UnreachableTimeouts {
-    /// The time until an unreachable instance is replaced.
-    pub(crate) inactive_after_seconds: u32,
-    /// The time until it is no longer listed.
-    pub(crate) expunge_after_seconds: u32,
 }

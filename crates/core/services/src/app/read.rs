@@ -1,37 +1,20 @@
 //! Parsing of the JSON in a request into a complete, valid app definition.
 //!
-//! `KEPT_FIELDS` are fields that Marathon lacks, such as `upstreams`. An update that omits one keeps its stored value.
-//! An app is *resident* if persistent volumes tie its instances to their agents.
+//! `KEPT_FIELDS` are fields that Marathon lacks, such as `upstreams`. An update that omits such a field keeps its
+//! stored value.
 
 use std::borrow::Cow;
-use std::sync::LazyLock;
 
 use regency_workload::Violations;
 use regency_workload::json::{deserialize_with_path, object};
 use regency_workload::pattern::PatternBudget;
-use regency_workload::schema::field_schemas;
 use serde_json::{Value, json};
 
-use super::{
-    App, KEPT_FIELDS, Network, NetworkMode, UnreachableStrategy, UnreachableTimeouts,
-    UpgradeStrategy, container, legacy, rollout, schema, validate,
-};
+use super::typos::find_misspelt;
+use super::unreachable_strategy::{UnreachableStrategy, UnreachableTimeouts};
+use super::upgrade_strategy::UpgradeStrategy;
+use super::{App, KEPT_FIELDS, Network, NetworkMode, container, legacy, rollout, schema, validate};
 use crate::{Error, PathId};
-
-/// The names of optional fields. `find_misspelt` needs them, because it otherwise knows only the fields in the JSON of
-/// the parsed app, which leaves out those that are not set.
-static OPTIONAL: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let defaults = json!(App::default());
-    field_schemas::<App>()
-        .map(|(name, _)| name)
-        .filter(|name| defaults.get(name).is_none())
-        // Users' existing files may have a field of their own whose name resembles one of these.
-        .filter(|name| !KEPT_FIELDS.contains(&name.as_str()))
-        // The names are tried at every depth, where a similar key such as `secret` is no typo.
-        .filter(|name| !["check", "secrets", "tty"].contains(&name.as_str()))
-        .chain(["portMappings".to_owned()])
-        .collect()
-});
 
 /// Defaults from the masters' flags for fields that an app leaves out.
 #[derive(Debug, Clone, Copy)]
@@ -202,37 +185,5 @@ fn complete(app: &mut App, given: &Value) {
             inactive_after_seconds: 3600,
             expunge_after_seconds: 7 * 24 * 3600,
         });
-    }
-}
-
-/// Refuses each key of `given` that is one typo away from a field of `understood`, the parsed app. Other unknown
-/// fields are ignored, as in Marathon, since clients send back what they read. But an app with `healthCheck` would
-/// run unchecked.
-fn find_misspelt(path: &str, given: &Value, understood: &Value, wrong: &mut Violations) {
-    match (given, understood) {
-        (Value::Array(given), Value::Array(understood)) => {
-            for (n, (given, understood)) in given.iter().zip(understood).enumerate() {
-                find_misspelt(&format!("{path}({n})"), given, understood, wrong);
-            }
-        }
-        (Value::Object(given), Value::Object(understood)) => {
-            for (key, value) in given {
-                let path = format!("{path}/{key}");
-                if let Some(understood) = understood.get(key) {
-                    find_misspelt(&path, value, understood, wrong);
-                    continue;
-                }
-                let plain = key.to_lowercase().replace(['_', '-'], "");
-                let is_meant = |field: &&String| {
-                    *field != key
-                        && field.len().abs_diff(plain.len()) <= 1
-                        && strsim::osa_distance(&plain, &field.to_lowercase()) <= 1
-                };
-                if let Some(meant) = understood.keys().chain(&*OPTIONAL).find(is_meant) {
-                    wrong.add(path, format!("is not a field; did you mean '{meant}'?"));
-                }
-            }
-        }
-        _ => {}
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::upgrade_strategy::UpgradeBounds;
 use super::*;
 use crate::{Error, task_info};
 

@@ -2,13 +2,13 @@
 
 use regency_resources::{Milli, role};
 use regency_wire::validate;
-use regency_workload::Violations;
 use regency_workload::constraint::Constraint;
-use regency_workload::template;
+use regency_workload::{Violations, template};
 
+use super::unreachable_strategy::UnreachableStrategy;
 use super::{
-    App, MIN_UPTIME_LABEL, ROLLBACK_AFTER_LABEL, ResourceLimit, SINGLE_INSTANCE_LABEL,
-    UnreachableStrategy, autoscale, check, container, members, port,
+    App, MIN_UPTIME_LABEL, ROLLBACK_AFTER_LABEL, ResourceLimit, SINGLE_INSTANCE_LABEL, autoscale,
+    check, container, members, port,
 };
 use crate::{Error, task_info};
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::cleanup;
+use super::version_expiry::{has_only_versions, versions_beyond_limits};
 use crate::{Catalog, PathId, Service, Version};
 
 /// Sets of apps, kept up to date from the changes of the catalog, which is the engine's view of the replicated state.
@@ -71,16 +71,12 @@ impl AppIndex {
 
     fn insert(&mut self, service: &Service, versions_max: usize) {
         let id = || service.id.clone();
-        let exceeds = |limit: usize| {
-            cleanup::versions_beyond_limits(service, limit)
-                .next()
-                .is_some()
-        };
+        let exceeds = |limit: usize| versions_beyond_limits(service, limit).next().is_some();
         if is_unsettled(service) {
             self.unsettled.insert(id());
         }
         if let Some(version) = service.deleted()
-            && cleanup::has_only_versions(service)
+            && has_only_versions(service)
         {
             self.deleted.insert((version, id()));
         } else if exceeds(versions_max) {

@@ -7,14 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_types::TaskId;
 
+use crate::deployment::DependencyWait;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
-use crate::{Catalog, Change, PathId, Service};
+use crate::{Catalog, PathId, Service};
 
 /// The instructions of all running deployments.
 #[derive(Debug, Default)]
 pub(super) struct DeploymentDirectives<'a> {
     /// Apps whose turn has not come, each with its change in the deployment, and an app that it waits for.
-    pub(super) waiting: BTreeMap<&'a PathId, (&'a Change, &'a PathId)>,
+    pub(super) waiting: BTreeMap<&'a PathId, DependencyWait<'a>>,
     /// The tasks that deployments kill, by app.
     pub(super) kills: BTreeMap<&'a PathId, BTreeSet<&'a TaskId>>,
     /// The instances whose volumes a user has ordered to be destroyed.

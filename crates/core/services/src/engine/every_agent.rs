@@ -1,21 +1,19 @@
 //! The rollout of an app with `everyAgent`: one instance on each target agent, upgraded in place.
 //!
 //! The *target agents* are those that should have an instance. An instance is *outdated* if it has another configuration
-//! than the one that is rolled out, and *displaced* if its agent is being drained.
+//! than the one that is rolled out.
 //!
 //! A serving instance stops only once the planner has found resources for its successor. So outdated instances stop one
 //! after another, while as many successors may be starting as the upgrade strategy allows.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdSet;
 use regency_types::AgentId;
-use regency_workload::every_agent::has_other_tasks;
 
 use super::Demand;
-use super::reconcile::{Decision, Reconciler, has_just_returned};
-use crate::{Definition, Instance, shape};
+use super::reconcile::{Decision, Reconciler};
+use crate::{Definition, Instance};
 
 /// The changes that a rollout on every agent may make.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,25 +22,6 @@ pub(super) enum CoverMode {
     FillOnly,
     /// Also replace outdated instances, and kill surplus ones.
     FillAndReplace,
-}
-
-/// The instances of an app, compared with its target agents.
-#[derive(Default)]
-struct Coverage<'a> {
-    /// The target agents without an active instance.
-    lacking: OrdSet<AgentId>,
-    /// Whether an agent in `lacking` can get an instance without the end of other work.
-    can_launch: bool,
-    /// The number of target agents on which no instance is known to serve, although one should soon.
-    n_unavailable: usize,
-    /// The serving instances of other configurations whose successors would fit in their place.
-    outdated: Vec<&'a Instance>,
-    /// The instances beside another one, on agents that do not match the constraints, or that would block a drain.
-    surplus: Vec<&'a Instance>,
-    /// The outdated instances that do not serve.
-    broken: Vec<&'a Instance>,
-    /// The instances on draining agents that have no other work left.
-    drained: Vec<&'a Instance>,
 }
 
 impl<'a> Reconciler<'_, 'a> {
@@ -108,111 +87,5 @@ impl<'a> Reconciler<'_, 'a> {
             true => self.service.target_agents.clone(),
             false => self.inputs.catalog.target_agents(definition),
         }
-    }
-
-    /// Whether an instance does not serve. If its agent has just returned from a partition, that is not known yet.
-    fn is_known_to_be_down(&self, instance: &Instance) -> bool {
-        !instance.may_serve() && !has_just_returned(self.inputs, instance)
-    }
-
-    /// Compares the active instances with the target agents.
-    fn coverage(
-        &self,
-        definition: &Definition,
-        targets: &OrdSet<AgentId>,
-        active: &[&'a Instance],
-    ) -> Coverage<'a> {
-        let catalog = self.inputs.catalog;
-        // What one instance needs of an agent, regardless of the app's other instances.
-        let shape = shape::alone(catalog, definition, self.inputs.default_roles);
-        let exceeds_limit = catalog.limit_test(&shape);
-        let present = self.service.instances_by_agent();
-        let mut coverage = Coverage::default();
-        let kept = self.one_on_each_agent(definition, targets, active, &mut coverage);
-        // If the new version has only ever failed, an agent without an instance counts as unavailable even after other work
-        // has filled it. Otherwise the upgrade would stop one old instance after another.
-        let has_only_failed =
-            self.service.failures().is_some() && !self.service.is_served_by(definition);
-        for agent in targets {
-            let Some(instance) = kept.get(agent).copied() else {
-                // An instance that is still ending here will leave its resources to the next.
-                let has_ending_instance = present.contains_key(agent);
-                // With `None`, no replaced instance has its resources counted as free.
-                let fits_now =
-                    || !exceeds_limit(None) && catalog.fit_on(&shape, agent, None).is_ok();
-                let has_room = has_ending_instance || fits_now();
-                coverage.lacking.insert(agent.clone());
-                coverage.can_launch |= has_room;
-                coverage.n_unavailable += usize::from(has_room || has_only_failed);
-                continue;
-            };
-            let is_available = instance.is_serving()
-                && (self.is_confirmed)(instance)
-                && !has_just_returned(self.inputs, instance);
-            let is_outdated = instance.labels.config != definition.config;
-            coverage.n_unavailable += usize::from(!is_available);
-            let can_replace_in_place = || {
-                (self.inputs.is_attached)(agent)
-                    && present[agent].len() == 1
-                    && catalog.fit_on(&shape, agent, Some(instance)).is_ok()
-            };
-            // An outdated instance that may serve, and cannot be replaced in place now, keeps running.
-            if is_outdated && self.is_known_to_be_down(instance) {
-                coverage.broken.push(instance);
-            } else if is_outdated && can_replace_in_place() {
-                coverage.outdated.push(instance);
-            }
-        }
-        coverage
-    }
-
-    /// The instance that stays on each agent. The others are added to `coverage` as drained or surplus.
-    fn one_on_each_agent(
-        &self,
-        definition: &Definition,
-        targets: &OrdSet<AgentId>,
-        active: &[&'a Instance],
-        coverage: &mut Coverage<'a>,
-    ) -> BTreeMap<&'a AgentId, &'a Instance> {
-        let catalog = self.inputs.catalog;
-        let mut best_first: Vec<&Instance> = active
-            .iter()
-            .copied()
-            .filter(|it| it.is_present())
-            .collect();
-        // Serving instances come first, then those that are up to date, then the oldest.
-        best_first.sort_by_key(|instance| {
-            let is_outdated = instance.labels.config != definition.config;
-            (!instance.may_serve(), is_outdated, instance.task.generation)
-        });
-        let mut kept = BTreeMap::new();
-        for instance in best_first {
-            let id = &instance.task.agent;
-            let is_agent_emptied = || {
-                catalog
-                    .state
-                    .agent(id)
-                    .is_some_and(|agent| !has_other_tasks(agent))
-            };
-            // Instances of `everyAgent` apps are recognized by a suffix of their task id. One from before the app had
-            // `everyAgent` lacks that mark and counts as other work, so its agent would never become empty.
-            let is_unmarked = !regency_workload::every_agent::is_instance(&instance.task.key);
-            let blocks_drain = instance.is_displaced && is_unmarked;
-            let agent_matches = || {
-                targets.contains(id)
-                    || catalog
-                        .hosts
-                        .get(id)
-                        .is_some_and(|host| definition.matches(host))
-            };
-            if instance.is_displaced && is_agent_emptied() {
-                coverage.drained.push(instance);
-            } else if blocks_drain || kept.contains_key(id) || !agent_matches() {
-                coverage.surplus.push(instance);
-            } else {
-                kept.insert(id, instance);
-            }
-        }
-        kept
     }
 }

@@ -1,91 +1,16 @@
-//! The fallback of an upgrade: old instances that end are replaced by the old version, until the new one can take over.
+//! The fallback of an upgrade: until the first new instance serves, old instances that end are replaced by the old
+//! version.
 //!
-//! That applies while the new version waits for dependencies or `beforeDeploy`, during its canary, and in a plain
-//! upgrade until its first instance serves. Otherwise a broken upgrade would lose the app one crash at a time.
-//!
-//! The app then has up to two *demands*, or requests to launch instances: `Decision::demand` for the newest version, and
-//! `Decision::fallback` for the old one. The `scope` of each names the instances whose resources it inherits when they end.
-//! A demand's `hold` is a reason why it requests no offers for now.
-//!
-//! Old and new instances differ in their `config`: the version of their definition, not counting scaling. An instance
-//! that has not ended is *active* unless it is being killed, and *present* unless its agent is unreachable. A *free
-//! slot* is permission for one more instance to exist. *Canaries* are the first few new instances, which run on trial.
+//! Otherwise a broken upgrade would lose the app one crash at a time. The app then has up to two *demands*, or requests
+//! to launch instances: `demand` for the newest version, and `fallback` for the old version. They share the *free
+//! slots*, the number of further instances that the upgrade strategy allows to exist.
 
-use std::sync::Arc;
-
+use super::Demand;
 use super::demand::InstanceScope;
 use super::reconcile::{Decision, Reconciler};
-use super::{Demand, LaunchHold};
 use crate::{Definition, Instance};
 
 impl<'a> Reconciler<'_, 'a> {
-    /// While the newest version may not start, the old one is kept running as if there were no other.
-    pub(super) fn while_blocked(
-        &self,
-        newest: &Arc<Definition>,
-        active: &[&'a Instance],
-        hold: LaunchHold,
-    ) -> Decision<'a> {
-        let mut decision = self.keep_old_version(newest, active, InstanceScope::All);
-        if let Some(demand) = &mut decision.fallback
-            && newest.app.waits_for_unreachable()
-        {
-            // The newest version allows a single instance, and no second one even while that is unreachable.
-            // The old version may be laxer, so its launches are held to the same bound.
-            demand.count = demand.count.min(self.free_slots(newest, active));
-        }
-        decision.demand = self.demand_if_any(newest, newest.app.instances as usize, Some(hold));
-        decision
-    }
-
-    /// The canaries and the old instances are reconciled separately, as if they were two apps.
-    pub(super) fn during_canary(
-        &self,
-        newest: &Arc<Definition>,
-        active: &[&'a Instance],
-    ) -> Decision<'a> {
-        let mut decision =
-            self.keep_old_version(newest, active, InstanceScope::OfOtherConfigs(newest.config));
-        let canaries = newest.with_instances(newest.app.n_canaries());
-        let new = self.roll_out(&canaries, active, InstanceScope::OfConfig(newest.config));
-        decision.kills.extend(new.kills);
-        decision.demand = new.demand;
-        decision
-    }
-
-    /// Reconciles the instances in `scope` with the old version, or kills them if the app was scaled to 0.
-    fn keep_old_version(
-        &self,
-        newest: &Definition,
-        active: &[&'a Instance],
-        scope: InstanceScope,
-    ) -> Decision<'a> {
-        // An app that runs on every agent is not scaled by `instances`.
-        if newest.app.instances == 0 && !newest.app.every_agent {
-            return Decision {
-                kills: active
-                    .iter()
-                    .copied()
-                    .filter(|it| it.is_present() && scope.contains(it))
-                    .collect(),
-                ..Decision::default()
-            };
-        }
-        let old = self
-            .service
-            .fallback()
-            .map(|old| self.roll_out(&old, active, scope))
-            .unwrap_or_default();
-        Decision {
-            kills: old.kills,
-            demand: None,
-            fallback: old.demand.map(|demand| Demand {
-                is_fallback: true,
-                ..demand
-            }),
-        }
-    }
-
     /// Amends a step of a rollout, so that the old instances do not fall below the healthy minimum of the upgrade
     /// strategy. A *replacement* is an instance of the old version that is launched during the upgrade. This first
     /// cancels kills of existing replacements, and then requests further ones.

@@ -4,21 +4,15 @@
 //! run on a newer state than the engine's round that made the demand. So launches since then are subtracted: a demand
 //! for 3 instances, of which 2 were launched since, becomes one for 1.
 //!
-//! | term | meaning |
-//! |---|---|
-//! | hold | a reason why a demand requests no offers, such as a backoff |
-//! | predecessor | an instance that must stop before its successor starts |
-//! | vacancy | the resources of an ending instance, which the planner keeps for its successor |
-//! | fallback | the old version, whose failed instances are still replaced during an upgrade |
+//! A demand's `predecessor` is an instance that must stop before its successor starts. Its `vacancies` are ending
+//! instances, whose resources the planner keeps for their successors.
 
-use regency_planner::{Cluster, Lane, Owner, Restart, Shape};
-use regency_resources::Milli;
+use regency_planner::{Lane, Owner, Restart};
 use regency_state::model::Task;
 use regency_types::{AgentId, ClusterTime, DurationMs};
 
 use super::{Demand, LaunchHold};
-use crate::shape::idle_volume;
-use crate::{Catalog, Service, shape};
+use crate::{Catalog, Service};
 
 impl Demand {
     /// The key of this demand in the planner.
@@ -29,68 +23,6 @@ impl Demand {
         } else {
             Owner::app(id)
         }
-    }
-
-    /// The resources of one instance, in the order cpus, mem, disk, gpus.
-    pub(super) fn amounts(&self) -> [Milli; 4] {
-        let app = &self.definition.app;
-        let amounts = app.instance_amounts();
-        amounts.map(|it| Milli::from_f64(it).unwrap_or(Milli::INPUT_MAX))
-    }
-
-    /// The shape of an instance that can be launched now.
-    pub(super) fn launch_shape<'a>(
-        &'a self,
-        catalog: &'a Catalog,
-        region: Option<&'a str>,
-    ) -> Shape<'a> {
-        // Constraints count the existing instances, except the predecessor that the new one replaces.
-        let stays = |instance: &crate::Instance| match &self.predecessor {
-            Some(predecessor) => predecessor.key != instance.task.key,
-            None => true,
-        };
-        let mut shape = shape::beside(catalog, &self.definition, self.default_roles, region, stays);
-        // Only an app with `everyAgent` has slots: one on each agent that needs an instance.
-        let agents = self
-            .agents
-            .as_ref()
-            .zip(catalog.service(&self.definition.app.id));
-        shape.slots = agents.map(|(agents, service)| shape::slots(service, agents, stays));
-        if let Some(volumes) = &mut shape.volumes {
-            volumes.idle = self.idle_volumes.iter().map(|it| idle_volume(it)).collect();
-            volumes.n_new = self.n_new_volumes;
-        }
-        shape
-    }
-
-    /// The shape of an instance that may also wait for the volumes that stopping instances will leave.
-    pub(crate) fn shape<'a>(&'a self, catalog: &'a Catalog, region: Option<&'a str>) -> Shape<'a> {
-        let mut shape = self.launch_shape(catalog, region);
-        if let Some(volumes) = &mut shape.volumes {
-            volumes
-                .idle
-                .extend(self.returning_volumes.iter().map(|it| idle_volume(it)));
-        }
-        shape
-    }
-
-    /// The planner's explanation of why the next instance cannot be placed.
-    pub(crate) fn diagnose<'a>(
-        &'a self,
-        catalog: &'a Catalog,
-        region: Option<&'a str>,
-        cluster: &mut Cluster<'a>,
-    ) -> regency_planner::Diagnosis {
-        let demand = regency_planner::Demand {
-            owner: self.owner(),
-            count: 1,
-            restart: Restart {
-                predecessor: self.blocking_predecessor(),
-                ..Restart::default()
-            },
-            ..regency_planner::Demand::default()
-        };
-        cluster.diagnose(&self.shape(catalog, region), &demand, None)
     }
 
     /// Its queue in the planner; `None` while a dependency, `beforeDeploy` or a refusal blocks all launches.

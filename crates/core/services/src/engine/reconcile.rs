@@ -3,34 +3,19 @@
 //! `Reconciler::decide` chooses the rule for the app's phase. The result is a list of kills, and a *demand*: a request to
 //! launch instances. A demand with a *hold* is listed in the queue with its reason, but requests no offers.
 //!
-//! | term | meaning |
-//! |---|---|
-//! | configuration | the versions of an app that differ only in what needs no restart |
-//! | active instance | one that has not ended and is not being killed |
-//! | given up | unreachable, and to be replaced without waiting for its agent |
-//! | counted instance | one that is active and not given up, and so counts towards the app's `instances` |
-//! | free slots | the number of further instances that the upgrade strategy allows to exist |
-//! | gate | a step before a new configuration replaces the old: dependencies, `beforeDeploy` or a canary |
-//! | change | what a deployment does to one app; it may have to wait for the changes of other apps |
-//! | resident app | one with persistent volumes |
+//! An instance is *active* if it has not ended and is not being killed. It is also *counted* towards the app's
+//! `instances`, unless it was given up as unreachable.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use regency_types::{DurationMs, Generation, TaskState};
-
 use super::demand::InstanceScope;
+use super::dependency_wait::has_begun;
 use super::directives::DeploymentDirectives;
 use super::every_agent::CoverMode;
-use super::{Demand, Inputs, LaunchHold, rollout};
-use crate::instance::instance_of;
-use crate::progress::awaited_dependency;
-use crate::restore::Contradiction;
-use crate::volume::{Ownership, VolumeSet};
-use crate::{Action, Change, Definition, Instance, PathId, Service};
-
-/// The time that a returned agent gets to report what happened while it was unreachable.
-const RETURN_REPORT_MS: u64 = 5_000;
+use super::free_slots::free_slots;
+use super::unreachable::has_just_returned;
+use super::{Demand, Inputs, rollout};
+use crate::{Definition, Instance, Service};
 
 /// The inputs for one app.
 pub(super) struct Reconciler<'r, 'a> {
@@ -104,10 +89,10 @@ impl<'a> Reconciler<'_, 'a> {
             return self.while_blocked(newest, active, self.gate_hold(newest));
         }
         // A change that has begun continues, even if an app before it loses an instance.
-        if let Some((change, awaited_app)) = waiting
-            && !has_begun(change, newest, &counted)
+        if let Some(wait) = waiting
+            && !has_begun(wait.change, newest, &counted)
         {
-            return self.before_its_turn(newest, active, change, awaited_app);
+            return self.before_its_turn(newest, active, wait.change, wait.awaited_app);
         }
         if newest.progress.canary.is_some() {
             return self.during_canary(newest, active);
@@ -115,17 +100,6 @@ impl<'a> Reconciler<'_, 'a> {
         let mut decision = self.roll_out(newest, active, InstanceScope::All);
         self.replace_old_instances(newest, &counted, &mut decision);
         decision
-    }
-
-    /// The reason why the app is left as it is, if any: agents have yet to report after a restore, or they report
-    /// instances that contradict its definition.
-    fn restore_hold(&self) -> Option<String> {
-        if self.directives.awaits_agents {
-            let reason =
-                "the restored cluster waits for the reports of its agents; see 'regency status'";
-            return Some(reason.to_owned());
-        }
-        self.service.hold_reason()
     }
 
     /// Kills the instances of the versions before a deletion of the app.
@@ -136,22 +110,6 @@ impl<'a> Reconciler<'_, 'a> {
                 .filter(|it| self.service.has_deleted(it))
                 .collect(),
             ..Decision::default()
-        }
-    }
-
-    /// The hold of a version that may not start yet: `Dependency` if it awaits another app, and otherwise
-    /// `BeforeDeploy`. A wait that is halted, so that only a user can end it, also gives `BeforeDeploy`.
-    fn gate_hold(&self, newest: &Definition) -> LaunchHold {
-        let id = &self.service.id;
-        let waits_for_dependencies = newest.progress.waiting_since.is_some();
-        let awaited_app = match self.directives.waiting.get(id) {
-            Some((_change, earlier_app)) => Some(*earlier_app),
-            None if waits_for_dependencies => awaited_dependency(self.inputs.catalog, id),
-            None => None,
-        };
-        match awaited_app {
-            Some(app) if newest.progress.halt.is_none() => LaunchHold::Dependency(app.clone()),
-            _ => LaunchHold::BeforeDeploy,
         }
     }
 
@@ -179,7 +137,7 @@ impl<'a> Reconciler<'_, 'a> {
             decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));
             return decision;
         }
-        let n_free_slots = rollout::free_slots(definition, self.service, &counted, scope);
+        let n_free_slots = free_slots(definition, self.service, &counted, scope);
         let n_tasks = self
             .service
             .instances
@@ -212,234 +170,12 @@ impl<'a> Reconciler<'_, 'a> {
         });
         decision
     }
-
-    /// If the agents report more instances than the backup has, the app is kept at the reported number: instances that
-    /// end are replaced. Any other held app launches nothing.
-    fn demand_during_restore_hold(
-        &self,
-        newest: &Arc<Definition>,
-        counted: &[&Instance],
-        reason: String,
-    ) -> Option<Demand> {
-        let may_launch = !self.directives.awaits_agents && !newest.app.every_agent;
-        let n_reported = match self.service.contradiction() {
-            Some(Contradiction::MoreInstances(n_reported)) if may_launch => n_reported,
-            _ => {
-                let hold = Some(LaunchHold::Refused(reason));
-                return self.demand_if_any(newest, n_lacking(newest, counted), hold);
-            }
-        };
-        let n_wanted = match newest.app.is_single_instance() {
-            true => 1,
-            false => n_reported,
-        };
-        let definition = newest.with_instances(n_wanted);
-        let n_ended = (n_wanted as usize).saturating_sub(counted.len());
-        let n_free_slots = self.free_slots(&definition, counted);
-        self.demand_if_any(&definition, n_ended.min(n_free_slots), self.refusal(newest))
-    }
-
-    /// While an app waits for an earlier step of its deployment, instances that end are replaced by the previous version.
-    fn before_its_turn(
-        &self,
-        newest: &Arc<Definition>,
-        active: &[&'a Instance],
-        change: &Change,
-        awaited_app: &PathId,
-    ) -> Decision<'a> {
-        let counted = self.counted_instances(newest, active);
-        // The previous version may allow two instances where the newest allows strictly one, which is not replaced even
-        // while unreachable. The stricter limit already applies.
-        let is_only_slot_taken =
-            newest.app.waits_for_unreachable() && self.free_slots(newest, &counted) == 0;
-        let previous = change
-            .before
-            .and_then(|version| self.service.version(version));
-        let launchable_previous = previous.filter(|it| !is_only_slot_taken && !it.is_blocked());
-        let mut decision = match launchable_previous {
-            None => Decision::default(),
-            Some(previous) if previous.app.every_agent => {
-                self.cover_agents(previous, active, CoverMode::FillOnly)
-            }
-            Some(previous) => self.demand_for_previous(previous, newest, &counted).into(),
-        };
-        decision
-            .kills
-            .extend(self.replaced_single_instances(newest, active));
-        if decision.demand.is_none() {
-            let hold = Some(LaunchHold::Dependency(awaited_app.clone()));
-            decision.demand = self.demand_if_any(newest, n_lacking(newest, &counted), hold);
-        }
-        decision
-    }
-
-    /// Requests instances of the previous version, up to the lower of the two versions' counts.
-    fn demand_for_previous(
-        &self,
-        previous: &Arc<Definition>,
-        newest: &Definition,
-        counted: &[&Instance],
-    ) -> Option<Demand> {
-        let n_wanted = previous.app.instances.min(newest.app.instances);
-        // The definition's count decides how many volumes may be used. With the higher count, an instance could start
-        // on an older or empty volume, and then survive the scale-down.
-        let definition = match previous.app.is_resident() {
-            true => previous.with_instances(n_wanted),
-            false => Arc::clone(previous),
-        };
-        let n_missing = (n_wanted as usize).saturating_sub(counted.len());
-        let count = n_missing.min(self.free_slots(previous, counted));
-        self.demand_if_any(&definition, count, self.refusal(previous))
-    }
-
-    /// The number of further instances that `definition` allows, beside those of all versions.
-    pub(super) fn free_slots(&self, definition: &Definition, counted: &[&Instance]) -> usize {
-        rollout::free_slots(definition, self.service, counted, InstanceScope::All)
-    }
-
-    /// The active instances that are not given up.
-    fn counted_instances(
-        &self,
-        definition: &Definition,
-        active: &[&'a Instance],
-    ) -> Vec<&'a Instance> {
-        active
-            .iter()
-            .copied()
-            .filter(|it| !is_given_up(self.inputs, definition, it))
-            .collect()
-    }
-
-    /// The unreachable instances of a single-instance app whose successor runs.
-    fn replaced_single_instances(
-        &self,
-        definition: &Definition,
-        active: &[&'a Instance],
-    ) -> Vec<&'a Instance> {
-        let is_replaced = definition.app.is_single_instance()
-            && active.iter().any(|it| it.task.state == TaskState::Running);
-        active
-            .iter()
-            .copied()
-            .filter(|it| is_replaced && is_given_up(self.inputs, definition, it))
-            .collect()
-    }
-
-    /// A demand for `count` instances; `None` if that is 0.
-    pub(super) fn demand_if_any(
-        &self,
-        definition: &Arc<Definition>,
-        count: usize,
-        hold: Option<LaunchHold>,
-    ) -> Option<Demand> {
-        (count > 0).then(|| self.demand(definition, count, hold))
-    }
-
-    /// A demand for `count` instances. The engine completes it later, as with its backoff and its `digest`.
-    pub(super) fn demand(
-        &self,
-        definition: &Arc<Definition>,
-        count: usize,
-        hold: Option<LaunchHold>,
-    ) -> Demand {
-        let service = self.service;
-        let usable = |set: &&Arc<VolumeSet>| {
-            service.ownership(set, &self.directives.wiped) == Ownership::Owned
-        };
-        let n_volumes = service.volumes.values().filter(usable).count();
-        Demand {
-            definition: Arc::clone(definition),
-            count,
-            since: self.inputs.wall,
-            hold,
-            is_fallback: false,
-            scope: InstanceScope::All,
-            agents: None,
-            default_roles: self.inputs.default_roles,
-            idle_volumes: resumable_volumes(service, definition, usable),
-            n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
-            returning_volumes: Vec::new(),
-            n_lacking: count,
-            vacated: Vec::new(),
-            predecessor: None,
-            failed_on: None,
-            is_deferred: false,
-            digest: 0,
-            // The number of the cluster's latest launch. Later launches of these instances reduce the demand.
-            counted_at: Generation(self.inputs.catalog.state.counters().generation),
-        }
-    }
-
-    /// The reason why no instance of a definition may be launched, if any.
-    pub(super) fn refusal(&self, definition: &Definition) -> Option<LaunchHold> {
-        if let Err(error) = definition.constraints() {
-            return Some(LaunchHold::Refused(error.to_string()));
-        }
-        if let Some(reason) = definition.app.unsupported() {
-            return Some(LaunchHold::Refused(reason.to_owned()));
-        }
-        if let Err(denial) = (self.inputs.authorize)(definition) {
-            return Some(LaunchHold::Refused(denial.to_string()));
-        }
-        definition.is_blocked().then_some(LaunchHold::BeforeDeploy)
-    }
-}
-
-/// Whether an instance of the newest configuration shows that a change has begun.
-fn has_begun(change: &Change, newest: &Definition, counted: &[&Instance]) -> bool {
-    // Scaling keeps the configuration, so such instances may be older than the change.
-    let is_plain_scaling =
-        change.action == Action::Scale && !newest.app.every_agent && !newest.progress.is_gated();
-    !is_plain_scaling && counted.iter().any(|it| it.labels.config == newest.config)
 }
 
 /// The number of instances of its own configuration that a definition still lacks.
-fn n_lacking(definition: &Definition, counted: &[&Instance]) -> usize {
+pub(super) fn n_lacking(definition: &Definition, counted: &[&Instance]) -> usize {
     let current = counted
         .iter()
         .filter(|it| it.labels.config == definition.config);
     (definition.app.instances as usize).saturating_sub(current.count())
-}
-
-/// The idle volumes that instances return to: those that were used last, and no more than the app lacks. The volumes of
-/// an instance whose task is ending, or whose end is not acknowledged yet, still count as used.
-fn resumable_volumes(
-    service: &Service,
-    definition: &Definition,
-    usable: impl Fn(&&Arc<VolumeSet>) -> bool,
-) -> Vec<Arc<VolumeSet>> {
-    let instance_ids: BTreeSet<&str> = service.instances.keys().map(instance_of).collect();
-    let sets = service.volumes.values().filter(usable).cloned();
-    let (used, mut idle): (Vec<_>, Vec<_>) =
-        sets.partition(|it| instance_ids.contains(it.instance.as_str()));
-    idle.sort_by_cached_key(|it| service.resumption_rank(it));
-    idle.truncate((definition.app.instances as usize).saturating_sub(used.len()));
-    idle
-}
-
-/// Whether an instance is unreachable and to be replaced: immediately if it is outdated, otherwise after its timeout.
-/// Giving up does not kill it: it may be the only one that serves when its agent returns.
-fn is_given_up(inputs: Inputs<'_>, newest: &Definition, instance: &Instance) -> bool {
-    let Some(unreachable_since) = inputs.catalog.unreachable_since(instance) else {
-        return false;
-    };
-    let is_outdated = instance.labels.config != newest.config;
-    if is_outdated {
-        return true;
-    }
-    newest.app.unreachable_timeouts().is_some_and(|timeouts| {
-        let timeout = DurationMs::from_secs(timeouts.inactive_after_seconds.into());
-        inputs.now.since(unreachable_since) >= timeout
-    })
-}
-
-/// Whether an instance was unreachable and its agent has only just reregistered. Its status may then still be the one
-/// from before the partition.
-pub(super) fn has_just_returned(inputs: Inputs<'_>, instance: &Instance) -> bool {
-    if instance.reached(TaskState::Unreachable).is_none() {
-        return false;
-    }
-    let agent = inputs.catalog.state.agent(&instance.task.agent);
-    let reregistered = agent.and_then(|agent| agent.reregistered);
-    reregistered.is_some_and(|time| time.0.abs_diff(inputs.wall.0) < RETURN_REPORT_MS)
 }

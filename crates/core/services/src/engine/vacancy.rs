@@ -4,16 +4,14 @@
 //! successors launch. An ended task leaves the state once it is acknowledged, so each demand inherits the unfilled
 //! vacancies of the service engine's previous round.
 //!
-//! A *demand* is an app's request to launch instances. A *resident* app has persistent volumes, to which its successors
-//! return. The *generation* of a task is the number of its launch, and identifies it here. An instance that has not
-//! ended is *active* unless it is being killed, and *present* unless its agent is unreachable.
+//! A `Demand` is an app's request to launch instances. The `generation` of a task is the number of its launch, and
+//! identifies the task here.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_state::model::Task;
 use regency_types::{ClusterTime, DurationMs};
-use xxhash_rust::xxh3::Xxh3;
 
 use super::directives::DeploymentDirectives;
 use super::{Demand, Inputs};
@@ -138,36 +136,6 @@ impl Demand {
         earlier
             .skip(n_filled)
             .chain(self.vacated.iter().filter(|it| it.is_new))
-    }
-
-    /// A hash of the *shape*, what the next instance needs of an agent. The planner notices changes by it.
-    fn shape_digest(&self, service: &Service) -> u128 {
-        let app = &self.definition.app;
-        let mut digest = Xxh3::new();
-        digest.update(
-            format!(
-                "{} {} {}",
-                app.id, self.definition.version, self.n_new_volumes
-            )
-            .as_bytes(),
-        );
-        for set in self.idle_volumes.iter().chain(&self.returning_volumes) {
-            digest.update(set.instance.as_bytes());
-        }
-        for agent in self.agents.iter().flatten() {
-            digest.update(agent.as_str().as_bytes());
-        }
-        if !app.constraints.is_empty() {
-            digest.update(&service.volumes.len().to_le_bytes());
-            // Constraints depend on where the other instances are.
-            for instance in service.instances.values() {
-                let is_leaving_drained_agent = instance.is_displaced && !instance.is_active();
-                if instance.is_present() && !is_leaving_drained_agent {
-                    digest.update(&instance.task.generation.0.to_le_bytes());
-                }
-            }
-        }
-        digest.digest128()
     }
 }
 

@@ -6,12 +6,11 @@
 //! version, whose failed instances are still replaced during the upgrade. A *halt* is a wait for dependencies that
 //! only a further request ends.
 
-use std::collections::BTreeSet;
-
 use regency_state::FEATURE_LEVEL_APPLICATIONS;
 use regency_types::ClusterTime;
 
-use super::{BeforeDeployPhase, CanaryPhase, Fallback, Progress};
+use super::old_version::fallback;
+use super::{BeforeDeployPhase, CanaryPhase, Progress};
 use crate::app::App;
 use crate::revision::Revision;
 use crate::{Catalog, Definition, Service, Version};
@@ -134,67 +133,5 @@ impl NewVersion<'_> {
             fallback: fallback(self.app, catalog, service),
             ..Progress::default()
         })
-    }
-}
-
-/// The fallback for an upgrade to `app`. An upgrade that follows an unfinished one keeps the fallback of that one.
-pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Option<Fallback> {
-    // No fallback while a restore is being checked against the agents: the version in the backup may be older than the
-    // app's data.
-    let is_in_doubt =
-        service.has_open_review() || regency_workload::restore::awaits_agents(&catalog.state);
-    if app.instances == 0 || is_in_doubt {
-        return None;
-    }
-    let before = service.definition()?;
-    // Open means unfinished: a gate or the fallback is left.
-    let fallback = match before.progress.is_open() {
-        true => before.progress.fallback?,
-        false => {
-            let running = running_version(service, before)?;
-            Fallback {
-                version: running.version,
-                instances: running.app.instances,
-                has_served: service
-                    .instances()
-                    .any(|it| it.labels.config == running.config && it.may_serve()),
-                generation: catalog.state.counters().generation,
-            }
-        }
-    };
-    (fallback.instances > 0).then_some(fallback)
-}
-
-/// The version that really runs: the newest that serves, or else the newest with an instance, or else `newest`. A
-/// version that never started must not become the fallback in place of one that runs.
-fn running_version<'a>(service: &'a Service, newest: &'a Definition) -> Option<&'a Definition> {
-    // An older version with volumes is ruled out: an instance of `newest` may have changed the data before it ended.
-    let is_eligible = |older: &Definition| !older.app.is_resident() && !older.is_blocked();
-    let serving = service.versions().find(|it| service.is_served_by(it));
-    if let Some(version) = serving
-        && version.config != newest.config
-        && is_eligible(version)
-    {
-        return Some(version);
-    }
-    let configs: BTreeSet<Version> = service
-        .instances()
-        .filter(|it| it.is_active())
-        .map(|it| it.labels.config)
-        .collect();
-    if configs.is_empty() || configs.contains(&newest.config) {
-        return Some(newest);
-    }
-    service
-        .versions()
-        .find(|older| is_eligible(older) && configs.contains(&older.config))
-        .map(AsRef::as_ref)
-}
-
-impl Fallback {
-    /// Whether the fallback stays after the last gate, until an instance of the new version serves. It must have
-    /// served, both versions must allow additional instances, and the upgrade must keep some instance healthy.
-    pub(super) fn outlasts_gates(&self, old: &App, new: &App) -> bool {
-        self.has_served && old.may_overlap() && new.may_overlap() && new.capacity().healthy_min > 0
     }
 }

@@ -5,25 +5,22 @@
 //!
 //! A *gate* is one of these three steps. `beforeDeploy` is a command that runs once, such as a migration. A *canary* is
 //! a few new instances beside the old ones. The *fallback* is the old version, whose failed instances are still replaced.
-//!
-//! | file | job |
-//! |---|---|
-//! | `initial` | the progress with which a request stores a version |
-//! | `update` | the steps that follow from the instances and the time |
 
+mod gate_message;
 mod initial;
+mod old_version;
 mod update;
-
-use std::sync::Arc;
 
 use regency_state::{DocumentWrite, State};
 use regency_types::{ClusterTime, DurationMs};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::initial::{NewVersion, fallback};
+pub(crate) use self::initial::NewVersion;
+use self::old_version::Fallback;
+pub(crate) use self::old_version::fallback;
 pub(crate) use self::update::{awaited_dependency, updated};
 use crate::document::Key;
-use crate::{Definition, Service, Version, before_deploy};
+use crate::{Definition, Service};
 
 /// The gates that a new configuration has yet to pass, and its fallback. The default has neither.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,18 +61,6 @@ pub(crate) enum BeforeDeployPhase {
 pub(crate) enum CanaryPhase {
     Starting,
     Serving { since: ClusterTime },
-}
-
-/// The old version, with which failed old instances are launched again during an upgrade.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Fallback {
-    pub(crate) version: Version,
-    /// Its count before the upgrade, or that to which the app was scaled since.
-    pub(crate) instances: u32,
-    /// Whether the old version served when the upgrade began. If not, it is kept only until the last gate is passed.
-    pub(crate) has_served: bool,
-    /// The state's launch counter when the upgrade began. Old instances with a higher one are replacements.
-    pub(crate) generation: u64,
 }
 
 impl Progress {
@@ -145,58 +130,13 @@ impl Definition {
     pub(crate) fn is_blocked(&self) -> bool {
         self.progress.waiting_since.is_some() || self.progress.before_deploy.is_some()
     }
-
-    /// This definition with another number of instances.
-    pub(crate) fn with_instances(self: &Arc<Self>, count: u32) -> Arc<Self> {
-        let mut definition = Arc::clone(self);
-        if self.app.instances != count {
-            // Compiling the constraints before the copy lets both share the work. A launch reports their error.
-            let _ = self.constraints();
-            Arc::make_mut(&mut definition).app.instances = count;
-        }
-        definition
-    }
 }
 
 impl Service {
-    /// The old version with the count at which it is kept.
-    #[must_use]
-    pub fn fallback(&self) -> Option<Arc<Definition>> {
-        let newest = self.definition()?;
-        let fallback = newest.progress.fallback?;
-        let old = self.version(fallback.version)?;
-        // An app that allows no additional instances must not get them through its old version. A resident app is one
-        // with persistent volumes.
-        let is_exclusive = newest.app.is_single_instance() || newest.app.is_resident();
-        let count = if old.app.is_single_instance() {
-            fallback.instances.min(1)
-        } else if is_exclusive {
-            fallback.instances.min(newest.app.instances)
-        } else {
-            fallback.instances
-        };
-        Some(old.with_instances(count))
-    }
-
-    /// The version that serves while the newest is at a gate.
-    pub(crate) fn version_behind_gate(&self) -> Option<Version> {
-        let progress = &self.definition()?.progress;
-        Some(progress.fallback.filter(|_| progress.is_gated())?.version)
-    }
-
     /// Whether its newest version is halted, or its `beforeDeploy` has failed.
     pub(crate) fn has_failed_gate(&self) -> bool {
         self.definition()
             .is_some_and(|it| it.progress.failure().is_some() || it.progress.halt.is_some())
-    }
-
-    /// The version whose names and routes are in force.
-    #[must_use]
-    pub fn published_version(&self) -> Option<&Arc<Definition>> {
-        let old = self
-            .version_behind_gate()
-            .and_then(|version| self.version(version));
-        old.or_else(|| self.definition())
     }
 
     /// The write that stores another progress with the newest version.
@@ -215,54 +155,5 @@ impl Service {
             &definition,
             stored.author.as_deref(),
         ))
-    }
-
-    /// A message that names the gate at which the app waits, and what a user can do about it.
-    pub(crate) fn gate_message(&self) -> Option<String> {
-        let id = &self.id;
-        let newest = self.definition()?;
-        if let Some(cause) = &newest.progress.halt {
-            return Some(format!(
-                "its new version is halted, because {cause}; apply the app again, roll it back, or remove it"
-            ));
-        }
-        if newest.progress.waiting_since.is_some() && newest.progress.failure().is_none() {
-            return Some(
-                "its new version waits for a dependency that has a beforeDeploy or a canary"
-                    .to_owned(),
-            );
-        }
-        let job = || before_deploy::job_id(id);
-        Some(
-            match (&newest.progress.before_deploy, newest.progress.canary) {
-                (Some(BeforeDeployPhase::Due { .. }), _) => {
-                    "its beforeDeploy starts after its dependencies and any earlier run".to_owned()
-                }
-                (Some(BeforeDeployPhase::Started { .. }), _) => format!(
-                    "waits for its beforeDeploy; see 'regency job status {}'",
-                    job()
-                ),
-                (Some(BeforeDeployPhase::Failed { run, cause }), _) => {
-                    let logs = run
-                        .as_ref()
-                        .map(|_| format!("see 'regency job logs {}', then ", job()));
-                    format!(
-                        "its beforeDeploy failed: {cause}; {}apply the app again, or roll it back",
-                        logs.unwrap_or_default()
-                    )
-                }
-                (None, Some(CanaryPhase::Serving { .. })) => {
-                    let delay = newest.app.canary?.promote_after_seconds;
-                    format!(
-                        "{} canary instance(s) serve{}; go on with 'regency service promote {id}', or back with 'regency service rollback {id}'",
-                        newest.app.n_canaries(),
-                        delay
-                            .map(|seconds| format!(", and are promoted after {seconds} s"))
-                            .unwrap_or_default()
-                    )
-                }
-                (None, _) => return None,
-            },
-        )
     }
 }

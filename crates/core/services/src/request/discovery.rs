@@ -1,24 +1,17 @@
-//! The names and the stable ports that the apps of a request get.
+//! The host names and routes that the apps of a request get.
 //!
 //! An app *claims* host names, routes and virtual IPs (VIPs) by its id and labels. A name that has another owner is
 //! *withheld*. The *grant*, stored with the version, records the withheld names and the rights of the routes' author.
 //!
-//! An *upstream* is a port of another app that this app calls. *Binding* gives it a *stable port*, which stays the
-//! same when the instances of that app move.
-//!
-//! A `Draft` holds the changes of one request. A definition's `config` is the version that introduced its
-//! configuration; scaling keeps it.
+//! A `Draft` collects the changes of one request. Versions that need no restart between them, as after scaling, share a
+//! *configuration*, which is identified by the first of them.
 
 use std::sync::Arc;
 
-use regency_state::DocumentWrite;
-use regency_wire::upstreams::BoundUpstreams;
-use regency_workload::stable_ports::{PortTable, role_of_missing_app};
-
 use super::Draft;
+use crate::Version;
 use crate::app::App;
 use crate::discovery::NameGrant;
-use crate::{Definition, Error, PathId, Version};
 
 impl Draft<'_> {
     /// Claims the host names, routes and VIPs of an app, and withholds those of other owners. Scaling and rollbacks keep the
@@ -89,66 +82,6 @@ impl Draft<'_> {
                 may_route_all: rights.may_route_all(),
                 ..NameGrant::default()
             },
-        }
-    }
-
-    /// Gives the upstreams of all new definitions their ports. It comes last, since a target may be in the same request.
-    pub(super) fn bind_upstreams(&mut self) -> Result<Vec<DocumentWrite>, Error> {
-        let state = &self.catalog.newest_state;
-        let rights = self.context.rights;
-        let mut table = None;
-        let mut bound = Vec::new();
-        for definition in self.apps.values().flatten() {
-            let app = &definition.app;
-            if let Some(upstreams) = self.upstreams_of_config(definition) {
-                bound.push(upstreams);
-                continue;
-            }
-            let before = self.catalog.definition(&app.id).map(|it| &it.upstreams);
-            let own_role = rights.has_acls().then_some(app.role.as_str());
-            let role_of = |target: &str| {
-                self.role_of(target)
-                    .unwrap_or_else(|| role_of_missing_app(state, target, before, own_role))
-            };
-            let table = table.get_or_insert_with(|| PortTable::read(state));
-            bound.push(table.bind(
-                &app.upstreams,
-                self.context.stable_ports,
-                rights.principal(),
-                role_of,
-            )?);
-        }
-        for (definition, upstreams) in self.apps.values_mut().flatten().zip(bound) {
-            definition.upstreams = upstreams;
-        }
-        Ok(table.map(PortTable::into_writes).unwrap_or_default())
-    }
-
-    /// The bound upstreams of a stored version or an instance with the same configuration; `None` if they are yet to
-    /// be bound.
-    fn upstreams_of_config(&self, definition: &Definition) -> Option<BoundUpstreams> {
-        if definition.app.upstreams.is_empty() {
-            return Some(BoundUpstreams::new());
-        }
-        let service = self.catalog.service(&definition.app.id)?;
-        let version = service.versions().find(|it| it.config == definition.config);
-        let instance = || {
-            service
-                .instances()
-                .find(|it| it.labels.config == definition.config)
-        };
-        version
-            .map(|it| &it.upstreams)
-            .or_else(|| Some(&instance()?.labels.upstreams))
-            .cloned()
-    }
-
-    /// The role of an app as the request defines it, or else as it is stored.
-    fn role_of(&self, app: &str) -> Option<String> {
-        // `Some(None)` is an app that the request deletes.
-        match self.apps.get(&PathId::new(app).ok()?) {
-            Some(Some(definition)) => Some(definition.app.role.clone()),
-            _ => self.catalog.role_of(app),
         }
     }
 }

@@ -3,9 +3,11 @@
 //! To change a group, a caller needs the rights for all apps in it. If anyone could add an app to Alice's group, an
 //! app that she may not stop would lock her out of it.
 
+use std::collections::BTreeMap;
+
 use super::Draft;
 use crate::app::App;
-use crate::{Error, PathId, RunAs};
+use crate::{Error, Group, PathId, RunAs};
 
 impl Draft<'_> {
     /// Refuses a new app that the author of a group around it could not remove. Administrators may add one, and so may
@@ -48,5 +50,39 @@ impl Draft<'_> {
                 false => "the group contains an app of another user; change your apps one by one, or ask an administrator to remove it".to_owned(),
             })
         })
+    }
+}
+
+impl<'a> Draft<'a> {
+    /// Sets the settings of a group, or removes its document. The caller must be allowed to change all apps in
+    /// it. An empty group belongs to its author and to administrators.
+    pub(super) fn set_group(&mut self, id: &PathId, group: Option<Group>) -> Result<(), Error> {
+        self.record.scope.insert(id.clone());
+        let before = self.catalog.groups.get(id);
+        let settings = |it: &Group| (it.dependencies.clone(), it.enforce_role);
+        if before.map(settings) == group.as_ref().map(settings) {
+            return Ok(());
+        }
+        let mut apps = BTreeMap::new();
+        for member in self.catalog.within(id).filter_map(|it| it.definition()) {
+            let run_as = match group {
+                Some(_) => member.app.run_as(),
+                None => member.app.run_as().for_stopping(),
+            };
+            apps.insert(run_as, &member.app.id);
+        }
+        apps.iter()
+            .try_for_each(|(run_as, app)| self.authorize_member(app, run_as))?;
+        let is_own = match before {
+            Some(group) => group.author == self.record.author,
+            None => self.apps.keys().any(|app| app.is_within(id)),
+        };
+        if apps.is_empty() && !is_own {
+            self.authorize(None)?;
+        }
+        self.is_authorized.set(true);
+        self.record.groups.insert(id.clone(), before.cloned());
+        self.groups.insert(id.clone(), group);
+        self.check_count()
     }
 }

@@ -126,9 +126,9 @@ impl Draft<'_> {
         let waiting = deployment.waiting_apps(catalog);
         let is_changed = |app: &PathId| self.apps.contains_key(app);
         let waits_for_changed_gate = |app: &PathId| {
-            waiting
-                .get(app)
-                .is_some_and(|(_, awaited)| self.is_paused_at_gate(awaited) && is_changed(awaited))
+            waiting.get(app).is_some_and(|wait| {
+                self.is_paused_at_gate(wait.awaited_app) && is_changed(wait.awaited_app)
+            })
         };
         let may_change = |app: &&PathId| self.is_paused_at_gate(app) || waits_for_changed_gate(app);
         let has_predecessor = || {

@@ -99,3 +99,14 @@ impl Draft<'_> {
         Ok(())
     }
 }
+
+impl<'a> Draft<'a> {
+    pub(super) fn delete(&mut self, id: &PathId) -> Result<(), Error> {
+        if self.catalog.definition(id).is_some() {
+            self.claim(id)?;
+            self.names.remove(id.as_str());
+            self.apps.insert(id.clone(), None);
+        }
+        self.check_count()
+    }
+}

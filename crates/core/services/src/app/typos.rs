@@ -1,0 +1,56 @@
+//! Detection of misspelt fields in the JSON of an app, such as `healthCheck` for `healthChecks`.
+
+use std::sync::LazyLock;
+
+use regency_workload::Violations;
+use regency_workload::schema::field_schemas;
+use serde_json::{Value, json};
+
+use super::{App, KEPT_FIELDS};
+
+/// The names of optional fields. `find_misspelt` needs them, because it otherwise knows only the fields in the JSON of
+/// the parsed app, which leaves out those that are not set.
+static OPTIONAL: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let defaults = json!(App::default());
+    field_schemas::<App>()
+        .map(|(name, _)| name)
+        .filter(|name| defaults.get(name).is_none())
+        // Users' existing files may have a field of their own whose name resembles one of these.
+        .filter(|name| !KEPT_FIELDS.contains(&name.as_str()))
+        // The names are tried at every depth, where a similar key such as `secret` is no typo.
+        .filter(|name| !["check", "secrets", "tty"].contains(&name.as_str()))
+        .chain(["portMappings".to_owned()])
+        .collect()
+});
+
+/// Refuses each key of `given` that is one typo away from a field of `understood`, the parsed app. Other unknown
+/// fields are ignored, as in Marathon, since clients send back what they read. But an app with `healthCheck` would
+/// run unchecked.
+pub(super) fn find_misspelt(path: &str, given: &Value, understood: &Value, wrong: &mut Violations) {
+    match (given, understood) {
+        (Value::Array(given), Value::Array(understood)) => {
+            for (n, (given, understood)) in given.iter().zip(understood).enumerate() {
+                find_misspelt(&format!("{path}({n})"), given, understood, wrong);
+            }
+        }
+        (Value::Object(given), Value::Object(understood)) => {
+            for (key, value) in given {
+                let path = format!("{path}/{key}");
+                if let Some(understood) = understood.get(key) {
+                    find_misspelt(&path, value, understood, wrong);
+                    continue;
+                }
+                let plain = key.to_lowercase().replace(['_', '-'], "");
+                let is_meant = |field: &&String| {
+                    *field != key
+                        && field.len().abs_diff(plain.len()) <= 1
+                        && strsim::osa_distance(&plain, &field.to_lowercase()) <= 1
+                };
+                if let Some(meant) = understood.keys().chain(&*OPTIONAL).find(is_meant) {
+                    wrong.add(path, format!("is not a field; did you mean '{meant}'?"));
+                }
+            }
+        }
+        _ => {}
+    }
+}

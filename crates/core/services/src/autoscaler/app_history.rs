@@ -1,0 +1,162 @@
+//! The choice of one app's next number of instances, from its present load and the numbers that it needed recently.
+//!
+//! An app grows immediately. It shrinks only to the highest count that was needed within `scaleDownDelaySeconds`.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use regency_api::scaling::LoadSample;
+use regency_types::{ClusterTime, DurationMs};
+
+use super::Measurements;
+use super::load::{CpuMeter, Load};
+use crate::Service;
+use crate::app::{App, Autoscale};
+
+/// A load within this fraction of the target changes nothing.
+const TOLERANCE: f64 = 0.1;
+
+/// One step up may double the count, or add this many if that is more.
+const STEP_MIN: u32 = 4;
+
+/// The leader's memory of one app.
+#[derive(Debug, Default)]
+pub struct AppHistory {
+    /// The last samples, the oldest first.
+    pub samples: VecDeque<LoadSample>,
+    /// The reason why the count does not follow the last of them.
+    pub hold: Option<ScalingHold>,
+    /// The counts that were needed within `scaleDownDelaySeconds`, each with the time at which it last was.
+    needed: BTreeMap<u32, ClusterTime>,
+    meter: CpuMeter,
+}
+
+impl AppHistory {
+    /// The load from the app's query, or else from its cpu counters. `None` if the query was changed during the
+    /// measurement.
+    pub(super) fn current_load(
+        &mut self,
+        service: &Service,
+        policy: &Autoscale,
+        measurements: &Measurements,
+        now: ClusterTime,
+    ) -> Option<Load> {
+        let Some(query) = &policy.query else {
+            let warm_up = DurationMs::from_secs(policy.warm_up_seconds.into());
+            let readings = &measurements.agents;
+            return Some(self.meter.measure(service, readings, warm_up, now));
+        };
+        let (total, failure) = match measurements.queries.get(query)? {
+            Ok(load) => (Some(load.total), load.warning.clone()),
+            Err(error) => (None, Some(error.to_string())),
+        };
+        Some(Load {
+            total,
+            failure,
+            n_instances: service.counts().serving,
+            n_warming: 0,
+        })
+    }
+
+    /// The next count. During a deployment it does not fall below `deployment_floor`.
+    ///
+    /// `count` is the present one, `needed` is what the load calls for, and `wanted` is `needed` limited to one step up
+    /// and to the policy's bounds. An app of 2 whose load needs 20 wants 6.
+    pub(super) fn decide(
+        &mut self,
+        app: &App,
+        policy: &Autoscale,
+        load: Load,
+        deployment_floor: u32,
+        now: ClusterTime,
+    ) -> u32 {
+        let count = app.instances;
+        let needed = load.total.map_or(count, |total| {
+            needed_count(total / policy.target(app), count, load.n_instances)
+        });
+        let is_warming = load.n_warming > 0 || load.total.is_none();
+        let measurement_hold = load
+            .failure
+            .map(ScalingHold::Unmeasured)
+            .or(is_warming.then_some(ScalingHold::WarmUp));
+        let step_max = count.max(STEP_MIN);
+        let wanted = policy.bounded(needed.min(count.saturating_add(step_max)));
+        let delay = DurationMs::from_secs(policy.scale_down_delay_seconds.into());
+        self.needed.retain(|_, at| now.since(*at) < delay);
+        self.needed.insert(wanted, now);
+        // Without a full measurement, or in the first round, the present count is taken as needed. That restarts the
+        // delay.
+        if measurement_hold.is_some() || self.samples.is_empty() {
+            self.needed.insert(count, now);
+        }
+        // The delay runs from the last time at which at least the present count was needed.
+        let last_needed = self.needed.range(count..).map(|(_, at)| *at).max();
+        let is_at_maximum = needed > policy.max && wanted == policy.max && policy.min < policy.max;
+        self.hold = match measurement_hold {
+            Some(ScalingHold::Unmeasured(_)) => measurement_hold,
+            _ if is_at_maximum => Some(ScalingHold::AtMaximum(needed)),
+            Some(_) => measurement_hold,
+            None if wanted >= count => None,
+            None if deployment_floor >= count => Some(ScalingHold::Deployment),
+            None => {
+                last_needed.map(|at| ScalingHold::Delay((at + delay).since(now).0.div_ceil(1000)))
+            }
+        };
+        if wanted >= count || self.hold.is_some() {
+            return wanted.max(count);
+        }
+        // Shrink to the highest count that was needed within the delay.
+        self.needed.keys().copied().fold(deployment_floor, u32::max)
+    }
+}
+
+/// The number of instances for a load. `targets` is the load divided by the target of one instance, and `n_sharing`
+/// instances carry it now. With 10 instances, `targets` from 9 to 11 keeps the `count`, and 11.2 gives 12.
+fn needed_count(targets: f64, count: u32, n_sharing: usize) -> u32 {
+    // The extra instances of a rolling update use something even when idle. That is no reason to grow.
+    let capacity = f64::from(count).max(n_sharing as f64);
+    let tolerated = f64::from(count) * (1.0 - TOLERANCE)..=capacity * (1.0 + TOLERANCE);
+    match tolerated.contains(&targets) {
+        true => count,
+        // In floating point, 0.07 / 0.01 is slightly more than 7, and must not be rounded up to 8.
+        false => (targets * (1.0 - 1e-9)).ceil() as u32,
+    }
+}
+
+/// The reason why a count does not follow the load.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ScalingHold {
+    /// The load, or a part of it, cannot be measured.
+    Unmeasured(String),
+    /// The load needs this many instances, which is more than the maximum.
+    AtMaximum(u32),
+    /// Instances are too young to be measured, or do not serve.
+    WarmUp,
+    /// A deployment runs.
+    Deployment,
+    /// A higher count was needed less than the delay ago; the seconds that are left of it.
+    Delay(u64),
+}
+
+impl std::fmt::Display for ScalingHold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Unmeasured(reason) => write!(
+                f,
+                "its load is unknown, so it does not shrink and may not grow: {reason}"
+            ),
+            Self::AtMaximum(needed) => write!(
+                f,
+                "it is at its maximum, and its load needs {needed} instances"
+            ),
+            Self::WarmUp => write!(
+                f,
+                "it does not shrink until all instances serve and are measured"
+            ),
+            Self::Deployment => write!(
+                f,
+                "it does not shrink during a deployment, while all its instances run"
+            ),
+            Self::Delay(seconds) => write!(f, "it shrinks in {seconds} s if the load stays low"),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The update of the catalog's instances from the tasks in the replicated state.
+//!
+//! Each instance is stored twice: by its task id, and in the `Service` of its app.
+
+use std::sync::Arc;
+
+use regency_state::model::Task;
+use regency_state::{Difference, State};
+use regency_types::TaskId;
+use regency_workload::framework;
+
+use super::Catalog;
+use crate::{Instance, PathId, Service};
+
+impl Catalog {
+    pub(super) fn task_changed(&mut self, Difference { before, after }: Difference<'_, Task>) {
+        let key = after.or(before).map(|task| &task.key);
+        let Some(key) = key.filter(|key| framework::SERVICES.has_id(key.framework.as_str())) else {
+            return;
+        };
+        match after.is_some_and(|task| task.unacked.is_some()) {
+            true => self.unacknowledged.insert(key.clone()),
+            false => self.unacknowledged.remove(key),
+        };
+        let id = &key.task;
+        // `withdrawn` has the instances in their shutdown delay, by the time at which their kill signal is due.
+        if let Some(due) = before.and_then(|task| task.signal_at()) {
+            self.withdrawn.remove(&(due, id.clone()));
+        }
+        if let Some(due) = after.and_then(|task| task.signal_at()) {
+            self.withdrawn.insert((due, id.clone()));
+        }
+        if let Some(end) = self.instances.get(id).and_then(|it| it.warm_up_end()) {
+            self.warming.remove(&(end, id.clone()));
+        }
+        if let Some(instance) = after.and_then(|task| self.instance_of(task)) {
+            self.put_instance(instance);
+        } else if let Some(instance) = self.instances.remove(id) {
+            self.edit(instance.app(), |service| drop(service.instances.remove(id)));
+        }
+    }
+
+    /// Stores an instance in the catalog and in its service, and schedules its changes that come with time.
+    pub(super) fn put_instance(&mut self, instance: Arc<Instance>) {
+        let id = instance.id().clone();
+        self.newest_launched = self.newest_launched.max(instance.version());
+        let expunge_time = self
+            .expunge_time(&instance)
+            .filter(|_| !instance.is_expunged);
+        self.expunging
+            .extend(expunge_time.map(|due| (due, id.clone())));
+        self.warming
+            .extend(instance.warm_up_end().map(|end| (end, id.clone())));
+        self.edit(instance.app(), |service| {
+            drop(service.instances.insert(id.clone(), Arc::clone(&instance)))
+        });
+        self.instances.insert(id, instance);
+    }
+
+    fn instance_of(&self, task: &Arc<Task>) -> Option<Arc<Instance>> {
+        let instance = match self.instances.get(&task.key.task) {
+            Some(known) => known.updated(task),
+            None => self.new_instance(task)?,
+        };
+        let is_displaced = self
+            .state
+            .agent(&task.agent)
+            .is_some_and(|it| it.evacuation.is_some());
+        Some(Arc::new(Instance {
+            is_displaced,
+            is_expunged: self
+                .expunge_time(&instance)
+                .is_some_and(|due| due <= self.state.now()),
+            ..instance
+        }))
+    }
+
+    /// Parses a task that the catalog does not have yet. An *adopted* task is one that its agent reported after a
+    /// restore. It takes the configuration of an equal definition that was applied since, and so is not replaced.
+    fn new_instance(&self, task: &Arc<Task>) -> Option<Instance> {
+        let mut instance = Instance::new(task, self.host(&task.agent))?;
+        if task.is_adopted()
+            && let Some(service) = self.services.get(instance.app())
+            && let Some(config) = service.reapplied_config(&instance)
+        {
+            Arc::make_mut(&mut instance.labels).config = config;
+        }
+        Some(instance)
+    }
+
+    /// Derives again what an instance takes from its agent, its app and the time.
+    pub(super) fn refresh_instance(&mut self, id: &TaskId) {
+        if let Some(instance) = self
+            .instances
+            .get(id)
+            .and_then(|it| self.instance_of(&it.task))
+        {
+            self.put_instance(instance);
+        }
+    }
+
+    /// Refreshes an app's unreachable and ended instances. Its definition decides for how long the former are listed.
+    pub(super) fn refresh_absent_instances(&mut self, id: &PathId) {
+        let has_absent =
+            |service: &&Arc<Service>| service.counts().present < service.instances.len();
+        let Some(service) = self.services.get(id).filter(has_absent).cloned() else {
+            return;
+        };
+        for instance in service.instances.values().filter(|it| !it.is_present()) {
+            self.refresh_instance(instance.id());
+        }
+    }
+
+    /// Records the failures and volume use of the tasks that completed between two states.
+    pub(super) fn record_completed(&mut self, before: &State, after: &State) {
+        let Some(framework) = framework::SERVICES.current(after) else {
+            return;
+        };
+        let last = before
+            .framework(&framework.id)
+            .and_then(|it| it.completed_tasks.back());
+        let is_new = |task: &&Arc<Task>| last.is_none_or(|last| last.generation != task.generation);
+        let completed: Vec<_> = framework
+            .completed_tasks
+            .iter()
+            .rev()
+            .take_while(is_new)
+            .collect();
+        for task in completed.into_iter().rev() {
+            let Some(ended) = self.instance_of(task) else {
+                continue;
+            };
+            self.edit(ended.app(), |service| {
+                if let Some(set) = service.volumes_of(ended.id()).cloned() {
+                    let has_volumes = |it: &str| {
+                        service
+                            .volumes
+                            .contains_key(&(set.role.clone(), it.to_owned()))
+                    };
+                    service.use_order.note_end(&ended, has_volumes);
+                }
+                if ended.has_failed() {
+                    service.last_failure = Some(Arc::clone(&ended));
+                }
+                let config = service.definition().map(|it| it.config);
+                if ended.has_crashed() && config == Some(ended.labels.config) {
+                    service.failures.add(&ended);
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The two changes of an instance that come with time alone.
+//!
+//! An instance ends its *warm-up* when it has run for its minimum uptime. It is *expunged*, that is, no longer listed,
+//! when its agent has been unreachable for too long.
+
+use std::sync::Arc;
+
+use regency_state::model::AgentPhase;
+use regency_types::{ClusterTime, DurationMs, TaskId, TaskState, WallTime};
+
+use super::Catalog;
+use crate::Instance;
+
+impl Catalog {
+    /// Marks the instances that have reached their minimum uptime. It uses the time of the newest log entry, so that all
+    /// masters agree.
+    pub(super) fn end_warm_ups(&mut self) {
+        while let Some((end, id)) = self.due_warm_up() {
+            self.warming.remove(&(end, id.clone()));
+            if let Some(instance) = self.instances.get(&id) {
+                self.put_instance(Arc::new(Instance {
+                    is_warm: true,
+                    ..Instance::clone(instance)
+                }));
+            }
+        }
+    }
+
+    /// A warm-up that is over. One that seems to start a whole warm-up in the future counts too: the clock of a new leader
+    /// is then behind that of its predecessor.
+    fn due_warm_up(&self) -> Option<(WallTime, TaskId)> {
+        let now = self.state.wall().0;
+        let starts_later = |instance: &Arc<Instance>| {
+            let started = instance.reached(TaskState::Running);
+            started.is_some_and(|start| start.0 >= now + instance.labels.warm_up_ms())
+        };
+        let earliest_and_latest = [self.warming.get_min(), self.warming.get_max()];
+        earliest_and_latest
+            .into_iter()
+            .flatten()
+            .find(|(end, id)| end.0 <= now || self.instances.get(id).is_none_or(starts_later))
+            .cloned()
+    }
+
+    pub(super) fn expunge_due_instances(&mut self, now: ClusterTime) {
+        while self.expunging.get_min().is_some_and(|(due, _)| *due <= now)
+            && let Some((_, id)) = self.expunging.remove_min()
+        {
+            self.refresh_instance(&id);
+        }
+    }
+
+    pub(super) fn expunge_time(&self, instance: &Instance) -> Option<ClusterTime> {
+        let since = self.unreachable_since(instance)?;
+        let timeouts = self
+            .definition(instance.app())?
+            .app
+            .unreachable_timeouts()?;
+        Some(since + DurationMs::from_secs(timeouts.expunge_after_seconds.into()))
+    }
+
+    /// The time since which the agent of an instance is unreachable.
+    pub(crate) fn unreachable_since(&self, instance: &Instance) -> Option<ClusterTime> {
+        if instance.task.state != TaskState::Unreachable {
+            return None;
+        }
+        match self.state.agent(&instance.task.agent)?.phase {
+            AgentPhase::Unreachable { since, .. } => Some(since),
+            _ => None,
+        }
+    }
+}

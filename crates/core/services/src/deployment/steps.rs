@@ -1,0 +1,116 @@
+//! The steps of a deployment, which make an app start after its dependencies.
+//!
+//! A deployment has one `Change` for each app. The `successor` of a change is a later deployment that took its app
+//! over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_types::DurationMs;
+
+use super::{Action, Change, Deployment};
+use crate::dependencies::Graph;
+use crate::{Catalog, Definition, PathId};
+
+/// The wait of one app for an earlier step of its deployment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DependencyWait<'a> {
+    /// The change of the waiting app.
+    pub(crate) change: &'a Change,
+    pub(crate) awaited_app: &'a PathId,
+}
+
+impl Deployment {
+    /// Returns the number of steps.
+    #[must_use]
+    pub fn n_steps(&self) -> usize {
+        self.changes.last().map_or(0, |change| change.step + 1)
+    }
+
+    /// The first step with an app that is not yet as it should be, from 0; `None` if all are.
+    #[must_use]
+    pub fn current_step(&self, catalog: &Catalog) -> Option<usize> {
+        let mut awaited = self
+            .changes
+            .iter()
+            .filter(|it| it.successor.is_some() || !self.has_released_apps);
+        let open = awaited.find(|change| !change.is_done(catalog));
+        open.map(|change| change.step)
+    }
+
+    /// The apps whose turn has not come, each with its change and an app that it waits for.
+    pub(crate) fn waiting_apps<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+    ) -> BTreeMap<&'a PathId, DependencyWait<'a>> {
+        let before_last_step = self
+            .changes
+            .iter()
+            .filter(|it| it.step + 1 < self.n_steps());
+        let holds_up_later_steps = |change: &&Change| match change.successor {
+            None => !change.is_done(catalog),
+            // If the app was taken over, later steps wait only for its instances, not for the end of its successor.
+            // A deletion that was taken over is no dependency.
+            Some(_) => {
+                self.follows_dependencies
+                    && change.action != Action::Stop
+                    && !change.is_done(catalog)
+                    && !change.has_reached_goal(catalog)
+            }
+        };
+        let mut unfinished = before_last_step.filter(holds_up_later_steps).peekable();
+        let Some(first) = unfinished.peek().copied() else {
+            return BTreeMap::new();
+        };
+        let later = || self.own_changes().filter(|it| it.step > first.step);
+        if self.follows_dependencies && first.action != Action::Stop {
+            let unfinished: BTreeSet<&PathId> = unfinished.map(|it| &it.app).collect();
+            let awaited = Graph::from_catalog(catalog)
+                .find_dependencies(later().map(|it| &it.app), |app| unfinished.contains(app));
+            // Requests refuse cycles. Should damaged documents have one, the steps still give an order.
+            if let Ok(awaited) = awaited {
+                return later()
+                    .filter_map(|change| {
+                        let awaited_app = awaited[&change.app]?;
+                        Some((
+                            &change.app,
+                            DependencyWait {
+                                change,
+                                awaited_app,
+                            },
+                        ))
+                    })
+                    .collect();
+            }
+        }
+        // Otherwise all apps of later steps wait for the first unfinished one.
+        let awaited_app = &first.app;
+        later()
+            .map(|change| {
+                (
+                    &change.app,
+                    DependencyWait {
+                        change,
+                        awaited_app,
+                    },
+                )
+            })
+            .collect()
+    }
+
+    /// The time that deadlines do not count: the sum, over the steps, of the longest delay of an app in that step. An
+    /// app's delay is its shutdown delays plus what `pause` returns for it.
+    pub(crate) fn delays(
+        &self,
+        catalog: &Catalog,
+        pause: impl Fn(&Definition) -> DurationMs,
+    ) -> DurationMs {
+        let mut by_step = BTreeMap::new();
+        for change in self.own_changes() {
+            let definition = catalog.definition(&change.app);
+            let delay = definition.map_or(0, |it| it.app.upgrade_delay().0 + pause(it).0);
+            let longest = by_step.entry(change.step).or_default();
+            *longest = delay.max(*longest);
+        }
+        DurationMs(by_step.values().sum())
+    }
+}

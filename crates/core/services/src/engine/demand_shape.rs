@@ -1,0 +1,106 @@
+//! The *shape* of a demand: what the next instance of an app needs of an agent, such as resources, ports and volumes.
+//!
+//! A `Demand` is an app's request to launch instances. Its `predecessor` is an instance that must stop before the next
+//! one starts.
+
+use regency_planner::{Cluster, Restart, Shape};
+use regency_resources::Milli;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::Demand;
+use crate::shape::idle_volume;
+use crate::{Catalog, Service, shape};
+
+impl Demand {
+    /// The shape of an instance that can be launched now.
+    pub(super) fn launch_shape<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+    ) -> Shape<'a> {
+        // Constraints count the existing instances, except the predecessor that the new one replaces.
+        let stays = |instance: &crate::Instance| match &self.predecessor {
+            Some(predecessor) => predecessor.key != instance.task.key,
+            None => true,
+        };
+        let mut shape = shape::beside(catalog, &self.definition, self.default_roles, region, stays);
+        // Only an app with `everyAgent` has slots: one on each agent that needs an instance.
+        let agents = self
+            .agents
+            .as_ref()
+            .zip(catalog.service(&self.definition.app.id));
+        shape.slots = agents.map(|(agents, service)| shape::slots(service, agents, stays));
+        if let Some(volumes) = &mut shape.volumes {
+            volumes.idle = self.idle_volumes.iter().map(|it| idle_volume(it)).collect();
+            volumes.n_new = self.n_new_volumes;
+        }
+        shape
+    }
+
+    /// The shape of an instance that may also wait for the volumes that stopping instances will leave.
+    pub(crate) fn shape<'a>(&'a self, catalog: &'a Catalog, region: Option<&'a str>) -> Shape<'a> {
+        let mut shape = self.launch_shape(catalog, region);
+        if let Some(volumes) = &mut shape.volumes {
+            volumes
+                .idle
+                .extend(self.returning_volumes.iter().map(|it| idle_volume(it)));
+        }
+        shape
+    }
+
+    /// The resources of one instance, in the order cpus, mem, disk, gpus.
+    pub(super) fn amounts(&self) -> [Milli; 4] {
+        let app = &self.definition.app;
+        let amounts = app.instance_amounts();
+        amounts.map(|it| Milli::from_f64(it).unwrap_or(Milli::INPUT_MAX))
+    }
+
+    /// The planner's explanation of why the next instance cannot be placed.
+    pub(crate) fn diagnose<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+        cluster: &mut Cluster<'a>,
+    ) -> regency_planner::Diagnosis {
+        let demand = regency_planner::Demand {
+            owner: self.owner(),
+            count: 1,
+            restart: Restart {
+                predecessor: self.blocking_predecessor(),
+                ..Restart::default()
+            },
+            ..regency_planner::Demand::default()
+        };
+        cluster.diagnose(&self.shape(catalog, region), &demand, None)
+    }
+
+    /// A hash of the *shape*, what the next instance needs of an agent. The planner notices changes by it.
+    pub(super) fn shape_digest(&self, service: &Service) -> u128 {
+        let app = &self.definition.app;
+        let mut digest = Xxh3::new();
+        digest.update(
+            format!(
+                "{} {} {}",
+                app.id, self.definition.version, self.n_new_volumes
+            )
+            .as_bytes(),
+        );
+        for set in self.idle_volumes.iter().chain(&self.returning_volumes) {
+            digest.update(set.instance.as_bytes());
+        }
+        for agent in self.agents.iter().flatten() {
+            digest.update(agent.as_str().as_bytes());
+        }
+        if !app.constraints.is_empty() {
+            digest.update(&service.volumes.len().to_le_bytes());
+            // Constraints depend on where the other instances are.
+            for instance in service.instances.values() {
+                let is_leaving_drained_agent = instance.is_displaced && !instance.is_active();
+                if instance.is_present() && !is_leaving_drained_agent {
+                    digest.update(&instance.task.generation.0.to_le_bytes());
+                }
+            }
+        }
+        digest.digest128()
+    }
+}

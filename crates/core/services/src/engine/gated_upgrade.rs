@@ -1,0 +1,97 @@
+//! The rules for an upgrade that waits for dependencies or `beforeDeploy`, or tries its first instances as canaries.
+//!
+//! During that time the old version is kept running. So the app has up to two *demands*, or requests to launch
+//! instances: `demand` for the newest version, and `fallback` for the old version.
+
+use std::sync::Arc;
+
+use super::demand::InstanceScope;
+use super::reconcile::{Decision, Reconciler};
+use super::{Demand, LaunchHold};
+use crate::progress::awaited_dependency;
+use crate::{Definition, Instance};
+
+impl<'a> Reconciler<'_, 'a> {
+    /// While the newest version may not start, the old one is kept running as if there were no other.
+    pub(super) fn while_blocked(
+        &self,
+        newest: &Arc<Definition>,
+        active: &[&'a Instance],
+        hold: LaunchHold,
+    ) -> Decision<'a> {
+        let mut decision = self.keep_old_version(newest, active, InstanceScope::All);
+        if let Some(demand) = &mut decision.fallback
+            && newest.app.waits_for_unreachable()
+        {
+            // The newest version allows a single instance, and no second one even while that is unreachable.
+            // The old version may be laxer, so its launches are held to the same bound.
+            demand.count = demand.count.min(self.free_slots(newest, active));
+        }
+        decision.demand = self.demand_if_any(newest, newest.app.instances as usize, Some(hold));
+        decision
+    }
+
+    /// The canaries and the old instances are reconciled separately, as if they were two apps.
+    pub(super) fn during_canary(
+        &self,
+        newest: &Arc<Definition>,
+        active: &[&'a Instance],
+    ) -> Decision<'a> {
+        let mut decision =
+            self.keep_old_version(newest, active, InstanceScope::OfOtherConfigs(newest.config));
+        let canaries = newest.with_instances(newest.app.n_canaries());
+        let new = self.roll_out(&canaries, active, InstanceScope::OfConfig(newest.config));
+        decision.kills.extend(new.kills);
+        decision.demand = new.demand;
+        decision
+    }
+
+    /// Reconciles the instances in `scope` with the old version, or kills them if the app was scaled to 0.
+    fn keep_old_version(
+        &self,
+        newest: &Definition,
+        active: &[&'a Instance],
+        scope: InstanceScope,
+    ) -> Decision<'a> {
+        // An app that runs on every agent is not scaled by `instances`.
+        if newest.app.instances == 0 && !newest.app.every_agent {
+            return Decision {
+                kills: active
+                    .iter()
+                    .copied()
+                    .filter(|it| it.is_present() && scope.contains(it))
+                    .collect(),
+                ..Decision::default()
+            };
+        }
+        let old = self
+            .service
+            .fallback()
+            .map(|old| self.roll_out(&old, active, scope))
+            .unwrap_or_default();
+        Decision {
+            kills: old.kills,
+            demand: None,
+            fallback: old.demand.map(|demand| Demand {
+                is_fallback: true,
+                ..demand
+            }),
+        }
+    }
+
+    /// The hold of a version that may not start yet: `Dependency` if it awaits another app, and otherwise
+    /// `BeforeDeploy`. A wait that is halted, so that only a user can end it, also gives `BeforeDeploy`.
+    pub(super) fn gate_hold(&self, newest: &Definition) -> LaunchHold {
+        let id = &self.service.id;
+        let waits_for_dependencies = newest.progress.waiting_since.is_some();
+        let awaited_app = match self.directives.waiting.get(id) {
+            Some(wait) => Some(wait.awaited_app),
+            None if waits_for_dependencies => awaited_dependency(self.inputs.catalog, id),
+            None => None,
+        };
+        match awaited_app {
+            Some(app) if newest.progress.halt.is_none() => LaunchHold::Dependency(app.clone()),
+            _ => LaunchHold::BeforeDeploy,
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The order in which an app's instances are killed. Each function moves the instances to kill first to the end of a
+//! list.
+
+use regency_workload::constraint::ConstraintCounts;
+
+use crate::app::KillSelection;
+use crate::{Definition, Instance};
+
+/// Sorts from the instance to keep longest to the one to kill first. Among instances in the same condition, the app's
+/// `killSelection` decides by the order of their launches.
+pub(super) fn sort_best_first(
+    definition: &Definition,
+    instances: &mut [&Instance],
+    has_just_returned: &dyn Fn(&Instance) -> bool,
+) {
+    instances.sort_by_key(|it| it.task.generation);
+    if definition.app.kill_selection == KillSelection::OldestFirst {
+        instances.reverse();
+    }
+    instances.sort_by_key(|it| (!it.is_serving(), !it.is_present(), has_just_returned(it)));
+}
+
+/// Moves a displaced instance that now violates the app's constraints to the end, where it is killed first. Replacements
+/// are placed as if all displaced instances were gone, so the violation shows that a replacement took its place.
+pub(super) fn put_replaced_last(
+    definition: &Definition,
+    current: &[&Instance],
+    displaced: &mut [&Instance],
+) {
+    let constraints = definition.constraints().unwrap_or_default();
+    let is_replaced = |instance: &&Instance| {
+        let others = current
+            .iter()
+            .chain(&*displaced)
+            .filter(|it| it.id() != instance.id());
+        let counts = ConstraintCounts::new(constraints, others.map(|it| &*it.host));
+        counts
+            .violated(&instance.host, definition.app.instances as usize)
+            .is_some()
+    };
+    if let Some(index) = displaced.iter().rposition(is_replaced) {
+        displaced[index..].rotate_left(1);
+    }
+}
+
+/// Moves the first instance of each group of GROUP_BY to the front, then the second of each, and so on. Serving
+/// instances stay before all others. The surplus is then cut from the end, which leaves the groups even.
+pub(super) fn keep_groups_even(definition: &Definition, instances: &mut Vec<&Instance>) {
+    let mut spread = ConstraintCounts::new(
+        definition.constraints().unwrap_or_default(),
+        std::iter::empty(),
+    );
+    let mut ranked = Vec::new();
+    for instance in instances.drain(..) {
+        ranked.push((spread.crowding(&instance.host), instance));
+        spread.add(&instance.host);
+    }
+    ranked.sort_by_key(|(rank, it)| (!it.is_serving(), *rank));
+    instances.extend(ranked.into_iter().map(|(_, it)| it));
+}

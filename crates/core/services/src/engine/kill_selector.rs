@@ -1,0 +1,85 @@
+//! The choice of the instances that one step of a rolling update kills, so that enough healthy instances remain.
+//!
+//! Some apps cannot run an old instance beside its successor. That instance is not killed here, but named as the
+//! `predecessor`, which is stopped once the planner has found resources for the successor.
+
+use crate::{Definition, Instance};
+
+/// The choice of the instances that one step kills or stops.
+pub(super) struct KillSelector<'r, 'a> {
+    pub(super) definition: &'r Definition,
+    pub(super) is_healthy: &'r dyn Fn(&Instance) -> bool,
+    /// Whether an instance might be answering requests, even if it does not count as healthy.
+    pub(super) may_serve: &'r dyn Fn(&Instance) -> bool,
+    /// The number of healthy instances that remain after `kills`.
+    pub(super) n_healthy: usize,
+    pub(super) kills: Vec<&'a Instance>,
+    pub(super) predecessor: Option<&'a Instance>,
+}
+
+impl<'a> KillSelector<'_, 'a> {
+    /// Selects surplus and outdated instances, as far as enough healthy ones remain.
+    /// `has_unconfirmed` is whether any serving instance is unconfirmed.
+    pub(super) fn select_unwanted(
+        &mut self,
+        worst_first: impl Iterator<Item = &'a Instance>,
+        n_active: usize,
+        has_unconfirmed: bool,
+    ) {
+        let app = &self.definition.app;
+        let wanted = app.instances as usize;
+        let healthy_min = app.capacity().healthy_min;
+        let stops_before_successor = app.is_single_instance() || app.is_resident();
+        for instance in worst_first.filter(|it| it.is_present()) {
+            let is_healthy = (self.is_healthy)(instance);
+            let may_serve = (self.may_serve)(instance);
+            let n_other_healthy = self.n_healthy - usize::from(is_healthy);
+            // Below the minimum, any instance that may serve is spared, even one that is still warming up and so does
+            // not count as healthy.
+            if may_serve && n_other_healthy < healthy_min {
+                continue;
+            }
+            let is_surplus = n_active - self.kills.len() > wanted;
+            // Killing this healthy instance would keep an unconfirmed one in its place. That one may be dead, and its
+            // volume outdated, so wait until its agent attaches or is marked unreachable.
+            let would_keep_unconfirmed = has_unconfirmed && is_healthy && n_other_healthy < wanted;
+            if app.is_resident() && is_surplus && would_keep_unconfirmed {
+                break;
+            }
+            if stops_before_successor && may_serve && !is_surplus {
+                self.predecessor.get_or_insert(instance);
+            } else {
+                self.kills.push(instance);
+                self.n_healthy = n_other_healthy;
+            }
+        }
+    }
+
+    /// Selects the displaced instances that have been replaced. An app that has no slot for a replacement stops one first.
+    pub(super) fn select_displaced(
+        &mut self,
+        worst_first: impl Iterator<Item = &'a Instance>,
+        mut n_current: usize,
+        has_exact_count: bool,
+    ) {
+        let app = &self.definition.app;
+        let wanted = app.instances as usize;
+        for instance in worst_first.filter(|it| it.is_present()) {
+            let n_other_healthy = self.n_healthy - usize::from((self.is_healthy)(instance));
+            let has_replacement = n_current > wanted;
+            let is_needed = || n_other_healthy < wanted && (self.may_serve)(instance);
+            if has_replacement && !is_needed() {
+                self.kills.push(instance);
+                self.n_healthy = n_other_healthy;
+                n_current -= 1;
+                continue;
+            }
+            let are_others_healthy = n_other_healthy + 1 >= wanted;
+            let is_otherwise_settled =
+                self.kills.is_empty() && are_others_healthy && has_exact_count;
+            if !app.may_overlap() && is_otherwise_settled {
+                self.predecessor.get_or_insert(instance);
+            }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The construction of a `Demand`, an app's request to launch instances, with the persistent volumes that they may use.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use regency_types::Generation;
+
+use super::demand::InstanceScope;
+use super::reconcile::Reconciler;
+use super::{Demand, LaunchHold};
+use crate::instance::instance_of;
+use crate::volume::{Ownership, VolumeSet};
+use crate::{Definition, Service};
+
+impl<'a> Reconciler<'_, 'a> {
+    /// A demand for `count` instances; `None` if that is 0.
+    pub(super) fn demand_if_any(
+        &self,
+        definition: &Arc<Definition>,
+        count: usize,
+        hold: Option<LaunchHold>,
+    ) -> Option<Demand> {
+        (count > 0).then(|| self.demand(definition, count, hold))
+    }
+
+    /// A demand for `count` instances. The engine completes it later, as with its backoff and its `digest`.
+    pub(super) fn demand(
+        &self,
+        definition: &Arc<Definition>,
+        count: usize,
+        hold: Option<LaunchHold>,
+    ) -> Demand {
+        let service = self.service;
+        let usable = |set: &&Arc<VolumeSet>| {
+            service.ownership(set, &self.directives.wiped) == Ownership::Owned
+        };
+        let n_volumes = service.volumes.values().filter(usable).count();
+        Demand {
+            definition: Arc::clone(definition),
+            count,
+            since: self.inputs.wall,
+            hold,
+            is_fallback: false,
+            scope: InstanceScope::All,
+            agents: None,
+            default_roles: self.inputs.default_roles,
+            idle_volumes: resumable_volumes(service, definition, usable),
+            n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
+            returning_volumes: Vec::new(),
+            n_lacking: count,
+            vacated: Vec::new(),
+            predecessor: None,
+            failed_on: None,
+            is_deferred: false,
+            digest: 0,
+            // The number of the cluster's latest launch. Later launches of these instances reduce the demand.
+            counted_at: Generation(self.inputs.catalog.state.counters().generation),
+        }
+    }
+
+    /// The reason why no instance of a definition may be launched, if any.
+    pub(super) fn refusal(&self, definition: &Definition) -> Option<LaunchHold> {
+        if let Err(error) = definition.constraints() {
+            return Some(LaunchHold::Refused(error.to_string()));
+        }
+        if let Some(reason) = definition.app.unsupported() {
+            return Some(LaunchHold::Refused(reason.to_owned()));
+        }
+        if let Err(denial) = (self.inputs.authorize)(definition) {
+            return Some(LaunchHold::Refused(denial.to_string()));
+        }
+        definition.is_blocked().then_some(LaunchHold::BeforeDeploy)
+    }
+}
+
+/// The idle volumes that instances return to: those that were used last, and no more than the app lacks. The volumes of
+/// an instance whose task is ending, or whose end is not acknowledged yet, still count as used.
+fn resumable_volumes(
+    service: &Service,
+    definition: &Definition,
+    usable: impl Fn(&&Arc<VolumeSet>) -> bool,
+) -> Vec<Arc<VolumeSet>> {
+    let instance_ids: BTreeSet<&str> = service.instances.keys().map(instance_of).collect();
+    let sets = service.volumes.values().filter(usable).cloned();
+    let (used, mut idle): (Vec<_>, Vec<_>) =
+        sets.partition(|it| instance_ids.contains(it.instance.as_str()));
+    idle.sort_by_cached_key(|it| service.resumption_rank(it));
+    idle.truncate((definition.app.instances as usize).saturating_sub(used.len()));
+    idle
+}

@@ -1,0 +1,51 @@
+//! The rule for an app that is *held* after a restore from a backup: its definition may be outdated, so it is not
+//! rolled out.
+//!
+//! A `Demand` is an app's request to launch instances. With `LaunchHold::Refused` it launches nothing, and only shows
+//! users the reason.
+
+use std::sync::Arc;
+
+use super::reconcile::{Reconciler, n_lacking};
+use super::{Demand, LaunchHold};
+use crate::restore::Contradiction;
+use crate::{Definition, Instance};
+
+impl<'a> Reconciler<'_, 'a> {
+    /// The reason why the app is left as it is, if any: agents have yet to report after a restore, or they report
+    /// instances that contradict its definition.
+    pub(super) fn restore_hold(&self) -> Option<String> {
+        if self.directives.awaits_agents {
+            let reason =
+                "the restored cluster waits for the reports of its agents; see 'regency status'";
+            return Some(reason.to_owned());
+        }
+        self.service.hold_reason()
+    }
+
+    /// If the agents report more instances than the backup has, the app is kept at the reported number: instances that
+    /// end are replaced. Any other held app launches nothing.
+    pub(super) fn demand_during_restore_hold(
+        &self,
+        newest: &Arc<Definition>,
+        counted: &[&Instance],
+        reason: String,
+    ) -> Option<Demand> {
+        let may_launch = !self.directives.awaits_agents && !newest.app.every_agent;
+        let n_reported = match self.service.contradiction() {
+            Some(Contradiction::MoreInstances(n_reported)) if may_launch => n_reported,
+            _ => {
+                let hold = Some(LaunchHold::Refused(reason));
+                return self.demand_if_any(newest, n_lacking(newest, counted), hold);
+            }
+        };
+        let n_wanted = match newest.app.is_single_instance() {
+            true => 1,
+            false => n_reported,
+        };
+        let definition = newest.with_instances(n_wanted);
+        let n_ended = (n_wanted as usize).saturating_sub(counted.len());
+        let n_free_slots = self.free_slots(&definition, counted);
+        self.demand_if_any(&definition, n_ended.min(n_free_slots), self.refusal(newest))
+    }
+}

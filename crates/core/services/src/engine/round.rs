@@ -1,0 +1,64 @@
+//! The inputs and the result of a round, which is one pass of the service engine over the apps.
+//!
+//! A *claim* keeps resources for one app, so that no other work takes them. A *withdrawal* takes an instance out of
+//! traffic some time before its kill.
+
+use regency_planner::{Assignments, Stop};
+use regency_state::{DocumentWrite, Transaction};
+use regency_types::{AgentId, ClusterTime, WallTime};
+use regency_workload::{Call, Denial};
+
+use crate::{AcceptedRoles, Catalog, Definition};
+
+/// The inputs of one round.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// The newest state.
+    pub catalog: &'a Catalog,
+    /// Whether an agent is attached to this leader.
+    pub is_attached: &'a dyn Fn(&AgentId) -> bool,
+    /// Whether the author of a definition may still run it, or why not.
+    pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
+    /// The apps that the planner has made the offers for, and the instances that it allows to stop.
+    pub assignments: &'a Assignments,
+    /// The region of the masters.
+    pub region: Option<&'a str>,
+    /// The default for apps that set no `acceptedResourceRoles`.
+    pub default_roles: AcceptedRoles,
+    /// The number of versions kept per app.
+    pub versions_max: usize,
+    /// Cluster time.
+    pub now: ClusterTime,
+    /// The wall clock, as the next entry will have it.
+    pub wall: WallTime,
+}
+
+/// The calls and writes that one round decided on.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// Calls of the framework.
+    pub calls: Vec<Call>,
+    /// Kills that are each committed in one `Transaction` with the claim for a successor.
+    pub stops: Vec<Stop>,
+    /// Entries that withdraw instances, some with the claim for a successor.
+    pub withdrawals: Vec<Transaction>,
+    /// The documents to write, all in one log entry.
+    pub writes: Vec<DocumentWrite>,
+    /// Whether a log entry is needed only for its timestamp, which ends the warm-up of an instance, or *expunges* an
+    /// unreachable one: drops it from its app's list.
+    pub needs_entry: bool,
+    /// Whether it removes versions that a larger store would keep.
+    pub prunes_for_room: bool,
+}
+
+impl Round {
+    /// Whether there is nothing to do.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+            && self.stops.is_empty()
+            && self.withdrawals.is_empty()
+            && self.writes.is_empty()
+            && !self.needs_entry
+    }
+}

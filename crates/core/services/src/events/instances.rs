@@ -1,0 +1,115 @@
+//! The Marathon events about an instance: changes of its state, readiness and health.
+
+use regency_types::TaskState;
+use regency_wire::v1;
+use serde_json::json;
+
+use super::Events;
+use super::bodies::{HealthStatusChange, InstanceChange, InstanceHealthChange, StatusUpdate};
+use crate::instance::instance_of;
+use crate::{Instance, view};
+
+impl Events<'_> {
+    /// Adds the events for a change of an instance's state, readiness or health.
+    pub(super) fn instance(&mut self, old: Option<&Instance>, new: &Instance) {
+        let app = new.app();
+        let id = instance_of(new.id());
+        let version = new.version();
+        let health_changed = old.and_then(|it| it.healthy) != new.healthy;
+        if old.is_none_or(|old| old.state() != new.state()) {
+            self.status(new, new.state());
+        } else if old.is_some_and(|old| old.ready != new.ready) {
+            self.status_update(new, new.state());
+        }
+        // The next two events depend on a new status update (a new `task_seq`), and not on a new state: the masters may
+        // learn of a task's state before they get its status.
+        let is_new_status = old.is_none_or(|old| old.task.task_seq != new.task.task_seq);
+        if is_new_status && new.is_reported_unhealthy(v1::TaskState::TaskRunning) {
+            let check = self
+                .catalog
+                .definition(app)
+                .and_then(|it| it.app.health_checks.first());
+            self.add(
+                "failed_health_check_event",
+                [app],
+                json!({"appId": app, "instanceId": id, "healthCheck": check}),
+            );
+        }
+        // Only the agent's kill for a failed check ends with such a status (`UpdateDraft` in `regency-agent-core`).
+        if is_new_status && new.is_reported_unhealthy(v1::TaskState::TaskKilled) {
+            let fields = json!({
+                "appId": app, "taskId": new.id(), "instanceId": id, "version": version,
+                "reason": "health check failed", "host": new.hostname(), "slaveId": new.task.agent,
+            });
+            self.add("unhealthy_instance_kill_event", [app], fields);
+        }
+        let Some(alive) = new.healthy.filter(|_| new.state() == TaskState::Running) else {
+            return;
+        };
+        if health_changed {
+            let fields = HealthStatusChange {
+                app_id: app,
+                instance_id: id,
+                version,
+                alive,
+            };
+            self.add("health_status_changed_event", [app], fields);
+            let fields = InstanceHealthChange {
+                run_spec_id: app,
+                instance_id: id,
+                run_spec_version: version,
+                healthy: alive,
+            };
+            self.add("instance_health_changed_event", [app], fields);
+        }
+    }
+
+    /// Adds the end of an instance that has left the state. Its last status and the acknowledgement of that may have
+    /// been applied together, so that no catalog has shown it as ended.
+    pub(super) fn removed_instance(&mut self, old: &Instance) {
+        let catalog = self.catalog;
+        match catalog.state.completed(&old.task) {
+            Some(ended) => self.instance(Some(old), &old.updated(&ended)),
+            None if old.state().is_terminal() => {}
+            None => {
+                let state = catalog.state.final_state_of(&old.task);
+                self.status(old, state.unwrap_or(TaskState::Gone));
+            }
+        }
+    }
+
+    /// Adds both events of a new state: `status_update_event` and `instance_changed_event`.
+    fn status(&mut self, instance: &Instance, state: TaskState) {
+        self.status_update(instance, state);
+        let condition = match state {
+            TaskState::Lost | TaskState::GoneByOperator => TaskState::Gone,
+            other => other,
+        };
+        // Marathon spells `TASK_RUNNING` as `Running`.
+        let (initial, rest) = condition.name().trim_start_matches("TASK_").split_at(1);
+        let fields = InstanceChange {
+            instance_id: instance_of(instance.id()),
+            condition: format!("{initial}{}", rest.to_lowercase()),
+            run_spec_id: instance.app(),
+            run_spec_version: instance.version(),
+            agent_id: &instance.task.agent,
+            host: instance.hostname(),
+        };
+        self.add("instance_changed_event", [instance.app()], fields);
+    }
+
+    pub(super) fn status_update(&mut self, instance: &Instance, state: TaskState) {
+        let fields = StatusUpdate {
+            app_id: instance.app(),
+            task_id: instance.id(),
+            task_status: state.name(),
+            message: &instance.message,
+            version: instance.version(),
+            slave_id: &instance.task.agent,
+            host: instance.hostname(),
+            ports: instance.ports(),
+            ip_addresses: view::task::addresses(instance),
+        };
+        self.add("status_update_event", [instance.app()], fields);
+    }
+}

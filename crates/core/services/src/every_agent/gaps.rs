@@ -1,0 +1,91 @@
+//! The *gaps* of an app with `everyAgent`: the agents that should have exactly one serving, up-to-date instance, and do
+//! not.
+
+use regency_resources::role;
+use regency_types::AgentId;
+use regency_workload::constraint::Host;
+use regency_workload::explain::nearest_miss;
+use regency_workload::fit::Mismatch;
+
+use crate::{AcceptedRoles, Catalog, Definition, Instance, Service, shape};
+
+/// Most agents that a message names.
+const NAMES_MAX: usize = 5;
+
+/// Marks a gap whose cause is the quota limit of its pool. `Mismatch` has no variant for that, so this borrows
+/// `Covered`, which elsewhere means "wants no further instance on this agent".
+const AT_POOL_LIMIT: Mismatch = Mismatch::Covered;
+
+/// A target agent whose instance is missing, outdated, not serving, or not the only one.
+struct Gap<'a> {
+    agent: &'a AgentId,
+    /// Why the newest configuration cannot start there, if it has no instance there and no room for one.
+    mismatch: Option<Mismatch>,
+}
+
+impl Service {
+    /// Whether the newest configuration serves wherever it has room, and on some agent if any matches.
+    pub(crate) fn serves_where_it_fits(&self, catalog: &Catalog, definition: &Definition) -> bool {
+        let gaps = self.gaps(catalog, definition);
+        let serves_somewhere = gaps.len() < self.target_agents.len();
+        gaps.is_empty() || (serves_somewhere && gaps.iter().all(|gap| gap.mismatch.is_some()))
+    }
+
+    /// The agents that have no room for its newest configuration, in words.
+    pub(crate) fn agents_without_room(&self, catalog: &Catalog) -> Option<String> {
+        let definition = self
+            .definition()
+            .filter(|it| it.app.every_agent && !self.is_steady())?;
+        let gaps = self.gaps(catalog, definition).into_iter();
+        let mut misses: Vec<(Mismatch, &Host)> = gaps
+            .filter_map(|gap| Some((gap.mismatch?, &**catalog.hosts.get(gap.agent)?)))
+            .collect();
+        // The agents that come nearest to fitting go first.
+        misses.sort_by(|left, right| right.0.cmp(&left.0));
+        let names: Vec<&str> = misses
+            .iter()
+            .take(NAMES_MAX)
+            .map(|(_, host)| host.name.as_str())
+            .collect();
+        let needs = shape::alone(catalog, definition, AcceptedRoles::Any).needs;
+        let cause = match misses.first()? {
+            (mismatch, _) if *mismatch == AT_POOL_LIMIT => format!(
+                "it is at the limit of pool '{}'",
+                role::top(&definition.app.role)
+            ),
+            _ => format!(
+                "of these, {}",
+                nearest_miss(&needs.demand, needs.amounts(), &misses)
+            ),
+        };
+        Some(format!(
+            "its newest version cannot start on {} of {} agents, such as {}; {cause}",
+            misses.len(),
+            self.target_agents.len(),
+            names.join(", ")
+        ))
+    }
+
+    fn gaps(&self, catalog: &Catalog, definition: &Definition) -> Vec<Gap<'_>> {
+        let shape = shape::alone(catalog, definition, AcceptedRoles::Any);
+        let by_agent = self.instances_by_agent();
+        let exceeds_limit = catalog.limit_test(&shape);
+        let gaps = self.target_agents.iter().filter_map(|agent| {
+            let instances = by_agent.get(agent).map_or(&[][..], Vec::as_slice);
+            let obstacle = |replaced: Option<&Instance>| match exceeds_limit(replaced) {
+                true => Some(AT_POOL_LIMIT),
+                false => catalog.fit_on(&shape, agent, replaced).err(),
+            };
+            let mismatch = match instances {
+                [] => obstacle(None),
+                [old] if old.labels.config != definition.config => obstacle(Some(*old)),
+                // This agent is no gap.
+                [current] if current.is_serving() => return None,
+                // A gap without an obstacle: the instance does not serve yet, or there are several.
+                _ => None,
+            };
+            Some(Gap { agent, mismatch })
+        });
+        gaps.collect()
+    }
+}

@@ -1,0 +1,128 @@
+//! The messages about an app that fails, is down, or serves with too few instances. `None` means that it has no such
+//! problem.
+//!
+//! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
+//! command, or a canary.
+
+use regency_types::{ClusterTime, DurationMs, TaskState};
+
+use crate::{Catalog, Definition, Service, Status};
+
+/// Maximum time that a new deployment may leave its app without a serving instance.
+const START_TIME: DurationMs = DurationMs::from_secs(60);
+
+/// Characters of a task's message that are shown.
+const CAUSE_MAX: usize = 200;
+
+pub(super) fn failing_message(service: &Service) -> String {
+    if let Some(gate) = service.gate_message().filter(|_| service.has_failed_gate()) {
+        return format!("app {} is not deployed: {gate}", service.id);
+    }
+    let failures = service.failures().cloned().unwrap_or_default();
+    let cause = failures
+        .attempts
+        .front()
+        .map(|it| it.cause_of_end())
+        .unwrap_or_default();
+    let cause: String = cause
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .chars()
+        .take(CAUSE_MAX)
+        .collect();
+    format!(
+        "app {} keeps failing, {} times so far; last: {cause}",
+        service.id, failures.count
+    )
+}
+
+pub(super) fn down_message(service: &Service, definition: &Definition) -> String {
+    let reason = definition
+        .app
+        .unsupported()
+        .map(str::to_owned)
+        .or_else(|| service.obstacle());
+    let reason = reason.unwrap_or_else(|| format!("see 'regency service status {}'", service.id));
+    format!("app {} has no instance that serves; {reason}", service.id)
+}
+
+/// An app that serves with too few instances, while no deployment, hold or crash loop accounts for that.
+pub(super) fn degraded_message(
+    catalog: &Catalog,
+    service: &Service,
+    now: ClusterTime,
+) -> Option<String> {
+    let id = &service.id;
+    let wanted = service.definition()?.app.instances as usize;
+    let counts = service.counts();
+    if let Some(shortage) = service
+        .agents_without_room(catalog)
+        .filter(|_| counts.serving > 0)
+    {
+        return Some(format!("app {id}: {shortage}"));
+    }
+    let is_complete = counts.up_to_date >= wanted && counts.unhealthy == 0;
+    let has_other_cause = || {
+        let status = service.status(catalog.state.wall());
+        matches!(status, Status::Held | Status::Failing | Status::Deploying)
+    };
+    if counts.serving == 0 || is_complete || has_other_cause() {
+        return None;
+    }
+    if counts.up_to_date >= wanted {
+        return (counts.displaced > 0).then(|| format!("app {id} cannot leave an evacuated agent while an instance fails its health check; see 'regency service status {id}'"));
+    }
+    let n_starting = service
+        .instances()
+        .filter(|it| it.is_present() && !it.is_serving())
+        .filter(|it| now.since(it.task.launched) < START_TIME)
+        .count();
+    (counts.up_to_date + n_starting < wanted).then(|| {
+        let reason = service
+            .obstacle()
+            .unwrap_or_else(|| format!("see 'regency service status {id}'"));
+        format!(
+            "app {id} serves with {} of {wanted} instances of its newest version; {reason}",
+            counts.up_to_date
+        )
+    })
+}
+
+/// An app at a gate that lacks old instances, or that has no deployment to show the gate.
+pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<String> {
+    let id = &service.id;
+    let newest = service
+        .definition()
+        .filter(|it| it.progress.is_gated() && service.counts().serving > 0)?;
+    if service.deployment.is_none() && !service.has_failed_gate() {
+        let gate = service
+            .gate_message()
+            .unwrap_or_else(|| "its canary does not serve".to_owned());
+        return Some(format!(
+            "app {id} is in an upgrade whose deployment has ended: {gate}"
+        ));
+    }
+    let old = service
+        .fallback()
+        .filter(|it| newest.progress.awaits_decision() && !it.app.every_agent)?;
+    let present = service
+        .instances()
+        .filter(|it| it.labels.config != newest.config && it.is_present());
+    let n_old = present
+        .filter(|it| it.is_serving() || now.since(it.task.launched) < START_TIME)
+        .count();
+    let wanted = old.app.instances;
+    (n_old < wanted as usize).then(|| format!("app {id} serves with {n_old} of {wanted} instances of its old version; see 'regency service status {id}'"))
+}
+
+/// Whether the deployment of an app has only just begun, and none of its instances is unreachable.
+pub(super) fn is_starting(catalog: &Catalog, service: &Service, now: ClusterTime) -> bool {
+    let id = service.deployment.as_ref();
+    let deployment = id.and_then(|id| catalog.deployments.get(id));
+    let is_recent = deployment.is_some_and(|it| now.since(it.began) < START_TIME);
+    is_recent
+        && service
+            .instances()
+            .all(|it| it.state() != TaskState::Unreachable)
+}

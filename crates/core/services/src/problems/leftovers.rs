@@ -1,0 +1,91 @@
+//! The messages about orphans, and about volumes that are lost or not yet destroyed. `None` means that an app has no
+//! such problem.
+//!
+//! An *orphan* is an instance or a volume that no defined app owns. `wiped` names the instances whose volumes a running
+//! request destroys.
+
+use regency_api::short_id;
+
+use crate::volume::{Ownership, WipedInstances};
+use crate::{Catalog, Rights, Service};
+
+/// The orphans of an app that the reader may see, and what to do about them.
+pub(crate) fn orphan_message(
+    service: &Service,
+    wiped: &WipedInstances<'_>,
+    rights: &dyn Rights,
+) -> Option<String> {
+    let id = &service.id;
+    let n_instances = service
+        .orphans()
+        .filter(|it| rights.may_view(Some(&it.run_as())))
+        .count();
+    if n_instances > 0 {
+        return Some(format!(
+            "app {id} runs {n_instances} instance(s) without a definition; apply its file to take them over, or stop them with 'regency service remove {id}'"
+        ));
+    }
+    let mut orphans = service.volume_ownership(wiped);
+    orphans.retain(|(set, it)| {
+        *it == Ownership::Orphan && rights.may_view(service.volume_run_as(set).as_ref())
+    });
+    let (first, _) = orphans.first()?;
+    let remedy = match service.definition() {
+        None => "apply its file to take them over",
+        Some(it) if service.could_adopt(&it.app, first) => {
+            "the app has other volumes now; keep them"
+        }
+        Some(_) => "the app has another role, user or volume size now; keep them",
+    };
+    Some(format!(
+        "app {id} has left {} orphaned volume(s), such as {}; {remedy}, or use 'regency volume destroy'",
+        orphans.len(),
+        first.describe()
+    ))
+}
+
+/// A volume that should be destroyed, on an agent that is out of use. Destroying needs an offer, which such an agent
+/// does not make.
+pub(super) fn undestroyed_message(
+    catalog: &Catalog,
+    service: &Service,
+    wiped: &WipedInstances<'_>,
+    rights: &dyn Rights,
+) -> Option<String> {
+    let set = service.idle_volumes().find(|set| {
+        catalog
+            .state
+            .agent(&set.agent)
+            .is_some_and(|it| !it.is_active())
+            && service.ownership(set, wiped) == Ownership::Obsolete
+            && rights.may_view(service.volume_run_as(set).as_ref())
+    })?;
+    Some(format!(
+        "the volume {} of app {} is not destroyed yet, because its agent is out of use; bring that back or reactivate it, or run 'regency agents gone {}'",
+        set.describe(),
+        service.id,
+        set.hostname
+    ))
+}
+
+/// An app that has lost a volume, or the record of which volume it used last.
+pub(super) fn volume_message(service: &Service) -> Option<String> {
+    let id = &service.id;
+    let Some(lost) = service.ledger.lost.first() else {
+        return service.ledger.is_order_guessed.then(|| format!(
+            "app {id} has more volumes than instances, and the record of the one that it used last was lost; check its data, and destroy the spare ones of 'regency volume list'"
+        ));
+    };
+    let name = short_id::task(&lost.instance);
+    let host = &lost.hostname;
+    let mut sets = service.volumes.values();
+    let is_back = sets.any(|it| it.instance == lost.instance && it.has_data());
+    Some(match is_back {
+        true => format!(
+            "the lost volume {name} of app {id} is back on {host}, and not in use; copy its data, or wipe the instance that replaced it"
+        ),
+        false => format!(
+            "app {id} has lost its volume {name} on {host}, so it may run on an empty or older one; check or restore its data, then run 'regency volume destroy {name}'"
+        ),
+    })
+}

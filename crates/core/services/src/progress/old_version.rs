@@ -1,0 +1,123 @@
+//! The *fallback* of an upgrade: the old version, whose failed instances are still replaced until the new version takes
+//! over.
+//!
+//! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
+//! command, or a canary.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::app::App;
+use crate::{Catalog, Definition, Service, Version};
+
+/// The old version, with which failed old instances are launched again during an upgrade.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fallback {
+    pub(crate) version: Version,
+    /// Its count before the upgrade, or that to which the app was scaled since.
+    pub(crate) instances: u32,
+    /// Whether the old version served when the upgrade began. If not, it is kept only until the last gate is passed.
+    pub(crate) has_served: bool,
+    /// The state's launch counter when the upgrade began. Old instances with a higher one are replacements.
+    pub(crate) generation: u64,
+}
+
+impl Service {
+    /// The old version with the count at which it is kept.
+    #[must_use]
+    pub fn fallback(&self) -> Option<Arc<Definition>> {
+        let newest = self.definition()?;
+        let fallback = newest.progress.fallback?;
+        let old = self.version(fallback.version)?;
+        // An app that allows no additional instances must not get them through its old version. A resident app is one
+        // with persistent volumes.
+        let is_exclusive = newest.app.is_single_instance() || newest.app.is_resident();
+        let count = if old.app.is_single_instance() {
+            fallback.instances.min(1)
+        } else if is_exclusive {
+            fallback.instances.min(newest.app.instances)
+        } else {
+            fallback.instances
+        };
+        Some(old.with_instances(count))
+    }
+
+    /// The version that serves while the newest is at a gate.
+    pub(crate) fn version_behind_gate(&self) -> Option<Version> {
+        let progress = &self.definition()?.progress;
+        Some(progress.fallback.filter(|_| progress.is_gated())?.version)
+    }
+
+    /// The version whose names and routes are in force.
+    #[must_use]
+    pub fn published_version(&self) -> Option<&Arc<Definition>> {
+        let old = self
+            .version_behind_gate()
+            .and_then(|version| self.version(version));
+        old.or_else(|| self.definition())
+    }
+}
+
+/// The fallback for an upgrade to `app`. An upgrade that follows an unfinished one keeps the fallback of that one.
+pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Option<Fallback> {
+    // No fallback while a restore is being checked against the agents: the version in the backup may be older than the
+    // app's data.
+    let is_in_doubt =
+        service.has_open_review() || regency_workload::restore::awaits_agents(&catalog.state);
+    if app.instances == 0 || is_in_doubt {
+        return None;
+    }
+    let before = service.definition()?;
+    // Open means unfinished: a gate or the fallback is left.
+    let fallback = match before.progress.is_open() {
+        true => before.progress.fallback?,
+        false => {
+            let running = running_version(service, before)?;
+            Fallback {
+                version: running.version,
+                instances: running.app.instances,
+                has_served: service
+                    .instances()
+                    .any(|it| it.labels.config == running.config && it.may_serve()),
+                generation: catalog.state.counters().generation,
+            }
+        }
+    };
+    (fallback.instances > 0).then_some(fallback)
+}
+
+/// The version that really runs: the newest that serves, or else the newest with an instance, or else `newest`. A
+/// version that never started must not become the fallback in place of one that runs.
+fn running_version<'a>(service: &'a Service, newest: &'a Definition) -> Option<&'a Definition> {
+    // An older version with volumes is ruled out: an instance of `newest` may have changed the data before it ended.
+    let is_eligible = |older: &Definition| !older.app.is_resident() && !older.is_blocked();
+    let serving = service.versions().find(|it| service.is_served_by(it));
+    if let Some(version) = serving
+        && version.config != newest.config
+        && is_eligible(version)
+    {
+        return Some(version);
+    }
+    let configs: BTreeSet<Version> = service
+        .instances()
+        .filter(|it| it.is_active())
+        .map(|it| it.labels.config)
+        .collect();
+    if configs.is_empty() || configs.contains(&newest.config) {
+        return Some(newest);
+    }
+    service
+        .versions()
+        .find(|older| is_eligible(older) && configs.contains(&older.config))
+        .map(AsRef::as_ref)
+}
+
+impl Fallback {
+    /// Whether the fallback stays after the last gate, until an instance of the new version serves. It must have
+    /// served, both versions must allow additional instances, and the upgrade must keep some instance healthy.
+    pub(super) fn outlasts_gates(&self, old: &App, new: &App) -> bool {
+        self.has_served && old.may_overlap() && new.may_overlap() && new.capacity().healthy_min > 0
+    }
+}

@@ -1,0 +1,96 @@
+//! The refusals of a valid app definition that does not suit the cluster, or what already exists under its id.
+//!
+//! An *orphan* is an instance or a volume whose app has no definition, as after a restore from an older backup.
+
+use regency_state::{
+    FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_DISCOVERY, FEATURE_LEVEL_ORPHANS,
+    FEATURE_LEVEL_SECRETS,
+};
+
+use crate::app::App;
+use crate::{Error, Service};
+
+pub(super) fn check_feature_level(app: &App, level: u32) -> Result<(), Error> {
+    if !app.secrets.is_empty() || app.secret_uses().next().is_some() {
+        Error::require_level("a secret", FEATURE_LEVEL_SECRETS, level)?;
+    }
+    if app.uses_discovery_fields() {
+        Error::require_level(
+            "'upstreams' or 'shutdownDelaySeconds'",
+            FEATURE_LEVEL_DISCOVERY,
+            level,
+        )?;
+    }
+    // The first field in use, such as `files` or `init`, that came with this level.
+    app.application_field().map_or(Ok(()), |field| {
+        Error::require_level(field, FEATURE_LEVEL_APPLICATIONS, level)
+    })
+}
+
+pub(super) fn refuse_manual_scaling(app: &App) -> Result<(), Error> {
+    if app.every_agent {
+        let message = format!(
+            "cannot be set with everyAgent: {} has one instance on each agent that matches its constraints",
+            app.id
+        );
+        return Err(Error::invalid("/instances", message));
+    }
+    let Some(policy) = &app.autoscale else {
+        return Ok(());
+    };
+    let message = format!(
+        "{} follows its load, from {} to {} instances; change min and max of its 'autoscale', or remove that",
+        app.id, policy.min, policy.max
+    );
+    Err(Error::invalid("/instances", message))
+}
+
+/// Refuses a new app that would harm the orphans of its id.
+pub(super) fn check_takeover(
+    service: &Service,
+    app: &App,
+    feature_level: u32,
+) -> Result<(), Error> {
+    let mut sets = service.volumes.values();
+    if service.definition().is_none()
+        && sets.any(|it| it.has_data() && service.deletion_of(it).is_none())
+    {
+        Error::require_level(
+            "an app whose id has orphaned volumes",
+            FEATURE_LEVEL_ORPHANS,
+            feature_level,
+        )?;
+    }
+    let Some(orphan) = service
+        .orphans()
+        .find(|it| !service.could_take_over(app, it))
+    else {
+        return Ok(());
+    };
+    Err(Error::Conflict(format!(
+        "{0} runs without a definition, as user '{1}' in role '{2}'; to take it over, give it that user and role and the same persistent volumes, or stop it with 'regency service remove {0}'",
+        app.id,
+        orphan.run_as().user,
+        orphan.task.role
+    )))
+}
+
+/// Refuses a change of the persistent volumes, or of the role for which they are reserved.
+pub(super) fn check_volumes_unchanged(before: &App, after: &App) -> Result<(), Error> {
+    if !before.persistent_volumes().eq(after.persistent_volumes()) {
+        return Err(Error::invalid(
+            "/container/volumes",
+            "persistent volumes cannot be changed; create another app",
+        ));
+    }
+    if before.is_resident() && before.role != after.role {
+        return Err(Error::invalid(
+            "/role",
+            format!(
+                "must stay '{}', for which the volumes are reserved",
+                before.role
+            ),
+        ));
+    }
+    Ok(())
+}

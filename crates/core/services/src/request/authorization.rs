@@ -1,0 +1,90 @@
+//! The authorization of a request's changes to apps and deployments.
+//!
+//! A `Draft` collects the changes of one request. `RunAs` is what the ACLs check of an app, such as its user and role.
+
+use super::draft::Draft;
+use crate::app::App;
+use crate::{Deployment, Error, PathId, RunAs, Service};
+
+impl<'a> Draft<'a> {
+    /// Checks that the caller may run apps with this identity. `None` requires the rights of an administrator.
+    pub(super) fn authorize(&self, app: Option<&RunAs>) -> Result<(), Error> {
+        self.context.rights.authorize(app)?;
+        self.is_authorized.set(true);
+        Ok(())
+    }
+
+    /// Checks that the caller may stop the existing app with this id, and adds the id to the request's scope.
+    pub(super) fn claim(&mut self, id: &PathId) -> Result<(), Error> {
+        self.record.scope.insert(id.clone());
+        let Some(service) = self.catalog.services.get(id) else {
+            return Ok(());
+        };
+        // After a restore, another team's instances may have this id.
+        if service.hold_reason().is_some() || service.has_open_review() {
+            let mut active = service.instances().filter(|it| it.is_active());
+            active.try_for_each(|it| self.authorize(Some(&it.run_as())))?;
+        }
+        match service.definition() {
+            Some(it) => self.authorize(Some(&it.app.run_as().for_stopping())),
+            None if service.is_unreadable() => self.authorize(None),
+            None => service
+                .orphans()
+                .try_for_each(|it| self.authorize(Some(&it.run_as()))),
+        }
+    }
+
+    /// Checks that the caller may run the new definition and those that it replaces, and that its group allows its role.
+    /// Scaling to 0 needs only the right to stop the app.
+    pub(super) fn authorize_definition(&self, app: &App) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let before = catalog.definition(&app.id);
+        let suspended = |old: &App| App {
+            instances: 0,
+            ..old.clone()
+        };
+        let only_suspends = app.instances == 0
+            && app.autoscale.is_none()
+            && before.is_some_and(|old| *app == suspended(&old.app));
+        if !only_suspends {
+            // At a gate, a change may start instances of the old version.
+            let serving = catalog
+                .service(&app.id)
+                .and_then(Service::published_version);
+            let old = serving.filter(|old| before.is_some_and(|it| it.version != old.version));
+            for version in before.into_iter().chain(old).map(|it| &it.app).chain([app]) {
+                self.authorize(Some(&version.run_as()))?;
+            }
+        }
+        if let Some(role) = self.enforced_role(&app.id)
+            && role != app.role
+            && before.is_none_or(|it| it.app.role != app.role)
+        {
+            let message = format!("is '{}', but the group /{role} has enforceRole", app.role);
+            return Err(Error::invalid("/role", message));
+        }
+        Ok(())
+    }
+
+    /// The role that the group at the top gives to an app, if it has `enforceRole`.
+    pub(super) fn enforced_role(&self, app: &PathId) -> Option<String> {
+        let top = app
+            .ancestors()
+            .find(|it| !it.is_root() && it.parent().is_root())?;
+        let stored = || {
+            self.catalog
+                .groups
+                .get(&top)
+                .is_some_and(|it| it.enforce_role)
+        };
+        let is_enforced = self.enforced.get(&top).copied().unwrap_or_else(stored);
+        is_enforced.then(|| top.flat())
+    }
+
+    /// Checks that the caller may stop all apps of a deployment, since its end concerns them all.
+    pub(super) fn authorize_ending(&self, deployment: &Deployment) -> Result<(), Error> {
+        deployment
+            .run_as(self.catalog)
+            .try_for_each(|app| self.authorize(Some(&app.for_stopping())))
+    }
+}

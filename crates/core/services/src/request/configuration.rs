@@ -1,0 +1,45 @@
+//! The choice of the configuration of an app's new version, which decides whether its instances are restarted.
+//!
+//! Versions that need no restart between them, as after scaling, share a *configuration*, which is identified by the
+//! first of them.
+
+use super::draft::Draft;
+use crate::app::App;
+use crate::{Service, Version};
+
+impl<'a> Draft<'a> {
+    /// The configuration for a new version: an existing one that equals `app`, so that its instances stay, or else a
+    /// new one.
+    pub(super) fn choose_config(&self, app: &App) -> Version {
+        let Some(service) = self.catalog.service(&app.id) else {
+            return self.record.version;
+        };
+        if self.confirmed.contains(&app.id)
+            && let Some(config) = reported_config(service, app)
+        {
+            return config;
+        }
+        if let Some(newest) = service.definition()
+            && newest.app.has_config_of(app)
+        {
+            return newest.config;
+        }
+        // Undoing an upgrade by applying the earlier file keeps the instances that still serve.
+        let still_serving = service
+            .versions()
+            .filter(|earlier| !service.was_bad(earlier.version) && earlier.app.has_config_of(app))
+            .find(|earlier| service.is_served_by(earlier));
+        still_serving.map_or(self.record.version, |earlier| earlier.config)
+    }
+}
+
+/// The configuration of the newest instance that was launched from this definition, if its record was lost.
+fn reported_config(service: &Service, app: &App) -> Option<Version> {
+    let digest = Some(app.config_digest());
+    let instances = service.instances.values();
+    let equal = instances
+        .filter(|it| it.is_active() && it.labels.digest == digest && !service.has_deleted(it));
+    equal
+        .max_by_key(|it| it.version())
+        .map(|it| it.labels.config)
+}

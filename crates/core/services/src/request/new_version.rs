@@ -1,0 +1,170 @@
+//! The addition of an app's new version to the `Draft`, which collects the changes of one request.
+//!
+//! Versions that need no restart between them, as after scaling, share a *configuration*, which is identified by the
+//! first of them. After a restore from a backup, a request that gives an app's whole definition *confirms* that
+//! definition as current.
+
+use regency_api::plan::VersionOutcome;
+use regency_state::FEATURE_LEVEL_AUTOSCALING;
+
+use super::app_checks::{
+    check_feature_level, check_takeover, check_volumes_unchanged, refuse_manual_scaling,
+};
+use super::draft::Draft;
+use crate::app::App;
+use crate::progress::NewVersion;
+use crate::{Definition, Error, PathId, Service, Version};
+
+impl<'a> Draft<'a> {
+    /// Makes `app` the newest definition, unless nothing would change. If `config` is given, the instances of all
+    /// other configurations are replaced. Otherwise `choose_config` decides.
+    pub(super) fn define(&mut self, mut app: App, config: Option<Version>) -> Result<(), Error> {
+        self.claim(&app.id)?;
+        if app.every_agent {
+            // The stored count is a placeholder, which the catalog replaces by the number of agents.
+            app.instances = 1;
+        }
+        let catalog = self.catalog;
+        let version = self.record.version;
+        let before = catalog.definition(&app.id);
+        self.authorize_definition(&app)?;
+        check_feature_level(&app, catalog.feature_level)?;
+        self.keep_count(&mut app)?;
+        app.assign_service_ports(&self.former_service_ports(&app.id), &mut self.service_ports)?;
+        let service = catalog.services.get(&app.id);
+        if let Some(service) = service {
+            check_takeover(service, &app, catalog.feature_level)?;
+        }
+        let is_confirmed = self.confirmed.contains(&app.id);
+        let config = config.unwrap_or_else(|| self.choose_config(&app));
+        let names = self.grant_names(&app, config);
+        let new_version = NewVersion {
+            app: &app,
+            version,
+            config,
+            gives_before_deploy: self.with_before_deploy.contains(&app.id),
+            gives_dependencies: self.with_dependencies.contains(&app.id),
+            now: self.context.now,
+        };
+        let progress = new_version.progress(catalog);
+        if let Some(before) = before {
+            // Volumes cannot be changed. The exception is a restored app that was created again after the backup: it
+            // may get the volumes that the agents report.
+            let mut sets = service.iter().flat_map(|it| it.volumes.values());
+            let fits_reported_volumes = is_confirmed && sets.all(|it| it.has_layout_of(&app));
+            if !fits_reported_volumes {
+                check_volumes_unchanged(&before.app, &app)?;
+            }
+            // With `everyAgent`, the catalog shows the number of agents, while the document has 1.
+            let stored = if app.every_agent {
+                &before.with_instances(1)
+            } else {
+                before
+            };
+            let is_unchanged = stored.app == app
+                && before.progress.before_deploy == progress.before_deploy
+                && before.progress.halt == progress.halt
+                && before.config == config
+                && before.names.clone().unwrap_or_default() == names.clone().unwrap_or_default();
+            // An unchanged app is stored again for another author, because launches are checked against the rights
+            // of the author.
+            if is_unchanged && before.author == self.record.author && !is_confirmed {
+                return Ok(());
+            }
+        }
+        self.add_app_bytes(&app)?;
+        let created = before.map_or(version, |it| it.created);
+        let previous = service.zip(before.map(|it| it.version));
+        let previous_number =
+            previous.and_then(|(service, replaced)| service.version_number(replaced));
+        let previous_outcome =
+            previous.and_then(|(service, replaced)| self.final_outcome(service, replaced));
+        self.apps.insert(
+            app.id.clone(),
+            Some(Definition {
+                app,
+                version,
+                config,
+                created,
+                names,
+                progress,
+                number: Some(previous_number.unwrap_or(0) + 1),
+                previous_outcome,
+                confirmed: is_confirmed
+                    .then_some(version)
+                    .or(before.and_then(|it| it.confirmed)),
+                rollback_reason: self.rollback_reason.map(str::to_owned),
+                ..Definition::default()
+            }),
+        );
+        self.check_count()
+    }
+
+    pub(super) fn scale(&mut self, app: &App, instances: u32) -> Result<(), Error> {
+        self.claim(&app.id)?;
+        refuse_manual_scaling(app)?;
+        self.define(
+            App {
+                instances,
+                ..app.clone()
+            },
+            None,
+        )
+    }
+
+    /// The outcome of the version that this request replaces. If an automatic rollback replaces an unfinished one,
+    /// that has failed.
+    fn final_outcome(&self, service: &Service, replaced: Version) -> Option<VersionOutcome> {
+        match service.outcome(replaced, self.context.wall) {
+            Some(VersionOutcome::Unfinished) if self.rollback_reason.is_some() => {
+                Some(VersionOutcome::Failed)
+            }
+            other => other,
+        }
+    }
+
+    /// With `autoscale`, `instances` is only the first count, and never lowers that of an app that exists.
+    fn keep_count(&self, app: &mut App) -> Result<(), Error> {
+        let Some(policy) = &app.autoscale else {
+            return Ok(());
+        };
+        Error::require_level(
+            "'autoscale'",
+            FEATURE_LEVEL_AUTOSCALING,
+            self.catalog.feature_level,
+        )?;
+        app.instances = policy.bounded(match self.catalog.definition(&app.id).map(|it| &it.app) {
+            Some(before) if before.autoscale.is_some() => before.instances,
+            Some(before) => before.instances.max(app.instances),
+            None => app.instances,
+        });
+        if self.confirmed.contains(&app.id) {
+            let reported = self.catalog.services[&app.id]
+                .instances()
+                .filter(|it| it.is_active());
+            app.instances = app.instances.max(policy.bounded(reported.count() as u32));
+        }
+        Ok(())
+    }
+
+    /// The service ports that an app keeps: those of its definition, or of its orphans if they are still free.
+    fn former_service_ports(&mut self, id: &PathId) -> Vec<u16> {
+        let service = self.catalog.services.get(id);
+        let orphan = service.and_then(|it| it.orphans().max_by_key(|it| it.version()));
+        match orphan.map(|it| &it.labels.service_ports) {
+            Some(ports) if !ports.iter().any(|it| self.service_ports.contains(*it)) => {
+                self.service_ports.reserve(ports);
+                ports.clone()
+            }
+            _ => self.catalog.service_ports_of(id),
+        }
+    }
+
+    /// An app with the service ports that it would get; `None` if none are free.
+    pub(super) fn with_service_ports(&self, mut app: App) -> Option<App> {
+        let before = self.catalog.service_ports_of(&app.id);
+        app.assign_service_ports(&before, &mut self.service_ports.clone())
+            .ok()?;
+        Some(app)
+    }
+}

@@ -1,0 +1,110 @@
+//! The requests that cancel a deployment or roll it back, and the return of an app to an earlier version.
+//!
+//! A `Draft` collects the changes of one request. Versions that need no restart between them, as after scaling, share a
+//! *configuration*, which is identified by the first of them.
+
+use regency_api::short_id;
+
+use super::draft::Draft;
+use crate::{Definition, Deployment, Error};
+
+impl<'a> Draft<'a> {
+    pub(super) fn cancel(&mut self, id: &str) -> Result<(), Error> {
+        self.record.listed = false;
+        self.end(self.running(id)?, "canceled".to_owned())
+    }
+
+    pub(super) fn roll_back(&mut self, id: &str) -> Result<(), Error> {
+        let deployment = self.running(id)?;
+        self.is_rollback = true;
+        if let Some(successor) = deployment.last_successor(self.catalog) {
+            return Err(Error::Conflict(format!(
+                "deployment {successor} has taken over the apps of {}; roll that one back",
+                deployment.id
+            )));
+        }
+        self.end(
+            deployment,
+            format!(
+                "rolled back by deployment {}",
+                short_id::deployment(&self.record.id)
+            ),
+        )?;
+        for change in deployment.own_changes() {
+            if change.confirms_app(self.catalog) {
+                return Err(Error::Conflict(format!(
+                    "undoing this deployment would return {} to the restored backup, which may be older than its data; \
+                     remove an app, or change it with force, such as by 'regency service rollback APP --to VERSION --force'",
+                    change.app
+                )));
+            }
+            let Some(version) = change.before else {
+                self.delete(&change.app)?;
+                continue;
+            };
+            let before = self
+                .catalog
+                .services
+                .get(&change.app)
+                .and_then(|it| it.version(version));
+            self.restore(before.ok_or_else(|| Error::unknown("Version", version))?)?;
+        }
+        for (id, before) in &deployment.groups {
+            self.set_group(id, before.clone())?;
+        }
+        Ok(())
+    }
+
+    /// Returns to an earlier version, with the instances and volumes that are left of it.
+    pub(super) fn restore(&mut self, earlier: &Definition) -> Result<(), Error> {
+        let id = &earlier.app.id;
+        let mut instances = self
+            .catalog
+            .services
+            .get(id)
+            .into_iter()
+            .flat_map(|it| it.instances());
+        let has_instances =
+            instances.any(|it| it.is_active() && it.labels.config == earlier.config);
+        // Instances of an equal definition need no restart.
+        let equal = self
+            .catalog
+            .definition(id)
+            .filter(|it| !has_instances && it.app.has_config_of(&earlier.app));
+        let mut app = earlier.app.clone();
+        // If the app was scaled while at a gate, that count was meant for the old version, which served.
+        if let Some(newest) = self.catalog.definition(id)
+            && newest.progress.is_gated()
+            && let Some(fallback) = newest.progress.fallback
+            && fallback.version == earlier.version
+            && !app.is_single_instance()
+        {
+            app.instances = fallback.instances;
+        }
+        self.define(app, Some(equal.map_or(earlier.config, |it| it.config)))?;
+        // Undoing a deletion continues the earlier app, so that it owns its volumes again.
+        if self.catalog.definition(id).is_none()
+            && let Some(Some(restored)) = self.apps.get_mut(id)
+        {
+            restored.created = earlier.created;
+            restored.number = earlier.number.map(|it| it + 1);
+        }
+        Ok(())
+    }
+
+    /// Gives up a deployment.
+    pub(super) fn end(&mut self, deployment: &'a Deployment, reason: String) -> Result<(), Error> {
+        self.authorize_ending(deployment)?;
+        let reason = self.rollback_reason.map_or(reason, str::to_owned);
+        self.ended.insert(&deployment.id, (deployment, reason));
+        self.check_count()
+    }
+
+    fn running(&self, id: &str) -> Result<&'a Deployment, Error> {
+        let deployment = self.catalog.deployment(id, self.context.rights)?;
+        match deployment.end {
+            None => Ok(deployment),
+            Some(_) => Err(Error::unknown("DeploymentPlan", id)),
+        }
+    }
+}

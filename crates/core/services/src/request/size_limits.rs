@@ -1,0 +1,145 @@
+//! The limits on the size of a request.
+//!
+//! A request writes one document for each app, group and deployment that it changes, all in one Raft log *entry*. So
+//! there are three limits: for each document, for the entry, and for the whole document store.
+
+use regency_state::DocumentWrite;
+use regency_state::bounds::DocumentLimits;
+use regency_workload::document;
+use regency_workload::document::{ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
+use regency_workload::store::{Owner, StoreSize};
+
+use super::Draft;
+use crate::app::App;
+use crate::document::Key;
+use crate::{Definition, Error, PathId};
+
+/// Bytes that a request leaves free in a document, because the end of a deployment or the progress of a rollout is
+/// added later.
+const END_BYTES: usize = 1024;
+
+const ENTRY_ADVICE: &str = "split the request, or raise --max-proposal-bytes on all masters";
+
+impl Draft<'_> {
+    /// Checks the size of each document, then that of the entry, then that of the store.
+    pub(super) fn check_size(&self, writes: &[DocumentWrite]) -> Result<(), Error> {
+        let too_large = |what: &str, bytes: usize, max: usize, advice: &str| {
+            let message = format!("{what} takes {bytes} bytes; the limit is {max}; {advice}");
+            Err(Error::invalid("/", message))
+        };
+        let limits = self.limits();
+        for write in writes {
+            let is_rewrite = write.expected.is_some();
+            let (max, advice) = match Key::parse(&write.key) {
+                // The end of a deployment goes into the `END_BYTES` that its own request left free.
+                Some(Key::Deployment(id)) if self.ended.contains_key(id.as_str()) => continue,
+                Some(Key::Deployment(_)) => {
+                    (limits.document_bytes, self.advice("split the request"))
+                }
+                // The deletion of an app grows with the number of its instances that have volumes.
+                Some(Key::App(id, _)) if matches!(self.apps.get(&id), Some(None)) => {
+                    (limits.document_bytes, "wipe some of its instances first")
+                }
+                _ if is_rewrite => continue,
+                // The progress that this version inherits may already fill a part of `END_BYTES`.
+                Some(Key::App(id, _)) if self.continues_rollout(&id) => continue,
+                _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
+            };
+            if document::size(write) > max - END_BYTES {
+                return too_large(&write.key, document::size(write), max - END_BYTES, advice);
+            }
+        }
+        let bytes: usize = writes.iter().map(document::size).sum();
+        let overhead = ENTRY_OVERHEAD_BYTES + writes.len() * WRITE_OVERHEAD_BYTES;
+        let entry_max = limits
+            .entry_bytes
+            .min(self.context.entry_bytes_max.saturating_sub(overhead));
+        if bytes > entry_max {
+            let advice = self.advice(ENTRY_ADVICE);
+            return too_large("the change", bytes, entry_max, advice);
+        }
+        self.check_room(StoreSize::new(writes.len(), bytes))
+    }
+
+    /// Checks that the document store can grow by `growth`. Reductions and rollbacks may fill it up to its
+    /// `removal_limit`.
+    fn check_room(&self, growth: StoreSize) -> Result<(), Error> {
+        let capacity = self.catalog.store_capacity();
+        // Requests may fill 30/32 of the store. The rest is for recording the ends of deployments.
+        let limit = capacity.size.share(30, 32);
+        let owner = Owner::new(self.context.rights.principal());
+        let before = self.catalog.store_usage();
+        let mut after = before.clone();
+        after.add(owner.clone(), growth);
+        let is_exempt = self.is_reduction() || self.is_rollback || self.rollback_reason.is_some();
+        let fits_as_exempt = || is_exempt && !after.total().exceeds(capacity.removal_limit);
+        if after.is_admitted(&owner, limit, capacity) || fits_as_exempt() {
+            return Ok(());
+        }
+        Err(Error::Forbidden(format!(
+            "the document store is full: apps take {}, this needs {} bytes, and the limit is {limit}; {}; \
+             delete apps, or see 'regency store list'",
+            before.total(),
+            growth.bytes,
+            before.describe_largest_users(capacity),
+        )))
+    }
+
+    /// Checks that the number of writes fits in one entry.
+    pub(super) fn check_count(&self) -> Result<(), Error> {
+        // Three writes are set aside: the head document, which every request rewrites, the record, and the end of one
+        // other deployment. The request that rolls this deployment back needs the third.
+        let max = self.limits().writes - 3;
+        let n_deployments = self.ended.len() + self.predecessors.len();
+        let n_further_deployments = n_deployments.saturating_sub(1);
+        let n_writes = self.apps.len()
+            + self.groups.len()
+            + self.progress_writes.len()
+            + n_further_deployments;
+        if n_writes <= max {
+            return Ok(());
+        }
+        let message = format!(
+            "changes more than {max} apps and groups, less one for each further deployment that it supersedes; {}",
+            self.advice("split the request")
+        );
+        Err(Error::invalid("/", message))
+    }
+
+    /// Ends a request as soon as its apps cannot fit in an entry: a few bytes can ask for a copy of every stored app.
+    pub(super) fn add_app_bytes(&mut self, app: &App) -> Result<(), Error> {
+        self.app_bytes += serde_json::to_vec(app).expect("an app is JSON").len();
+        let max = self.context.entry_bytes_max;
+        if self.app_bytes <= max {
+            return Ok(());
+        }
+        let message = format!(
+            "the change takes at least {} bytes; the limit is {max}; {}",
+            self.app_bytes,
+            self.advice(ENTRY_ADVICE)
+        );
+        Err(Error::invalid("/", message))
+    }
+
+    /// Whether the new version of an app keeps a configuration whose rollout is unfinished: it still has a gate to
+    /// pass, such as a canary, or an older version to fall back to.
+    fn continues_rollout(&self, id: &PathId) -> bool {
+        let Some(before) = self.catalog.definition(id) else {
+            return false;
+        };
+        let keeps_config = |after: &Definition| after.config == before.config;
+        before.progress.is_open() && self.apps[id].as_ref().is_some_and(keeps_config)
+    }
+
+    fn limits(&self) -> DocumentLimits {
+        DocumentLimits::at(self.catalog.feature_level)
+    }
+
+    /// The advice for an exceeded limit: to upgrade if a later feature level raises the limits, or else `otherwise`.
+    fn advice(&self, otherwise: &'static str) -> &'static str {
+        match self.limits() == DocumentLimits::FIRST {
+            true => "split the request, or upgrade all masters",
+            false => otherwise,
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! The search for a *contradiction*: a report of the agents which shows that an app was changed after the restored
+//! backup.
+//!
+//! A `RestoreReview` has the app's version and number of instances in the backup. The *former* instances were launched
+//! before the restore. `awaits_agents` is true while the cluster still waits for agents to report their tasks.
+
+use regency_state::State;
+use regency_types::AgentId;
+use serde::{Deserialize, Serialize};
+
+use super::{RestoreReview, boot_of, is_reported_active};
+use crate::app::App;
+use crate::{Instance, Service, Version};
+
+/// The report of the agents that holds an app.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Contradiction {
+    /// An instance or a volume has this version, which is newer than the backup.
+    OtherVersion(Version),
+    /// This many instances run, which is more than the backup allows.
+    MoreInstances(u32),
+    /// The instances of the backup have ended, so the app may have been stopped since.
+    AllEnded,
+    /// The backup was taken during its removal, which may have been rolled back.
+    NotRemoved,
+    /// The document of the review cannot be decoded.
+    Unreadable,
+}
+
+impl RestoreReview {
+    /// The contradiction that holds the app now. One that was found earlier stays, with exceptions: a report of
+    /// another version replaces a lesser one, the count of `MoreInstances` can rise, and `AllEnded` is judged again
+    /// when an instance is reported.
+    pub(super) fn find_contradiction(
+        &self,
+        state: &State,
+        service: &Service,
+        awaits_agents: bool,
+    ) -> Option<Contradiction> {
+        let Some(app) = service.definition().map(|it| &it.app) else {
+            let has_leftovers = service.deleted().is_some() && !awaits_agents;
+            return self
+                .contradiction
+                .or(has_leftovers.then_some(Contradiction::NotRemoved));
+        };
+        let n_reported = self.n_reported(state, service);
+        let has_grown = self.has_grown(service, app, n_reported);
+        match (self.contradiction, self.other_version(service)) {
+            (Some(Contradiction::OtherVersion(_) | Contradiction::Unreadable), _) => {
+                self.contradiction
+            }
+            (_, Some(version)) => Some(Contradiction::OtherVersion(version)),
+            (Some(Contradiction::MoreInstances(count)), _) => {
+                Some(Contradiction::MoreInstances(count.max(n_reported)))
+            }
+            _ if has_grown => Some(Contradiction::MoreInstances(n_reported)),
+            (Some(Contradiction::AllEnded), _) if n_reported == 0 => self.contradiction,
+            _ if awaits_agents => None,
+            _ => self
+                .has_ended_unexplained(state, service, app.is_resident())
+                .then_some(Contradiction::AllEnded),
+        }
+    }
+
+    /// Whether the app was scaled up after the backup: more instances are reported than the backup or the definition
+    /// allows, and an active one has a later version.
+    fn has_grown(&self, service: &Service, app: &App, n_reported: u32) -> bool {
+        let policy = app.autoscale.as_ref();
+        let defined_max = policy.map_or(app.instances, |policy| policy.max);
+        let has_too_many = !app.every_agent && n_reported > defined_max.max(self.instances);
+        let mut newer = self
+            .former_instances(service)
+            .filter(|it| it.version() > self.version);
+        has_too_many && newer.any(Instance::is_active)
+    }
+
+    /// Whether all instances of the backup have ended, which suggests that the app was stopped after it. A reboot of
+    /// their machines explains that too, but is not trusted for an app with volumes.
+    fn has_ended_unexplained(&self, state: &State, service: &Service, has_volumes: bool) -> bool {
+        let has_same_boot =
+            |agent: &AgentId, boot: &String| boot_of(state, agent).as_ref() == Some(boot);
+        let is_unexplained = self
+            .boots
+            .iter()
+            .any(|(agent, boot)| has_volumes || has_same_boot(agent, boot));
+        let is_unreported = |agent: &AgentId| state.agent(agent).is_some_and(|it| it.inventory_due);
+        // With volumes, once one agent has reported, the instances on unreported agents count as ended. Otherwise an
+        // absent agent would prevent the hold, and the backup's version would start on the data of the others.
+        let ignores_unreported = has_volumes && !self.boots.keys().all(is_unreported);
+        let have_ended = service.instances.values().all(|instance| {
+            instance.task.is_terminal()
+                || (ignores_unreported && is_unreported(&instance.task.agent))
+        });
+        have_ended && is_unexplained
+    }
+
+    /// The newest version after the backup that runs with another configuration, or that has written to a volume.
+    fn other_version(&self, service: &Service) -> Option<Version> {
+        let app = &service.definition()?.app;
+        let changed = self
+            .former_instances(service)
+            .filter(|it| it.labels.config != self.config && (it.is_active() || app.is_resident()));
+        let sets = service.volumes.values().filter(|it| it.role == app.role);
+        let newest = changed
+            .map(Instance::version)
+            .chain(sets.map(|it| it.created))
+            .max();
+        newest.filter(|it| *it > self.version)
+    }
+
+    /// The number of former instances with the backup's configuration that their agents report as active.
+    pub(super) fn n_reported(&self, state: &State, service: &Service) -> u32 {
+        let current = self
+            .former_instances(service)
+            .filter(|it| it.labels.config == self.config);
+        current.filter(|it| is_reported_active(state, it)).count() as u32
+    }
+
+    /// The instances that this cluster did not launch.
+    fn former_instances<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Instance> {
+        let instances = service.instances.values().map(|it| &**it);
+        instances.filter(|it| it.task.is_adopted() || it.task.generation.0 <= self.generation)
+    }
+
+    pub(super) fn describe(&self, contradiction: Contradiction) -> String {
+        match contradiction {
+            Contradiction::OtherVersion(version) => format!(
+                "the backup has version {}, and the agents report {version}",
+                self.version
+            ),
+            Contradiction::MoreInstances(count) => format!(
+                "the backup has {} instance(s), and the agents report {count}",
+                self.instances
+            ),
+            Contradiction::AllEnded => format!(
+                "the backup has {} instance(s), and the agents report none",
+                self.instances
+            ),
+            Contradiction::NotRemoved => {
+                "the backup has it as removed, and the agents still have its instances or volumes"
+                    .to_owned()
+            }
+            Contradiction::Unreadable => "its comparison with the backup cannot be read".to_owned(),
+        }
+    }
+}

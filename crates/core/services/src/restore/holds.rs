@@ -1,0 +1,81 @@
+//! The holds of apps after a restore, and their release by a user.
+//!
+//! The *review* of an app compares the backup with what the agents report. If they contradict each other, the app is
+//! *held*: the engine leaves it as it is until a user decides.
+
+use std::collections::BTreeSet;
+
+use regency_api::short_id;
+use regency_state::DocumentWrite;
+
+use super::Contradiction;
+use crate::document::Key;
+use crate::{Catalog, Error, PathId, Service};
+
+/// The apps that the agents contradict.
+#[must_use]
+pub fn held_apps(catalog: &Catalog) -> Vec<PathId> {
+    let held = catalog
+        .services
+        .values()
+        .filter(|it| it.contradiction().is_some());
+    held.map(|it| it.id.clone()).collect()
+}
+
+/// The writes that end the reviews and holds of these apps, or of all apps if none is given.
+///
+/// # Errors
+/// If one of them is unknown.
+pub fn release_writes(catalog: &Catalog, apps: &[PathId]) -> Result<Vec<DocumentWrite>, Error> {
+    if let Some(unknown) = apps.iter().find(|id| !catalog.services.contains_key(*id)) {
+        return Err(Error::unknown("App", unknown));
+    }
+    let reviewed = catalog.services.values().filter(|it| it.review.is_some());
+    let released = reviewed.filter(|it| apps.is_empty() || apps.contains(&it.id));
+    Ok(released
+        .map(|it| Key::Review(it.id.clone()).remove(&catalog.state))
+        .collect())
+}
+
+/// The held apps whose holds end with `writes`, which are some of the [`release_writes`].
+#[must_use]
+pub fn released_apps(catalog: &Catalog, writes: &[DocumentWrite]) -> Vec<PathId> {
+    let keys: BTreeSet<&str> = writes.iter().map(|it| it.key.as_str()).collect();
+    let mut apps = held_apps(catalog);
+    apps.retain(|id| {
+        let key = Key::Review(id.clone()).to_string();
+        keys.contains(key.as_str())
+    });
+    apps
+}
+
+impl Service {
+    pub(crate) fn contradiction(&self) -> Option<Contradiction> {
+        let review = self.review.as_ref()?;
+        review.contradiction.filter(|_| !review.is_superseded(self))
+    }
+
+    /// Whether the engine must look at its review, even if it has the instances that it should have.
+    pub(crate) fn has_open_review(&self) -> bool {
+        let review = self.review.as_ref();
+        review.is_some_and(|review| {
+            let awaits_running_instance = !review.boots.is_empty();
+            awaits_running_instance || review.contradiction.is_some() || review.is_superseded(self)
+        })
+    }
+
+    /// Why the engine leaves the app as it is, and what ends that.
+    pub(crate) fn hold_reason(&self) -> Option<String> {
+        if let Some((review, contradiction)) = self.review.as_ref().zip(self.contradiction()) {
+            return Some(format!(
+                "held after a restore: {}; apply its current file, remove it, or return to the backup with 'regency snapshot release {}'",
+                review.describe(contradiction),
+                self.id
+            ));
+        }
+        let task = short_id::task(self.conflicting_orphan()?.id().as_str());
+        Some(format!(
+            "held: {task} is of another app with this id, and has another user, role or volume; to keep it and its data, 'regency service wipe' an instance of this app, else run 'regency kill {task}'"
+        ))
+    }
+}

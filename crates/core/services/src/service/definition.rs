@@ -1,0 +1,105 @@
+//! A definition: one stored version of an app.
+//!
+//! Versions that need no restart between them, as after scaling, share a *configuration*, which is identified by the
+//! first of them.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use regency_api::plan::VersionOutcome;
+use regency_wire::upstreams::BoundUpstreams;
+use regency_workload::constraint::{Constraint, ConstraintError};
+use serde::{Deserialize, Serialize};
+
+use crate::Version;
+use crate::app::App;
+use crate::discovery::NameGrant;
+use crate::progress::Progress;
+
+/// One version of an app.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Definition {
+    /// The app as it was requested.
+    pub app: App,
+    /// The time of the change.
+    pub version: Version,
+    /// The version that introduced this configuration. Instances launched with another are replaced.
+    /// Scaling keeps it, and a rollback returns to it, so that what still runs is not restarted.
+    pub config: Version,
+    /// The version that created the app.
+    pub created: Version,
+    /// See [`Service::version_number`]. Earlier releases lack and ignore this field and the next two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) number: Option<u32>,
+    /// The outcome of the version that it replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) previous_outcome: Option<VersionOutcome>,
+    /// Set if an automatic rollback wrote it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_reason: Option<String>,
+    /// The last version that was given whole while the app was held or ran as an orphan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) confirmed: Option<Version>,
+    /// Its upstreams with their stable ports. Versions of one configuration have the same.
+    #[serde(default, skip_serializing_if = "BoundUpstreams::is_empty")]
+    pub upstreams: BoundUpstreams,
+    /// The decision on its host names and routes. Absent if it has no labels for routes and no name was withheld, and
+    /// in versions of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) names: Option<NameGrant>,
+    /// The gates that it has yet to pass.
+    #[serde(default, skip_serializing_if = "Progress::is_default")]
+    pub(crate) progress: Progress,
+    /// The principal that wrote it.
+    #[serde(skip)]
+    pub author: Option<String>,
+    /// Size of its document.
+    #[serde(skip)]
+    pub(crate) bytes: usize,
+    /// Its compiled constraints. This field and the next three are computed at their first use.
+    #[serde(skip)]
+    pub(crate) compiled: OnceLock<Result<Vec<Constraint>, ConstraintError>>,
+    #[serde(skip)]
+    pub(crate) selectors: OnceLock<Vec<Constraint>>,
+    #[serde(skip)]
+    pub(crate) digest: OnceLock<u64>,
+    #[serde(skip)]
+    pub(crate) abilities: OnceLock<BTreeSet<regency_wire::abilities::Ability>>,
+}
+
+impl Definition {
+    pub(crate) fn config_digest(&self) -> u64 {
+        *self.digest.get_or_init(|| self.app.config_digest())
+    }
+
+    /// Its constraints, compiled at the first use.
+    pub(crate) fn constraints(&self) -> Result<&[Constraint], &ConstraintError> {
+        let compile = || {
+            self.app
+                .constraints
+                .iter()
+                .map(|words| Constraint::new(words))
+                .collect()
+        };
+        self.compiled.get_or_init(compile).as_deref()
+    }
+
+    /// Those of its constraints that select agents regardless of the tasks that are placed.
+    pub(crate) fn selector_constraints(&self) -> &[Constraint] {
+        self.selectors.get_or_init(|| {
+            let all = self.constraints().unwrap_or_default();
+            all.iter().filter(|it| it.is_selector()).cloned().collect()
+        })
+    }
+
+    /// This definition with another number of instances.
+    pub(crate) fn with_instances(self: &Arc<Self>, count: u32) -> Arc<Self> {
+        let mut definition = Arc::clone(self);
+        if self.app.instances != count {
+            // Compiling the constraints before the copy lets both share the work. A launch reports their error.
+            let _ = self.constraints();
+            Arc::make_mut(&mut definition).app.instances = count;
+        }
+        definition
+    }
+}

@@ -1,0 +1,137 @@
+//! The overall status of an app, and the reason why too few of its instances serve.
+//!
+//! An instance *serves* when it passes its checks and has run for its minimum uptime. A *gate* is a step that a new
+//! version passes while the old one serves: the wait for dependencies, the `beforeDeploy` command, or a canary.
+
+use regency_types::{TaskState, WallTime};
+
+use super::Service;
+use crate::Version;
+
+/// The overall status of an app.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    /// The agents contradict what a restore brought back.
+    Held,
+    /// Its instances fail again and again, or its `beforeDeploy` has failed.
+    Failing,
+    /// A deployment changes it.
+    Deploying,
+    /// It is scaled to 0.
+    Suspended,
+    /// An instance fails its health check.
+    Unhealthy,
+    /// Fewer instances serve than should.
+    Waiting,
+    /// All instances serve.
+    Running,
+}
+
+impl Status {
+    /// As pages and commands show it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Held => "held",
+            Self::Failing => "failing",
+            Self::Deploying => "deploying",
+            Self::Suspended => "suspended",
+            Self::Unhealthy => "unhealthy",
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+        }
+    }
+}
+
+impl Service {
+    /// Returns the service's status at `now`.
+    #[must_use]
+    pub fn status(&self, now: WallTime) -> Status {
+        let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
+        // An app with `everyAgent` wants 0 instances if no agent matches. It is then waiting, hence the `max(1)`.
+        if self.hold_reason().is_some() {
+            Status::Held
+        } else if self.has_failed_gate()
+            || (wanted > 0 && self.failures().is_some_and(|it| it.is_crash_loop(now)))
+        {
+            Status::Failing
+        } else if self.deployment.is_some() {
+            Status::Deploying
+        } else if wanted == 0 && !self.is_on_every_agent() {
+            Status::Suspended
+        } else if self.counts().unhealthy > 0 {
+            Status::Unhealthy
+        } else if self.counts().serving < wanted.max(1) {
+            Status::Waiting
+        } else {
+            Status::Running
+        }
+    }
+
+    /// Returns why too few instances are serving, if a hold, a gate or the existing instances are the cause.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<String> {
+        if let Some(reason) = self.hold_reason().or_else(|| self.gate_message()) {
+            return Some(reason);
+        }
+        let definition = self.definition()?;
+        if definition.app.every_agent && self.target_agents.is_empty() {
+            return Some("no agent in use matches its constraints".to_owned());
+        }
+        if self.counts().up_to_date >= definition.app.instances as usize {
+            return None;
+        }
+        if let Some(unreachable) = self.instances().find(|it| !it.is_present()) {
+            let host = unreachable.hostname();
+            return Some(format!(
+                "waits for the unreachable agent {host}; if that is lost, run 'regency agents gone {host}'"
+            ));
+        }
+        self.failing_check(definition.config)
+    }
+
+    /// Describes a check that a running instance of `config` fails. A failure with a reported cause is preferred.
+    fn failing_check(&self, config: Version) -> Option<String> {
+        let running = || {
+            self.instances()
+                .filter(move |it| it.labels.config == config && it.state() == TaskState::Running)
+        };
+        for instance in running() {
+            if let Some(cause) = instance.health_failure() {
+                let host = instance.hostname();
+                return Some(format!("its health check fails on {host}: {cause}"));
+            }
+        }
+        if let Some(unhealthy) = running().find(|it| it.healthy == Some(false)) {
+            let host = unhealthy.hostname();
+            return Some(format!("its health check fails on {host}"));
+        }
+        let host = running().find(|it| !it.ready)?.hostname();
+        Some(format!("its readiness check does not pass on {host}"))
+    }
+
+    /// Whether it has the instances that it should have and no others, and neither a gate nor a fallback is left.
+    pub(crate) fn is_steady(&self) -> bool {
+        let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
+        self.instances.len() == wanted
+            && self.counts().up_to_date == wanted
+            && self.counts().displaced == 0
+            && self.definition().is_none_or(|it| !it.progress.is_open())
+            && (!self.is_on_every_agent() || self.covers_its_agents())
+    }
+
+    /// Whether all wanted instances run, in an app that has neither checks nor an uptime of its own to wait for.
+    pub(crate) fn lacks_only_default_uptime(&self) -> bool {
+        self.definition().is_some_and(|definition| {
+            let app = &definition.app;
+            let running = self
+                .instances()
+                .filter(|it| it.labels.config == definition.config && it.passes_checks());
+            !definition.progress.is_gated()
+                && app.health_checks.is_empty()
+                && app.readiness_checks.is_empty()
+                && app.min_uptime_seconds().is_none()
+                && running.count() >= app.instances as usize
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! The simulation of one app's rollout, to find the obstacle that would keep its new instances from starting.
+//!
+//! The instances are placed in a `Trial`, the planner's model of the cluster. A `Rival` is other work that competes for
+//! the same resources; an obstacle names it only if the reader may see it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use regency_planner::{PendingTasks, Rival, Shape, Trial};
+use regency_workload::Denial;
+use regency_workload::fit::Requirements;
+
+use super::Surroundings;
+use crate::before_deploy::task_demand;
+use crate::instance::instance_of;
+use crate::progress::BeforeDeployPhase;
+use crate::{Catalog, Definition, Instance, RunAs, Service, shape};
+
+const NO_ROOM_BESIDE_OLD: &str =
+    "no new instance fits beside the old ones, which minimumHealthCapacity keeps";
+
+/// What a request would do to the instances of one app.
+pub(super) struct PlannedRollout<'a> {
+    /// The catalog after the request.
+    catalog: &'a Catalog,
+    service: &'a Service,
+    surroundings: Surroundings<'a>,
+    /// The number of instances that the app should have afterwards.
+    n_wanted: usize,
+    /// The active instances that go on running.
+    kept: Vec<&'a Arc<Instance>>,
+    /// The active instances that have another configuration, or are too many.
+    pub(super) stopped: Vec<&'a Arc<Instance>>,
+}
+
+impl<'a> PlannedRollout<'a> {
+    pub(super) fn new(
+        catalog: &'a Catalog,
+        service: &'a Service,
+        surroundings: Surroundings<'a>,
+    ) -> Self {
+        let new = service.definition();
+        let active = service.instances().filter(|it| it.is_active());
+        let (mut kept, mut stopped): (Vec<_>, Vec<_>) =
+            active.partition(|it| new.is_some_and(|new| new.config == it.labels.config));
+        let n_wanted = new.map_or(0, |it| it.app.instances as usize);
+        if service.is_on_every_agent() {
+            // Up-to-date instances on agents that are out of use stay as they are, and are in neither list.
+            kept.retain(|it| service.target_agents.contains(&it.task.agent));
+        }
+        stopped.extend(kept.drain(n_wanted.min(kept.len())..));
+        Self {
+            catalog,
+            service,
+            surroundings,
+            n_wanted,
+            kept,
+            stopped,
+        }
+    }
+
+    pub(super) fn n_starts(&self) -> usize {
+        self.n_wanted - self.kept.len()
+    }
+
+    /// Plays the rollout in the trial, and returns what would hold it up. The app owns or adopts the volumes of
+    /// `n_volumes` instances.
+    pub(super) fn obstacle(
+        &self,
+        trial: &mut Trial<'a>,
+        n_volumes: usize,
+        may_see: &dyn Fn(Rival<'_>) -> bool,
+        check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
+    ) -> Option<String> {
+        let Some(new) = self.service.definition() else {
+            self.vacate_stopped(trial);
+            return None;
+        };
+        let pending = |count: usize| self.new_instances(new, count, n_volumes);
+
+        // Three things must fit while the old instances still run. `probe` tries tasks without leaving them in the
+        // trial.
+        let first_instance_obstacle = self
+            .must_start_before_stopping(new)
+            .then(|| pending(1))
+            .and_then(|tasks| trial.probe(&tasks, may_see));
+        let before_deploy_obstacle = before_deploy_task(self.catalog, new, self.surroundings)
+            .and_then(|tasks| trial.probe(&tasks, may_see))
+            .map(|cause| format!("its beforeDeploy has no room: {cause}"));
+        let n_new_canaries = (new.app.n_canaries() as usize).saturating_sub(self.kept.len());
+        let canary_obstacle = new
+            .progress
+            .canary
+            .and_then(|_| trial.probe(&pending(n_new_canaries), may_see))
+            .map(|cause| format!("the canaries do not fit beside the old instances: {cause}"));
+
+        // All new instances must be allowed, and must fit once the old ones have stopped.
+        self.vacate_stopped(trial);
+        if let Some(reason) = new.app.unsupported() {
+            return Some(reason.to_owned());
+        }
+        if self.n_starts() > 0
+            && let Err(denial) = check_launch(&new.app.run_as())
+        {
+            return Some(denial.to_string());
+        }
+        trial
+            .preview(&pending(self.n_starts()), may_see)
+            .or(before_deploy_obstacle)
+            .or(canary_obstacle)
+            .or_else(|| {
+                first_instance_obstacle.map(|cause| format!("{NO_ROOM_BESIDE_OLD}: {cause}"))
+            })
+    }
+
+    /// Whether instances are replaced, and `minimumHealthCapacity` lets no old one stop before a new one has started.
+    fn must_start_before_stopping(&self, new: &Definition) -> bool {
+        let replaces_instances = self.n_starts() > 0 && !self.stopped.is_empty();
+        let n_active = self.kept.len() + self.stopped.len();
+        let has_no_spare = !new.app.every_agent && n_active <= new.app.capacity().healthy_min;
+        replaces_instances && has_no_spare && self.stopped.iter().all(|it| it.passes_checks())
+    }
+
+    fn vacate_stopped(&self, trial: &mut Trial<'a>) {
+        for &instance in &self.stopped {
+            trial.vacate(&instance.task);
+        }
+    }
+
+    /// Describes `count` instances of `new` to the planner.
+    fn new_instances(
+        &self,
+        new: &'a Definition,
+        count: usize,
+        n_volumes: usize,
+    ) -> PendingTasks<'a> {
+        let service = self.service;
+        let default_roles = self.surroundings.default_roles;
+        let region = self.surroundings.region;
+        let all_stay = |_: &Instance| true;
+        let mut shape = shape::beside(self.catalog, new, default_roles, region, all_stay);
+        if let Some(volumes) = &mut shape.volumes {
+            volumes.n_new = self.n_wanted.saturating_sub(n_volumes);
+            let used: BTreeSet<&str> = self.kept.iter().map(|it| instance_of(it.id())).collect();
+            let owned = service.volumes.values().filter(|it| service.owns(it));
+            let idle = owned.filter(|it| !used.contains(it.instance.as_str()));
+            volumes.idle = idle.map(|it| shape::idle_volume(it)).collect();
+        }
+        if new.app.every_agent {
+            let stays = |instance: &Instance| instance.labels.config == new.config;
+            shape.slots = Some(shape::slots(service, &service.target_agents, stays));
+        }
+        shape::pending(&service.id, shape, count)
+    }
+}
+
+/// The task of a `beforeDeploy` that is due.
+fn before_deploy_task<'a>(
+    catalog: &'a Catalog,
+    definition: &'a Definition,
+    surroundings: Surroundings<'a>,
+) -> Option<PendingTasks<'a>> {
+    let app = &definition.app;
+    let is_due = matches!(
+        definition.progress.before_deploy,
+        Some(BeforeDeployPhase::Due { .. })
+    );
+    if !is_due {
+        return None;
+    }
+    let demand = task_demand(catalog, definition, surroundings.default_roles)?;
+    let needs = Requirements::new(demand, std::iter::empty(), surroundings.region);
+    Some(shape::pending(&app.id, Shape::for_run(needs), 1))
+}

@@ -1,0 +1,53 @@
+//! The list of an app's versions, each with the fields that it changed and the numbers of its serving and crashed
+//! instances.
+
+use regency_api::plan::{AppVersion, FieldChange, VersionList};
+use regency_workload::framework::SERVICES;
+use regency_workload::preview::field_changes;
+use serde_json::json;
+
+use crate::{Catalog, Definition, Instance, Rights, Service};
+
+/// The versions of an app that the reader may see.
+#[must_use]
+pub fn versions(catalog: &Catalog, service: &Service, rights: &dyn Rights) -> VersionList {
+    let ended = SERVICES
+        .current(&catalog.state)
+        .into_iter()
+        .flat_map(|it| &it.completed_tasks);
+    let crashed: Vec<_> = ended
+        .filter_map(|it| Instance::new(it, Default::default()))
+        .filter(|it| *it.app() == service.id && it.has_crashed())
+        .collect();
+    let all: Vec<_> = service
+        .versions()
+        .filter(|it| rights.may_view(Some(&it.app.run_as())))
+        .collect();
+    // Instances count for the newest of the versions that share their configuration.
+    let position = |one: &Instance| all.iter().position(|it| it.config == one.labels.config);
+    let versions = all.iter().enumerate().map(|(n, definition)| AppVersion {
+        version: definition.version.to_string(),
+        number: service
+            .version_number(definition.version)
+            .unwrap_or_default(),
+        outcome: service.outcome(definition.version, catalog.state.wall()),
+        author: definition.author.clone(),
+        rollback_reason: definition.rollback_reason.clone(),
+        serving: service
+            .instances()
+            .filter(|one| one.is_serving() && position(one) == Some(n))
+            .count(),
+        crashed: crashed
+            .iter()
+            .filter(|one| position(one) == Some(n))
+            .count(),
+        fields: all.get(n + 1).map(|before| differences(before, definition)),
+    });
+    VersionList {
+        versions: versions.collect(),
+    }
+}
+
+fn differences(before: &Definition, after: &Definition) -> Vec<FieldChange> {
+    field_changes(&json!(before.app), &json!(after.app))
+}

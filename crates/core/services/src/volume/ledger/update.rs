@@ -1,0 +1,133 @@
+//! The update of an app's *ledger*, the stored list of its persistent volumes, from the volumes that the agents have.
+//!
+//! An *orphan* is a volume that no defined app owns; an app of the same id may adopt it. `wiped` names the instances
+//! whose volumes a running request destroys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{ENTRIES_MAX, LOST_MAX, LedgerEntry, VolumeLedger};
+use crate::instance::instance_of;
+use crate::revision::Revision;
+use crate::volume::{Ownership, VolumeSet, WipedInstances};
+use crate::{Definition, Service};
+
+impl Service {
+    /// The ledger that its volumes and instances call for, if that differs from the stored one.
+    pub(crate) fn ledger_update(&self, wiped: &WipedInstances<'_>) -> Option<VolumeLedger> {
+        if self.volumes.is_empty() && self.ledger.is_empty() {
+            return None;
+        }
+        let sets = self.volume_ownership(wiped);
+        let mut ledger = VolumeLedger::clone(&self.ledger);
+        ledger.remove_absent(&sets, wiped);
+        if let Some(definition) = self.definition() {
+            self.enter_defined_app(&mut ledger, definition, &sets);
+        } else {
+            self.enter_orphans(&mut ledger, &sets);
+            // Losses no longer matter once the app is deleted with its data.
+            if let Some((_, Revision::Deleted(deletion))) = self.history.get_max()
+                && deletion.as_ref().is_none_or(|it| !it.keeps_data)
+            {
+                ledger.lost.clear();
+            }
+        }
+        if ledger.is_empty() {
+            ledger = VolumeLedger::default();
+        }
+        (ledger != *self.ledger).then_some(ledger)
+    }
+
+    /// Records the volumes that an app owns or adopts, and the newer orphans that would fit it.
+    fn enter_defined_app(
+        &self,
+        ledger: &mut VolumeLedger,
+        definition: &Definition,
+        sets: &[(&VolumeSet, Ownership)],
+    ) {
+        // An app that was created again does not inherit the adoptions of the former one.
+        if ledger.created != definition.created {
+            ledger.created = definition.created;
+            ledger.adopted.clear();
+        }
+        let kept: Vec<_> = sets
+            .iter()
+            .filter(|(_, ownership)| matches!(ownership, Ownership::Owned | Ownership::Adoptable))
+            .map(|(set, _)| *set)
+            .collect();
+        let origins = kept.iter().map(|set| set.created);
+        ledger
+            .adopted
+            .extend(origins.filter(|origin| *origin != definition.created));
+        self.enter_volumes(ledger, &kept, definition.app.instances as usize);
+        let newer_orphans = sets.iter().filter(|(set, ownership)| {
+            *ownership == Ownership::Orphan
+                && set.created > definition.created
+                && self.could_adopt(&definition.app, set)
+        });
+        ledger.newer_orphans = newer_orphans
+            .take(LOST_MAX)
+            .map(|(set, _)| LedgerEntry::from(*set))
+            .collect();
+    }
+
+    /// Records the orphans of an app that has no definition, so that the app which takes them over knows of their loss,
+    /// and returns to those that were in use.
+    fn enter_orphans(&self, ledger: &mut VolumeLedger, sets: &[(&VolumeSet, Ownership)]) {
+        let running: BTreeSet<_> = self
+            .instances
+            .values()
+            .filter(|it| it.is_active() && it.is_present())
+            .map(|it| instance_of(it.id()))
+            .collect();
+        let listed: BTreeSet<_> = ledger.volumes.iter().map(|it| &it.instance).collect();
+        let (in_use, idle): (Vec<_>, Vec<_>) = sets
+            .iter()
+            .filter(|(set, ownership)| {
+                *ownership == Ownership::Orphan
+                    && !set.is_foreign
+                    && !listed.contains(&set.instance)
+            })
+            .map(|(set, _)| LedgerEntry::from(*set))
+            .partition(|entry| running.contains(entry.instance.as_str()));
+        ledger.volumes.extend(in_use);
+        ledger.volumes.truncate(ENTRIES_MAX);
+        // Without a definition the app wants no instances.
+        let n_wanted = 0;
+        ledger.move_to_front(&running, n_wanted);
+        for entry in idle {
+            if ledger.newer_orphans.len() < LOST_MAX && !ledger.newer_orphans.contains(&entry) {
+                ledger.newer_orphans.push(entry);
+            }
+        }
+    }
+
+    /// The ledger with the unlisted volumes in use added at its front; `None` if nothing changes. This needs no
+    /// report of other agents, so a restored cluster can notice a loss while it still waits for them.
+    pub(crate) fn ledger_with_volumes_in_use(
+        &self,
+        wiped: &WipedInstances<'_>,
+    ) -> Option<VolumeLedger> {
+        if self.definition().is_none() {
+            let mut ledger = VolumeLedger::clone(&self.ledger);
+            self.enter_orphans(&mut ledger, &self.volume_ownership(wiped));
+            return (ledger != *self.ledger).then_some(ledger);
+        }
+        let listed: BTreeSet<_> = self.ledger.volumes.iter().map(|it| &it.instance).collect();
+        let running = self.instances.values().filter(|it| it.is_active());
+        let added: BTreeMap<_, _> = running
+            .filter_map(|it| self.volumes_of(it.id()))
+            .filter(|set| !listed.contains(&set.instance) && self.owns(set))
+            .take(ENTRIES_MAX.saturating_sub(listed.len()))
+            .map(|set| (set.instance.clone(), set.hostname.clone()))
+            .collect();
+        if added.is_empty() {
+            return None;
+        }
+        let entries = added
+            .into_iter()
+            .map(|(instance, hostname)| LedgerEntry { instance, hostname });
+        let mut ledger = VolumeLedger::clone(&self.ledger);
+        ledger.volumes.splice(..0, entries);
+        Some(ledger)
+    }
+}
