@@ -7,16 +7,15 @@
 //! of a version is the version that introduced its settings: an upgrade has its own, and scaling keeps that of the
 //! version before.
 
-use regency_api::short_id;
+mod failure;
+
 use regency_types::{ClusterTime, DurationMs, WallTime};
 use regency_workload::restore;
 use serde_json::json;
 
+use self::failure::failure_cause;
 use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Action, Catalog, Change, Definition, Deployment, Error, Service, Status};
-
-/// Longest detail in the reason of a rollback. The document of a deployment reserves little space for its end.
-const CAUSE_CHARS_MAX: usize = 120;
+use crate::{Action, Catalog, Change, Definition, Deployment, Error};
 
 /// The rollback of a failed deployment.
 #[derive(Debug)]
@@ -49,7 +48,7 @@ pub fn due(
     wall: WallTime,
 ) -> impl Iterator<Item = AutoRollback<'_>> {
     catalog
-        .running()
+        .running_deployments()
         .filter_map(move |it| rollback(catalog, it, now, wall))
 }
 
@@ -62,7 +61,7 @@ fn rollback<'a>(
 ) -> Option<AutoRollback<'a>> {
     // Shutdown delays postpone the deadline. Pauses at gates are added for each app in `failure_cause`.
     let no_pause = |_: &Definition| DurationMs(0);
-    let start = deployment.began + deployment.delays(catalog, no_pause);
+    let start = deployment.began + deployment.planned_delays(catalog, no_pause);
     let (service, before, cause) = deployment.own_changes().find_map(|change| {
         let cause = failure_cause(catalog, deployment, change, start, now, wall)?;
         let service = catalog.services.get(&change.app)?;
@@ -87,7 +86,7 @@ fn rollback<'a>(
     };
     // The author of the upgrade is preferred: one who only scaled the app since may have no right to the old version.
     let upgrade = catalog
-        .running()
+        .running_deployments()
         .find(|it| has_one_app && it.version == failed_config);
     Some(AutoRollback {
         failed: deployment,
@@ -100,60 +99,6 @@ fn rollback<'a>(
     })
 }
 
-/// The way in which the upgrade of one app has failed, if it has, and if the app asks for rollbacks. Its deadline counts
-/// from `start`.
-fn failure_cause(
-    catalog: &Catalog,
-    deployment: &Deployment,
-    change: &Change,
-    start: ClusterTime,
-    now: ClusterTime,
-    wall: WallTime,
-) -> Option<String> {
-    let service = catalog.services.get(&change.app)?;
-    let newest = service.definition()?;
-    // A deployment that only scales this app, or took it over from another, answers for an unfinished upgrade of it.
-    let may_continue_upgrade = deployment.changes.len() == 1 || change.is_takeover;
-    // A rollback has an earlier configuration, so it is no upgrade, and is never rolled back itself.
-    let is_upgrade = newest.config == deployment.version
-        || (may_continue_upgrade && is_scaled_upgrade(service, newest));
-    if !is_upgrade {
-        return None;
-    }
-    let seconds = newest.app.rollback_after_seconds()?;
-    let deadline = DurationMs::from_secs(seconds.into());
-    // Pauses at gates do not count, and an upgrade that waits for a user's decision is never late.
-    let is_late = now.since(start + newest.progress.paused(now)) >= deadline
-        && !change.is_done(catalog)
-        && !newest.progress.awaits_decision();
-    let is_failing = service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
-    let last_failure = || {
-        let instance = service.failures()?.attempts.front()?;
-        Some(format!(
-            "{}: {}",
-            short_id::task(instance.id().as_str()),
-            instance.cause_of_end()
-        ))
-    };
-    let (mut cause, detail) = if let Some(failure) = newest.progress.failure() {
-        (
-            "failed in beforeDeploy".to_owned(),
-            Some(failure.to_owned()),
-        )
-    } else if let Some(halt) = &newest.progress.halt {
-        ("was halted".to_owned(), Some(halt.clone()))
-    } else if is_failing {
-        ("kept failing".to_owned(), last_failure())
-    } else if is_late {
-        let detail = service.obstacle().or_else(last_failure);
-        (format!("was not deployed within {seconds} s"), detail)
-    } else {
-        return None;
-    };
-    cause.extend(detail.map(|it| format!(": {it:.CAUSE_CHARS_MAX$}")));
-    Some(cause)
-}
-
 /// Whether undoing a deployment could run an old version on newer data, or delete an app with volumes.
 fn may_harm_data(catalog: &Catalog, deployment: &Deployment) -> bool {
     // After a restore, undoing a change is unsafe if it would return to the backup's version, which may be older than
@@ -162,12 +107,12 @@ fn may_harm_data(catalog: &Catalog, deployment: &Deployment) -> bool {
     let is_of_backup =
         restore::restored_at(&catalog.state).is_some_and(|time| deployment.began <= time);
     let is_in_doubt = |change: &Change| {
-        change.confirms_app(catalog)
+        change.undo_would_return_to_backup(catalog)
             || (is_of_backup && change.action == Action::Stop)
             || catalog
                 .services
                 .get(&change.app)
-                .is_some_and(|it| it.has_open_review())
+                .is_some_and(|it| it.is_under_restore_review())
     };
     if deployment.own_changes().any(is_in_doubt) || restore::awaits_agents(&catalog.state) {
         return true;
@@ -176,16 +121,5 @@ fn may_harm_data(catalog: &Catalog, deployment: &Deployment) -> bool {
     let created = deployment.own_changes().filter(|it| it.before.is_none());
     created
         .filter_map(|it| catalog.definition(&it.app))
-        .any(|it| it.app.is_resident())
-}
-
-/// Whether the app was only scaled since an upgrade that has not replaced all instances.
-fn is_scaled_upgrade(service: &Service, newest: &Definition) -> bool {
-    let mut others = service
-        .versions()
-        .filter(|it| it.config != newest.config)
-        .peekable();
-    // After a rollback, the last version with another configuration is newer than `newest.config`.
-    let was_upgraded = others.peek().is_some_and(|it| it.version < newest.config);
-    was_upgraded && others.any(|it| service.is_served_by(it))
+        .any(|it| it.app.has_persistent_volumes())
 }

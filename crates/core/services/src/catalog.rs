@@ -53,8 +53,8 @@ pub struct Catalog {
     /// The Raft term of `newest_state`.
     pub(crate) term: u64,
     /// The version that the last request wrote. Versions are taken from the wall clock.
-    pub(crate) head: Version,
-    /// The newest version with which an instance was launched. After a restore it may be ahead of `head`, and of the
+    pub(crate) last_written_version: Version,
+    /// The newest version with which an instance was launched. After a restore it may be ahead of the last written, and of the
     /// clock.
     pub(crate) newest_launched: Version,
     pub(crate) services: OrdMap<PathId, Arc<Service>>,
@@ -68,11 +68,11 @@ pub struct Catalog {
     /// Tasks of the framework that have an update to acknowledge.
     pub(crate) unacknowledged: OrdSet<TaskKey>,
     /// Instances that have not yet run for their minimum uptime, by the time at which they will have.
-    pub(crate) warming: OrdSet<(WallTime, TaskId)>,
+    pub(crate) warm_up_ends: OrdSet<(WallTime, TaskId)>,
     /// Unreachable instances, by the time at which they are no longer listed.
-    pub(crate) expunging: OrdSet<(ClusterTime, TaskId)>,
+    pub(crate) expunge_times: OrdSet<(ClusterTime, TaskId)>,
     /// Instances in their shutdown delay, by the time at which they get the signal to stop.
-    pub(crate) withdrawn: OrdSet<(ClusterTime, TaskId)>,
+    pub(crate) kill_signal_times: OrdSet<(ClusterTime, TaskId)>,
     /// The apps whose newest version may not start yet, because of its dependencies or its `beforeDeploy` command.
     pub(crate) blocked_apps: OrdSet<PathId>,
     /// The apps with `everyAgent`, which run one instance on each matching agent.
@@ -165,11 +165,10 @@ impl Catalog {
     /// last request and the number of unreadable documents.
     #[must_use]
     pub fn revision(&self) -> (Version, usize) {
-        (self.head, self.unreadable.len())
+        (self.last_written_version, self.unreadable.len())
     }
 
-    /// The error for an app that is not found. It names the orphans of that id. The *wiped* instances are those that a
-    /// running request kills in order to destroy their volumes.
+    /// The error for an app that is not found. It names the orphans of that id.
     pub(crate) fn unknown_app(&self, id: &PathId, rights: &dyn Rights) -> Error {
         let unknown = Error::unknown("App", id);
         let undefined = self.services.get(id).filter(|it| it.definition().is_none());
@@ -199,13 +198,12 @@ impl Catalog {
         }
     }
 
-    /// The running deployments that the caller may see, the oldest first. Kills and cancellations are recorded as
-    /// deployments too, but are not `listed`.
+    /// The running deployments that the caller may see, the oldest first.
     #[must_use]
     pub fn deployments(&self, rights: &dyn Rights) -> Vec<&Deployment> {
         let mut all: Vec<_> = self
-            .running()
-            .filter(|it| it.listed && it.is_visible(self, rights))
+            .running_deployments()
+            .filter(|it| it.is_exposed_to_clients && it.is_visible(self, rights))
             .collect();
         all.sort_by_key(|deployment| deployment.version);
         all
@@ -226,7 +224,9 @@ impl Catalog {
             is_unambiguous.then_some(first)
         };
         match self.deployments.get(id).or_else(by_short_id) {
-            Some(deployment) if deployment.listed && deployment.is_visible(self, rights) => {
+            Some(deployment)
+                if deployment.is_exposed_to_clients && deployment.is_visible(self, rights) =>
+            {
                 Ok(deployment)
             }
             _ => Err(Error::unknown("DeploymentPlan", id)),
@@ -248,7 +248,7 @@ impl Catalog {
     }
 
     /// The deployments that have not ended.
-    pub(crate) fn running(&self) -> impl Iterator<Item = &Deployment> {
+    pub(crate) fn running_deployments(&self) -> impl Iterator<Item = &Deployment> {
         self.deployments
             .values()
             .map(|it| &**it)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{Catalog, Definition, Error, Group, PathId};
 
 /// The dependencies that apps and groups declare: those of the catalog, overlaid by changes.
-pub(crate) struct Graph<'a> {
+pub(crate) struct DependencyGraph<'a> {
     pub(crate) catalog: &'a Catalog,
     /// The apps and groups that a request changes; `None` for one that it deletes.
     pub(crate) apps: &'a BTreeMap<PathId, Option<Definition>>,
@@ -32,7 +32,7 @@ impl<'a> Vertex<'a> {
 }
 
 /// A vertex on the current path of the depth-first search.
-struct Frame<'a, T> {
+struct SearchFrame<'a, T> {
     vertex: Vertex<'a>,
     /// The successors that `value` does not include yet.
     pending: Vec<Vertex<'a>>,
@@ -40,7 +40,7 @@ struct Frame<'a, T> {
     value: T,
 }
 
-impl<'a> Graph<'a> {
+impl<'a> DependencyGraph<'a> {
     pub(crate) fn from_catalog(catalog: &'a Catalog) -> Self {
         static NO_APPS: BTreeMap<PathId, Option<Definition>> = BTreeMap::new();
         static NO_GROUPS: BTreeMap<PathId, Option<Group>> = BTreeMap::new();
@@ -62,12 +62,15 @@ impl<'a> Graph<'a> {
     }
 
     /// The apps at and below a path. A dependency on what does not exist has none, and holds nothing up.
-    pub(crate) fn within(&self, path: &'a PathId) -> BTreeSet<&'a PathId> {
+    pub(crate) fn apps_within(&self, path: &'a PathId) -> BTreeSet<&'a PathId> {
         let changed = self.apps.range::<PathId, _>(path..).map(|(id, _)| id);
         let changed = changed
             .take_while(|id| id.as_str().starts_with(path.as_str()))
             .filter(|id| id.is_within(path));
-        let stored = self.catalog.within(path).map(|service| &service.id);
+        let stored = self
+            .catalog
+            .services_within(path)
+            .map(|service| &service.id);
         stored
             .chain(changed)
             .filter(|id| self.app(id).is_some())
@@ -89,7 +92,11 @@ impl<'a> Graph<'a> {
                 .flat_map(|it| &it.dependencies)
                 .map(Vertex::Target)
                 .collect(),
-            Vertex::Target(path) => self.within(path).into_iter().map(Vertex::App).collect(),
+            Vertex::Target(path) => self
+                .apps_within(path)
+                .into_iter()
+                .map(Vertex::App)
+                .collect(),
         }
     }
 
@@ -98,7 +105,7 @@ impl<'a> Graph<'a> {
         &self,
         roots: impl Iterator<Item = &'a PathId>,
     ) -> Result<BTreeMap<&'a PathId, usize>, Error> {
-        self.greatest(roots, |_, depth| depth + 1)
+        self.max_over_dependencies(roots, |_, depth| depth + 1)
     }
 
     /// For each of `roots`, a direct or indirect dependency that `is_wanted` selects, the deepest first.
@@ -107,7 +114,7 @@ impl<'a> Graph<'a> {
         roots: impl Iterator<Item = &'a PathId>,
         is_wanted: impl Fn(&PathId) -> bool,
     ) -> Result<BTreeMap<&'a PathId, Option<&'a PathId>>, Error> {
-        self.greatest(roots, |app, below: Option<&PathId>| {
+        self.max_over_dependencies(roots, |app, below: Option<&PathId>| {
             below.or_else(|| is_wanted(app).then_some(app))
         })
     }
@@ -118,12 +125,12 @@ impl<'a> Graph<'a> {
     /// Example: if `/web` depends on `/api`, that on `/db`, and `through` adds 1, their values are 2, 1 and 0.
     ///
     /// The search keeps its own stack instead of recursing, because clients choose how long chains are.
-    fn greatest<T: Copy + Ord + Default>(
+    fn max_over_dependencies<T: Copy + Ord + Default>(
         &self,
         roots: impl Iterator<Item = &'a PathId>,
         through: impl Fn(&'a PathId, T) -> T,
     ) -> Result<BTreeMap<&'a PathId, T>, Error> {
-        let new_frame = |vertex: Vertex<'a>| Frame {
+        let new_frame = |vertex: Vertex<'a>| SearchFrame {
             pending: self.successors(&vertex),
             vertex,
             value: T::default(),

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::change::{Action, Change};
 pub(crate) use self::steps::DependencyWait;
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::{Catalog, Group, PathId, Rights, RunAs, Service, Version};
 
 /// How long a deployment is kept after its end, to answer a retry of its request.
@@ -42,12 +42,16 @@ pub struct Deployment {
     pub changes: Vec<Change>,
     /// `None` while it runs.
     pub end: Option<DeploymentEnd>,
-    /// Set once its own changes are done and it waits only for successors. Its apps are then free of it.
+    /// Set once only the apps that successors took over are unfinished. The other apps are then unlocked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_released_apps: bool,
     /// Whether each app waits only for its own dependencies. In deployments of earlier releases it waits for all earlier steps.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) follows_dependencies: bool,
+    #[serde(
+        rename = "follows_dependencies",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub(crate) apps_await_only_own_dependencies: bool,
     /// The author of the request.
     #[serde(skip)]
     pub author: Option<String>,
@@ -56,14 +60,17 @@ pub struct Deployment {
     /// Tasks that the request named to be killed.
     pub(crate) kills: BTreeMap<PathId, BTreeSet<TaskId>>,
     /// Whether their persistent volumes are destroyed.
-    pub(crate) wipe: bool,
+    #[serde(rename = "wipe")]
+    pub(crate) wipes_volumes: bool,
     /// False for a kill or a cancellation, which is no deployment to clients. It is recorded like one, so
     /// that it survives the leader and its repetition is recognized.
-    pub(crate) listed: bool,
+    #[serde(rename = "listed")]
+    pub(crate) is_exposed_to_clients: bool,
     /// The apps and groups that the request named, changed or not.
     pub scope: BTreeSet<PathId>,
     /// Digest of the request.
-    pub(crate) request: String,
+    #[serde(rename = "request")]
+    pub(crate) request_digest: String,
     /// The id that the master which received the request gave it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) request_id: Option<String>,
@@ -77,7 +84,8 @@ impl Deployment {
     pub(crate) fn is_done(&self, catalog: &Catalog) -> bool {
         let is_killed = |service: &Service, task: &TaskId| {
             let is_stopped = service.instances.get(task).is_none_or(|it| !it.is_active());
-            let awaits_wipe = || self.wipe && service.knows_volume(instance_of(task));
+            let awaits_wipe =
+                || self.wipes_volumes && service.knows_volume(instance_id_of_task(task));
             is_stopped && !awaits_wipe()
         };
         let are_killed = |(app, tasks): (&PathId, &BTreeSet<TaskId>)| {

@@ -44,7 +44,7 @@ pub const DOCUMENT_KINDS: &[DocumentKind] = &[
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Key {
+pub(crate) enum DocumentKey {
     Head,
     App(PathId, Version),
     Count(PathId),
@@ -54,7 +54,7 @@ pub(crate) enum Key {
     Deployment(String),
 }
 
-impl Key {
+impl DocumentKey {
     /// Reads a key; `None` if it is not one of services.
     pub(crate) fn parse(key: &str) -> Option<Self> {
         let key = key.strip_prefix(SERVICES_PREFIX)?;
@@ -89,7 +89,7 @@ impl Key {
     }
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for DocumentKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Head => write!(f, "services/head"),

@@ -2,9 +2,6 @@
 //!
 //! A *gentle drain* moves the instances of apps to other agents, and waits for other tasks to end. An app with
 //! `everyAgent` has one instance on each agent, which does not move and is stopped last.
-//!
-//! The *catalog* is the parsed view of all apps and instances. The *shape* of an instance is what it needs of an agent,
-//! and an *orphan* is an instance of an app that has no definition.
 
 use std::collections::BTreeMap;
 
@@ -57,13 +54,13 @@ pub fn replacements<'a>(
     for (id, count) in apps_on(catalog, agent) {
         let Some(definition) = catalog
             .definition(id)
-            .filter(|_| catalog.services[id].is_steady())
+            .filter(|_| catalog.services[id].has_converged())
         else {
             return Err(MoveObstacle::Unsteady {
                 app: id.to_string(),
             });
         };
-        if !definition.app.may_overlap() {
+        if !definition.app.allows_extra_instances() {
             return Err(MoveObstacle::NoOverlap {
                 app: id.to_string(),
             });
@@ -84,8 +81,9 @@ pub fn replacements<'a>(
             }
         }
         let is_elsewhere = |instance: &Instance| instance.task.agent != agent.id;
-        let shape = shape::beside(catalog, definition, default_roles, region, is_elsewhere);
-        all.push(shape::pending(id, shape, count));
+        let shape =
+            shape::beside_instances(catalog, definition, default_roles, region, is_elsewhere);
+        all.push(shape::pending_tasks(id, shape, count));
     }
     Ok(all)
 }
@@ -117,10 +115,10 @@ pub fn remaining_work(
                 format!("{n} of {id}, which is an orphan; apply its file, or remove it")
             }
             Err(_) => format!("{n} of an app to end"),
-            Ok(app) if app.is_resident() => {
+            Ok(app) if app.has_persistent_volumes() => {
                 format!("{n} of {id}, which cannot leave its persistent volumes; {remedy}")
             }
-            Ok(app) if app.may_overlap() => {
+            Ok(app) if app.allows_extra_instances() => {
                 format!("{n} of {id} to be replaced; see 'regency service status {id}'")
             }
             Ok(_) => format!("{n} of {id} to be stopped, once another agent has room for it; see 'regency explain service {id}'"),
@@ -133,7 +131,9 @@ pub fn remaining_work(
         .filter(|it| !SERVICES.has_id(it));
     let (attempts, tasks): (Vec<_>, Vec<_>) = others.partition(|it| JOBS.has_id(it));
     for (n, owners) in [(attempts.len(), "jobs"), (tasks.len(), "other frameworks")] {
-        all.extend((n > 0).then(|| format!("{n} task(s) of {owners} to end")));
+        if n > 0 {
+            all.push(format!("{n} task(s) of {owners} to end"));
+        }
     }
     if all.is_empty() && !agent.tasks.is_empty() && !every_agent::has_other_tasks(agent) {
         all.push("the instances of apps on every agent to end".to_owned());

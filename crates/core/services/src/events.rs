@@ -62,7 +62,7 @@ impl Event {
 /// Returns the events for the changes of one entry.
 #[must_use]
 pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
-    let mut events = Events {
+    let mut events = EventCollector {
         catalog: after,
         all: Vec::new(),
     };
@@ -75,8 +75,8 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
     } in differences(&before.instances, &after.instances)
     {
         match (old, new) {
-            (old, Some(new)) => events.instance(old.map(|it| &**it), new),
-            (Some(old), None) => events.removed_instance(old),
+            (old, Some(new)) => events.add_instance_change(old.map(|it| &**it), new),
+            (Some(old), None) => events.add_instance_removal(old),
             (None, None) => {}
         }
         let service = new.or(old).and_then(|it| after.services.get(it.app()));
@@ -87,7 +87,7 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
         .collect();
     if !written.is_empty() {
         let predecessors = after
-            .running()
+            .running_deployments()
             .filter(|it| it.successors().any(|id| written.contains(id)));
         deployments.extend(predecessors.map(|it| &it.id));
     }
@@ -97,9 +97,11 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
         .filter_map(|id| after.deployments.get(id))
         .collect();
     deployments.sort_by_key(|it| it.version);
-    // Kills and cancellations are recorded as unlisted deployments, which clients do not see.
-    for deployment in deployments.into_iter().filter(|it| it.listed) {
-        events.deployment(before, deployment);
+    for deployment in deployments
+        .into_iter()
+        .filter(|it| it.is_exposed_to_clients)
+    {
+        events.add_deployment_progress(before, deployment);
     }
     events.all
 }
@@ -107,18 +109,18 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
 /// Returns the newest event of each app. They make a client that has missed events read the apps again.
 #[must_use]
 pub fn newest_of_each_app(catalog: &Catalog) -> Vec<Event> {
-    let mut events = Events {
+    let mut events = EventCollector {
         catalog,
         all: Vec::new(),
     };
     for service in catalog.services.values() {
         match (
-            service.instances().max_by_key(|it| it.reported),
+            service.instances().max_by_key(|it| it.reported_at),
             service.definition(),
         ) {
-            (Some(instance), _) => events.status_update(instance, instance.state()),
-            (None, Some(definition)) => events.posted(definition),
-            (None, None) => events.terminated(&service.id),
+            (Some(instance), _) => events.add_status_update(instance, instance.state()),
+            (None, Some(definition)) => events.add_api_post(definition),
+            (None, None) => events.add_app_terminated(&service.id),
         }
     }
     events.all
@@ -128,7 +130,7 @@ pub fn newest_of_each_app(catalog: &Catalog) -> Vec<Event> {
 /// load balancer that just lost its master, and must learn of these instances before they terminate.
 #[must_use]
 pub fn being_killed(catalog: &Catalog) -> Vec<Event> {
-    let mut events = Events {
+    let mut events = EventCollector {
         catalog,
         all: Vec::new(),
     };
@@ -136,7 +138,7 @@ pub fn being_killed(catalog: &Catalog) -> Vec<Event> {
         .apps(&Unrestricted)
         .flat_map(|(service, _)| service.instances());
     for instance in instances.filter(|it| it.state() == TaskState::Killing) {
-        events.status_update(instance, TaskState::Killing);
+        events.add_status_update(instance, TaskState::Killing);
     }
     events.all
 }
@@ -157,22 +159,27 @@ fn run_as_of_apps<'a>(
 }
 
 /// The events collected so far. Most methods add the Marathon events for one kind of change.
-struct Events<'a> {
+struct EventCollector<'a> {
     catalog: &'a Catalog,
     all: Vec<Event>,
 }
 
-impl Events<'_> {
+impl EventCollector<'_> {
     fn add<'i>(
         &mut self,
         kind: &'static str,
         apps: impl IntoIterator<Item = &'i PathId>,
         fields: impl Serialize,
     ) {
-        self.push(kind, run_as_of_apps(self.catalog, apps), fields);
+        self.add_for_identities(kind, run_as_of_apps(self.catalog, apps), fields);
     }
 
-    fn push(&mut self, kind: &'static str, identities: Vec<Option<RunAs>>, fields: impl Serialize) {
+    fn add_for_identities(
+        &mut self,
+        kind: &'static str,
+        identities: Vec<Option<RunAs>>,
+        fields: impl Serialize,
+    ) {
         self.all.push(Event {
             identities,
             ..Event::new(kind, self.catalog.state.wall(), fields)

@@ -15,7 +15,7 @@ use regency_workload::constraint::{ConstraintCounts, Host};
 use crate::{AcceptedRoles, Catalog, Definition, Instance, Service, shape};
 
 /// Whether an agent takes new instances.
-pub(crate) fn is_open(agent: &Agent) -> bool {
+pub(crate) fn takes_new_instances(agent: &Agent) -> bool {
     agent.is_active() && agent.evacuation.is_none()
 }
 
@@ -40,7 +40,10 @@ impl Catalog {
                 .get(id)
                 .is_some_and(|host| definition.matches(host))
         };
-        let open = self.state.agents().filter(|agent| is_open(agent));
+        let open = self
+            .state
+            .agents()
+            .filter(|agent| takes_new_instances(agent));
         open.filter(|agent| is_selected(&agent.id))
             .map(|agent| agent.id.clone())
             .collect()
@@ -55,7 +58,7 @@ impl Catalog {
             .filter_map(|id| self.service(id)?.published_version())
             .filter(|it| it.app.every_agent);
         definitions
-            .map(|it| shape::alone(self, it, default_roles))
+            .map(|it| shape::ignoring_other_instances(self, it, default_roles))
             .collect()
     }
 }
@@ -68,7 +71,11 @@ impl Service {
     /// Its instances that have not ended and are not unreachable.
     pub(crate) fn instances_by_agent(&self) -> BTreeMap<&AgentId, Vec<&Instance>> {
         let mut by_agent = BTreeMap::<_, Vec<_>>::new();
-        for instance in self.instances.values().filter(|it| it.is_present()) {
+        for instance in self
+            .instances
+            .values()
+            .filter(|it| it.is_live_and_reachable())
+        {
             by_agent
                 .entry(&instance.task.agent)
                 .or_default()

@@ -40,7 +40,7 @@ impl Failures {
         }
         self.count += 1;
         let last = self.attempts.front();
-        if last.is_none_or(|last| last.ended() <= instance.launched()) {
+        if last.is_none_or(|last| last.ended_at() <= instance.launched_at()) {
             self.attempts.push_front(Arc::clone(instance));
             self.attempts
                 .truncate(ATTEMPTS_MAX.min(self.attempts.len()));
@@ -50,7 +50,7 @@ impl Failures {
     pub(crate) fn is_crash_loop(&self, now: WallTime) -> bool {
         let ended_within = |index: usize, window_ms: u64| {
             let attempt = self.attempts.get(index);
-            attempt.is_some_and(|it| now.0.abs_diff(it.ended().0) < window_ms)
+            attempt.is_some_and(|it| now.0.abs_diff(it.ended_at().0) < window_ms)
         };
         let has_failed_recently = ended_within(0, RECOVERY_MS);
         has_failed_recently && ended_within(LOOP_ATTEMPTS - 1, LOOP_WINDOW_MS)

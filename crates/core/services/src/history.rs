@@ -55,7 +55,7 @@ impl Service {
         let was_deployed = self.deployment.is_none() && counts.up_to_date >= counts.serving.max(1);
         Some(match self.status(now) {
             Status::Failing => VersionOutcome::Failed,
-            _ if newest.progress.is_gated() => VersionOutcome::Unfinished,
+            _ if newest.progress.is_at_gate() => VersionOutcome::Unfinished,
             _ if is_complete || was_deployed => VersionOutcome::Stable,
             _ => VersionOutcome::Unfinished,
         })
@@ -64,7 +64,7 @@ impl Service {
     /// Whether an instance with the configuration of this version serves.
     pub(crate) fn is_served_by(&self, definition: &Definition) -> bool {
         self.instances()
-            .any(|it| it.labels.config == definition.config && it.is_serving())
+            .any(|it| it.runs_config_of(definition) && it.is_serving())
     }
 
     /// Whether a version had failed, or was unfinished, when it was replaced.
@@ -95,7 +95,7 @@ impl Service {
     /// 4. the last different version.
     #[must_use]
     pub fn rollback_version(&self) -> Option<Version> {
-        if let Some(version) = self.version_behind_gate() {
+        if let Some(version) = self.version_serving_during_gate() {
             return Some(version);
         }
         let newest = self.versions().next()?;

@@ -63,7 +63,9 @@ impl PathId {
         for part in base.split('/').chain(text.split('/')) {
             match part {
                 "" | "." => {}
-                ".." if parts.pop().is_some() => {}
+                ".." if !parts.is_empty() => {
+                    parts.pop();
+                }
                 ".." => {
                     return Err(PathIdError::OutsideRoot {
                         text: text.to_owned(),
@@ -116,7 +118,7 @@ impl PathId {
     }
 
     /// `shop_web`, as task ids begin.
-    pub(crate) fn flat(&self) -> String {
+    pub(crate) fn with_underscores(&self) -> String {
         self.0[1..].replace('/', "_")
     }
 

@@ -1,12 +1,7 @@
 //! An instance of an app: a task, with the version, health and readiness read from its labels and newest status.
 //!
-//! | term | meaning |
-//! |---|---|
-//! | active | has not ended, and is not being killed |
-//! | present | has not ended, and its agent is not unreachable |
-//! | warm-up | the time that it must run before it counts as serving |
-//! | adopted | reported by its agent after a restore, and missing from the backup |
-//! | catalog | the index of all apps and instances, which sets the fields that the task alone does not give |
+//! The *warm-up* of an instance is the time that it must run before it counts as serving. The catalog, which indexes
+//! all apps and instances, sets the fields that the task alone does not give.
 
 use std::sync::Arc;
 
@@ -19,7 +14,7 @@ use regency_workload::constraint::Host;
 use regency_workload::framework;
 
 use crate::task_info::InstanceLabels;
-use crate::{PathId, RunAs, Version};
+use crate::{Definition, PathId, RunAs, Version};
 
 /// A task of an app.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,11 +34,11 @@ pub struct Instance {
     /// and adds the task's latest state to each.
     pub(crate) reported_state: v1::TaskState,
     /// The time of its newest status.
-    pub(crate) reported: WallTime,
+    pub(crate) reported_at: WallTime,
     /// Whether it has run for [`InstanceLabels::warm_up_ms`]; the catalog records it.
     pub(crate) is_warm: bool,
     /// Whether instances are being moved off its agent; the catalog records it.
-    pub(crate) is_displaced: bool,
+    pub(crate) is_on_draining_agent: bool,
     /// Whether it has been unreachable for so long that it is not listed; the catalog records it.
     pub(crate) is_expunged: bool,
 }
@@ -52,18 +47,18 @@ impl Instance {
     /// `None` for a task without the labels of an app.
     pub(crate) fn new(task: &Arc<Task>, host: Arc<Host>) -> Option<Self> {
         let labels = InstanceLabels::from_task_info(&TaskInfo::decode(task.info.clone()).ok()?)?;
-        Some(Self::with(task, Arc::new(labels), host))
+        Some(Self::from_status(task, Arc::new(labels), host))
     }
 
     /// Returns this instance with a newer task record.
     pub(crate) fn updated(&self, task: &Arc<Task>) -> Self {
         Self {
             is_warm: self.is_warm,
-            ..Self::with(task, Arc::clone(&self.labels), Arc::clone(&self.host))
+            ..Self::from_status(task, Arc::clone(&self.labels), Arc::clone(&self.host))
         }
     }
 
-    fn with(task: &Arc<Task>, labels: Arc<InstanceLabels>, host: Arc<Host>) -> Self {
+    fn from_status(task: &Arc<Task>, labels: Arc<InstanceLabels>, host: Arc<Host>) -> Self {
         // An undecodable status is treated as absent.
         let status = TaskStatus::decode(task.status.clone()).unwrap_or_default();
         let reported_state = status.state();
@@ -85,9 +80,9 @@ impl Instance {
                 .filter_map(|it| it.ip_address)
                 .collect(),
             reported_state,
-            reported: WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64),
+            reported_at: WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64),
             is_warm: labels.warm_up_ms() == 0,
-            is_displaced: false,
+            is_on_draining_agent: false,
             is_expunged: false,
             labels,
             host,
@@ -129,7 +124,7 @@ impl Instance {
     #[must_use]
     pub fn state(&self) -> TaskState {
         match self.task.kill {
-            Some(_) if self.is_present() => TaskState::Killing,
+            Some(_) if self.is_live_and_reachable() => TaskState::Killing,
             _ => self.task.state,
         }
     }
@@ -144,13 +139,13 @@ impl Instance {
             .map(|it| it.wall)
     }
 
-    pub(crate) fn launched(&self) -> WallTime {
+    pub(crate) fn launched_at(&self) -> WallTime {
         let first = self.task.statuses.first();
         first.map(|it| it.wall).unwrap_or_default()
     }
 
     /// Returns when the instance reached its last state.
-    pub(crate) fn ended(&self) -> WallTime {
+    pub(crate) fn ended_at(&self) -> WallTime {
         let last = self.task.statuses.last();
         last.map(|it| it.wall).unwrap_or_default()
     }
@@ -162,7 +157,7 @@ impl Instance {
             if !self.passes_checks() {
                 return None;
             }
-            start = start.max(self.reported);
+            start = start.max(self.reported_at);
         }
         let is_warming = !self.is_warm && self.task.state == TaskState::Running;
         is_warming.then(|| WallTime(start.0.saturating_add(self.labels.warm_up_ms())))
@@ -202,7 +197,7 @@ impl Instance {
             && self.healthy.unwrap_or(!self.labels.has_health_check)
     }
 
-    /// Whether it passes its checks, or was adopted from an agent that reported no result of them.
+    /// Whether it passes its checks, or runs without any status, as when its agent reported it after a restore.
     pub(crate) fn may_serve(&self) -> bool {
         self.passes_checks() || (self.state() == TaskState::Running && self.task.status.is_empty())
     }
@@ -226,8 +221,13 @@ impl Instance {
             && self.task.state != TaskState::Killing
     }
 
+    /// Whether it was launched with the configuration of `definition`, and so needs no restart to match it.
+    pub(crate) fn runs_config_of(&self, definition: &Definition) -> bool {
+        self.labels.config == definition.config
+    }
+
     /// Whether it has not ended and its agent is not unreachable.
-    pub(crate) fn is_present(&self) -> bool {
+    pub(crate) fn is_live_and_reachable(&self) -> bool {
         !self.task.is_terminal() && self.task.state != TaskState::Unreachable
     }
 
@@ -260,7 +260,7 @@ impl Instance {
 
 /// The id of an instance. With persistent volumes it outlives its tasks.
 pub(crate) fn instance_id(app: &PathId, uuid: &str) -> String {
-    format!("{}.instance-{uuid}", app.flat())
+    format!("{}.instance-{uuid}", app.with_underscores())
 }
 
 /// The id of one task of an instance.
@@ -269,7 +269,7 @@ pub(crate) fn task_id(instance: &str, launch: u64) -> String {
 }
 
 /// The id of the instance of a task.
-pub(crate) fn instance_of(task: &TaskId) -> &str {
+pub(crate) fn instance_id_of_task(task: &TaskId) -> &str {
     let task = task.as_str();
     task.rsplit_once("._app.")
         .map_or(task, |(instance, _)| instance)

@@ -25,7 +25,6 @@
 //! | present instance | not ended, and its agent is not unreachable |
 //! | serving instance | passes its checks, and has run for the minimum uptime (its *warm-up*) |
 //! | displaced instance | on an agent that is drained gently |
-//! | resident app | has persistent volumes, as in Marathon |
 //! | gate | a step before a new configuration replaces the old: dependencies, `beforeDeploy`, canary |
 //! | fallback | the old version, which replaces its own failed instances during an upgrade |
 //! | orphan | an instance or volume whose app has no definition |

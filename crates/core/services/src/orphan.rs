@@ -4,14 +4,14 @@
 //! their role, user and volumes. Versions are timestamps, so a greater version is a later one.
 
 use crate::app::App;
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::revision::Revision;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
 use crate::{Instance, Service, Version};
 
 impl Service {
     /// Whether a deletion of the app came after the version of an instance.
-    pub(crate) fn has_deleted(&self, instance: &Instance) -> bool {
+    pub(crate) fn was_deleted_after_version_of(&self, instance: &Instance) -> bool {
         let mut later = self.history.range(instance.version()..);
         later.any(|(_, it)| matches!(it, Revision::Deleted(_)))
     }
@@ -28,7 +28,7 @@ impl Service {
         let instances = self.instances.values().take_while(move |_| is_undefined);
         instances
             .map(|it| &**it)
-            .filter(|it| it.is_active() && !self.has_deleted(it))
+            .filter(|it| it.is_active() && !self.was_deleted_after_version_of(it))
     }
 
     /// Whether an app has the role and user of an instance, and could use its volumes.
@@ -42,7 +42,7 @@ impl Service {
 
     /// An instance of another app with this id, which this app does not take over.
     pub(crate) fn conflicting_orphan(&self) -> Option<&Instance> {
-        let definition = self.definition().filter(|_| !self.is_steady())?;
+        let definition = self.definition().filter(|_| !self.has_converged())?;
         let is_taken_over = |instance: &Instance| match self.mounted_volumes(instance) {
             Some(set) => self.ownership(set, &WipedInstances::new()) != Ownership::Orphan,
             None => {
@@ -53,7 +53,9 @@ impl Service {
             }
         };
         let mut instances = self.instances.values().map(|it| &**it);
-        instances.find(|it| it.is_active() && !is_taken_over(it) && !self.has_deleted(it))
+        instances.find(|it| {
+            it.is_active() && !is_taken_over(it) && !self.was_deleted_after_version_of(it)
+        })
     }
 
     /// The configuration to count an instance under, if its agent reports it only after a user has applied the same
@@ -61,17 +63,19 @@ impl Service {
     pub(crate) fn reapplied_config(&self, instance: &Instance) -> Option<Version> {
         let mut reapplied = self.versions().filter(|definition| {
             // The version that defined the app after the restore, or else the one that created it.
-            let applied = definition.confirmed.unwrap_or(definition.created);
+            let applied = definition
+                .confirmed_after_restore
+                .unwrap_or(definition.created);
             definition.config == applied && definition.config > instance.version()
         });
         let equal = reapplied.find(|it| instance.labels.digest == Some(it.config_digest()))?;
-        (!self.has_deleted(instance)).then_some(equal.config)
+        (!self.was_deleted_after_version_of(instance)).then_some(equal.config)
     }
 
     fn mounted_volumes(&self, instance: &Instance) -> Option<&VolumeSet> {
         let key = (
             instance.task.role.clone(),
-            instance_of(instance.id()).to_owned(),
+            instance_id_of_task(instance.id()).to_owned(),
         );
         self.volumes.get(&key).map(|it| &**it)
     }

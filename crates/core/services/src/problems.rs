@@ -20,7 +20,7 @@ use self::availability::{
     degraded_message, down_message, failing_message, gated_message, is_starting,
 };
 pub(crate) use self::leftovers::orphan_message;
-use self::leftovers::{undestroyed_message, volume_message};
+use self::leftovers::{lost_volume_message, undestroyed_message};
 use crate::autoscaler::ScalingHold;
 use crate::{Catalog, Definition, Deployment, PathId, Rights, Service, Status, evacuation};
 
@@ -36,19 +36,17 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Pro
     let wiped = catalog.wiped_instances();
     for service in catalog.services.values() {
         let id = service.id.as_str();
-        all.extend(
-            orphan_message(service, &wiped, rights)
-                .or_else(|| undestroyed_message(catalog, service, &wiped, rights))
-                .map(|it| problem("service-orphans", id, it)),
-        );
+        let leftovers = orphan_message(service, &wiped, rights)
+            .or_else(|| undestroyed_message(catalog, service, &wiped, rights));
+        if let Some(message) = leftovers {
+            all.push(problem("service-orphans", id, message));
+        }
         if !rights.may_view(service.run_as().as_ref()) {
             continue;
         }
-        all.extend(
-            service
-                .hold_reason()
-                .map(|it| problem("service-held", id, format!("app {id} is {it}"))),
-        );
+        if let Some(reason) = service.hold_reason() {
+            all.push(problem("service-held", id, format!("app {id} is {reason}")));
+        }
         if let Some(definition) = service.definition() {
             add_app_problems(catalog, service, definition, now, &mut all);
         }
@@ -70,7 +68,7 @@ fn add_app_problems(
     let mut add = |runbook: &str, message: String| {
         problems.push(problem(runbook, service.id.as_str(), message));
     };
-    if let Some(message) = volume_message(service) {
+    if let Some(message) = lost_volume_message(service) {
         add("volume-lost", message);
     }
     if service.status(catalog.state.wall()) == Status::Failing {
@@ -144,7 +142,8 @@ fn stalled_deployment(
         let seconds = canary.and_then(|it| it.promote_after_seconds);
         DurationMs::from_secs(seconds.unwrap_or(0).into())
     };
-    let counted_time = now.since(deployment.began + deployment.delays(catalog, timed_pause));
+    let counted_time =
+        now.since(deployment.began + deployment.planned_delays(catalog, timed_pause));
     if counted_time <= DEPLOYMENT_TIME_MAX || deployment.is_handed_over() {
         return None;
     }

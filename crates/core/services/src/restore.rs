@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::contradiction::Contradiction;
 pub use self::holds::{held_apps, release_writes, released_apps};
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::service::ScaledCount;
 use crate::{Catalog, Instance, Service, Version};
 
@@ -33,7 +33,8 @@ pub(crate) struct RestoreReview {
     /// The id of the restored cluster.
     cluster: String,
     /// The state's launch counter at the restore. Tasks up to this number were launched by former clusters.
-    generation: u64,
+    #[serde(rename = "generation")]
+    generation_at_restore: u64,
     /// The app's newest version in the backup. `config` and `instances` belong to that version.
     version: Version,
     /// The version that introduced its configuration. Scaling makes a new version, but keeps this one.
@@ -41,7 +42,8 @@ pub(crate) struct RestoreReview {
     instances: u32,
     /// The boot ids of the agents on which it ran, which show whether a reboot has ended its instances. They are
     /// cleared once an instance is found running.
-    boots: BTreeMap<AgentId, String>,
+    #[serde(rename = "boots")]
+    agent_boot_ids: BTreeMap<AgentId, String>,
     contradiction: Option<Contradiction>,
 }
 
@@ -54,8 +56,11 @@ pub fn review_writes(catalog: &Catalog) -> Vec<DocumentWrite> {
             .review
             .as_ref()
             .is_some_and(|it| it.belongs_to_cluster(state));
-        let review = RestoreReview::from_backup(service, state).filter(|_| !is_reviewed)?;
-        Some(Key::Review(service.id.clone()).put(state, &review, None))
+        if is_reviewed {
+            return None;
+        }
+        let review = RestoreReview::from_backup(service, state)?;
+        Some(DocumentKey::Review(service.id.clone()).put(state, &review, None))
     });
     writes.collect()
 }
@@ -69,7 +74,7 @@ pub(crate) fn review_update(
     let Some(stored) = service.review.as_deref() else {
         return Vec::new();
     };
-    let key = Key::Review(service.id.clone());
+    let key = DocumentKey::Review(service.id.clone());
     if stored.is_superseded(service) {
         return vec![key.remove(state)];
     }
@@ -83,20 +88,22 @@ pub(crate) fn review_update(
         .values()
         .any(|it| is_reported_active(state, it));
     if has_running_instance && !awaits_agents {
-        review.boots.clear();
+        review.agent_boot_ids.clear();
     }
     let mut writes = Vec::new();
     if let Some(scaled) = review.reported_scaling(state, service) {
         review.instances = scaled.count;
-        writes.push(Key::Count(service.id.clone()).put(state, &scaled, None));
+        writes.push(DocumentKey::Count(service.id.clone()).put(state, &scaled, None));
     }
-    writes.extend((review != *stored).then(|| key.put(state, &review, None)));
+    if review != *stored {
+        writes.push(key.put(state, &review, None));
+    }
     writes
 }
 
 fn is_reported_active(state: &State, instance: &Instance) -> bool {
     instance.is_active()
-        && instance.is_present()
+        && instance.is_live_and_reachable()
         && state
             .agent(&instance.task.agent)
             .is_some_and(|it| !it.inventory_due)
@@ -132,12 +139,12 @@ impl RestoreReview {
             active.filter_map(|it| Some((it.task.agent.clone(), boot_of(state, &it.task.agent)?)));
         let review = Self {
             cluster: cluster_name(state),
-            generation: state.counters().generation,
+            generation_at_restore: state.counters().generation,
             version: service.history.get_max()?.0,
             config: definition.map(|it| it.config).unwrap_or_default(),
             instances,
-            boots: boots.take(AGENTS_MAX).collect(),
-            contradiction: service.contradiction(),
+            agent_boot_ids: boots.take(AGENTS_MAX).collect(),
+            contradiction: service.backup_contradiction(),
         };
         (!review.is_superseded(service)).then_some(review)
     }
@@ -148,9 +155,11 @@ impl RestoreReview {
 
     /// Whether the app was defined or removed since, or its removal is complete.
     fn is_superseded(&self, service: &Service) -> bool {
-        match (service.definition(), service.deleted()) {
+        match (service.definition(), service.deletion_version()) {
             (Some(definition), _) => {
-                let last_defined_whole = definition.confirmed.unwrap_or(definition.created);
+                let last_defined_whole = definition
+                    .confirmed_after_restore
+                    .unwrap_or(definition.created);
                 last_defined_whole > self.version
             }
             (None, Some(deleted)) => deleted > self.version || !service.is_being_removed(),
@@ -167,7 +176,7 @@ impl RestoreReview {
             .app
             .autoscale
             .as_ref()?
-            .bounded(self.n_reported(state, service));
+            .clamp_count(self.n_reported(state, service));
         (count > self.instances.max(definition.app.instances)).then(|| ScaledCount {
             version: definition.version,
             count,
@@ -180,7 +189,7 @@ impl Service {
     fn is_being_removed(&self) -> bool {
         self.instances
             .values()
-            .any(|it| it.is_active() && self.has_deleted(it))
+            .any(|it| it.is_active() && self.was_deleted_after_version_of(it))
             || self
                 .volumes
                 .values()

@@ -17,7 +17,7 @@ pub use self::counts::Counts;
 use self::counts::InstanceMap;
 pub use self::definition::Definition;
 pub use self::status::Status;
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::volume::{VolumeLedger, VolumeSet, VolumeUse};
@@ -35,7 +35,7 @@ pub(crate) struct ScaledCount {
 
 /// Values that are computed at most once between two changes of a service.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Cache {
+pub(crate) struct ServiceCache {
     /// Its JSON, for each choice of what is embedded.
     pub(crate) json: [OnceLock<Arc<str>>; 8],
     pub(crate) covers_its_agents: OnceLock<bool>,
@@ -71,7 +71,7 @@ pub struct Service {
     pub(crate) ledger: Arc<VolumeLedger>,
     /// Its comparison with the agents' reports after a restore.
     pub(crate) review: Option<Arc<RestoreReview>>,
-    pub(crate) cache: Cache,
+    pub(crate) cache: ServiceCache,
 }
 
 impl Service {
@@ -91,7 +91,7 @@ impl Service {
             use_order: VolumeUse::default(),
             ledger: Arc::default(),
             review: None,
-            cache: Cache::default(),
+            cache: ServiceCache::default(),
         }
     }
 
@@ -104,7 +104,7 @@ impl Service {
     }
 
     /// Updates `scaled`. Call it after each change of the history, the scaled count or the target agents.
-    pub(crate) fn apply_scaled_count(&mut self) {
+    pub(crate) fn refresh_scaled_definition(&mut self) {
         self.scaled = self.scaled_definition();
     }
 
@@ -141,10 +141,10 @@ impl Service {
         let waits_for_unreachable = self
             .definition()
             .is_some_and(|it| it.app.waits_for_unreachable());
-        // An unreachable instance is not `present`. It is listed until it is being killed or is `expunged`, that is,
-        // unreachable for too long; or until it ends, if the app waits for it.
+        // An unreachable instance is listed until it is being killed or has been unreachable for too long (is
+        // expunged). If the app waits for the instance, it is listed until it ends.
         self.instances.values().filter(move |instance| {
-            instance.is_present()
+            instance.is_live_and_reachable()
                 || (instance.is_active() && !instance.is_expunged)
                 || (waits_for_unreachable && !instance.task.is_terminal())
         })
@@ -157,7 +157,7 @@ impl Service {
     }
 
     /// Returns the version at which the app was deleted, if it is deleted.
-    pub(crate) fn deleted(&self) -> Option<Version> {
+    pub(crate) fn deletion_version(&self) -> Option<Version> {
         match self.history.get_max()? {
             (version, Revision::Deleted(_)) => Some(*version),
             _ => None,
@@ -173,7 +173,8 @@ impl Service {
 
     pub(crate) fn volumes_of(&self, task: &TaskId) -> Option<&Arc<VolumeSet>> {
         let role = self.definition()?.app.role.clone();
-        self.volumes.get(&(role, instance_of(task).to_owned()))
+        self.volumes
+            .get(&(role, instance_id_of_task(task).to_owned()))
     }
 
     /// Whether an instance has volumes in any role, or is listed as having lost them.
@@ -185,9 +186,10 @@ impl Service {
     /// The volumes that no task uses.
     pub(crate) fn idle_volumes(&self) -> impl Iterator<Item = &Arc<VolumeSet>> {
         let users = self.instances.values().filter(|it| !it.task.is_terminal());
-        let used: BTreeSet<&str> = match self.volumes.is_empty() {
-            true => BTreeSet::new(),
-            false => users.map(|it| instance_of(it.id())).collect(),
+        let used: BTreeSet<&str> = if self.volumes.is_empty() {
+            BTreeSet::new()
+        } else {
+            users.map(|it| instance_id_of_task(it.id())).collect()
         };
         self.volumes
             .values()

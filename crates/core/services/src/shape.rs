@@ -1,11 +1,7 @@
 //! The shape of an app's next instance: what the planner must find on an agent. That is resources, constraints, ports and
 //! persistent volumes.
 //!
-//! A *configuration* is shared by the versions of an app that need no restart between them. A *resident* app has
-//! persistent volumes. A *displaced* instance is on an agent that is being drained.
-//!
-//! An instance that has not ended is *present* unless its agent is unreachable, and *active* unless it is being
-//! killed.
+//! A *configuration* is shared by the versions of an app that need no restart between them.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +12,13 @@ use regency_wire::abilities;
 use regency_workload::constraint::{Constraint, Host};
 use regency_workload::fit::{Requirements, TaskDemand};
 
+use crate::app::App;
 use crate::volume::VolumeSet;
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service, task_info};
 
 /// The shape of an instance that is placed beside the existing ones which `stays` selects. The caller adds the
 /// volumes to choose from. `region` is that of the masters.
-pub(crate) fn beside<'a>(
+pub(crate) fn beside_instances<'a>(
     catalog: &'a Catalog,
     definition: &'a Definition,
     default_roles: AcceptedRoles,
@@ -38,25 +35,18 @@ pub(crate) fn beside<'a>(
     let all = service.into_iter().flat_map(|it| it.instances.values());
     let current: Vec<&Instance> = all
         .map(AsRef::as_ref)
-        .filter(|it| it.labels.config == definition.config && stays(it))
+        .filter(|it| it.runs_config_of(definition) && stays(it))
         .collect();
     // The hosts that count as taken for constraints: those of the app's volumes, or else those of its instances.
-    let placed: Vec<&Host> = if app.is_resident() {
+    let placed: Vec<&Host> = if app.has_persistent_volumes() {
         let sets = service
             .into_iter()
-            .flat_map(|it| it.volumes.values().filter(|set| it.owns(set)));
+            .flat_map(|it| it.volumes.values().filter(|set| it.owns_volumes(set)));
         sets.filter_map(|it| catalog.hosts.get(&it.agent))
             .map(AsRef::as_ref)
             .collect()
     } else {
-        // Displaced instances usually do not count, so that replacements can take their places. An app that must stop
-        // an instance first already knows which one goes, so its other displaced instances count. That is skipped with
-        // CLUSTER or GROUP_BY, which would then tie the app to the agents that it leaves.
-        let counts_displaced =
-            !app.may_overlap() && !constraints.iter().any(Constraint::follows_placed_tasks);
-        let present = current.iter().filter(|it| it.is_present());
-        let counted = present.filter(|it| !it.is_displaced || (counts_displaced && it.is_active()));
-        counted.map(|it| &*it.host).collect()
+        hosts_of_instances(&current, app, constraints)
     };
     let mut n_instances_by_agent = BTreeMap::new();
     for instance in current.iter().filter(|it| it.is_active()) {
@@ -83,7 +73,7 @@ pub(crate) fn beside<'a>(
     Shape {
         needs: Requirements::new(task, placed.into_iter(), region),
         ports: app.ports().iter().map(|port| port.host).collect(),
-        volumes: app.is_resident().then(|| VolumeNeeds {
+        volumes: app.has_persistent_volumes().then(|| VolumeNeeds {
             size: sizes.sum(),
             ..VolumeNeeds::default()
         }),
@@ -93,18 +83,39 @@ pub(crate) fn beside<'a>(
     }
 }
 
-/// The shape of an instance of an app with `everyAgent`, on any agent that matches.
-pub(crate) fn alone<'a>(
+/// The hosts of the instances that count for the constraints of a further instance.
+///
+/// Instances on draining agents usually do not count, so that replacements can take their places. An app that must stop
+/// an instance first already knows which instance goes, so its others on draining agents do count. That is skipped with
+/// CLUSTER or GROUP_BY, which would then tie the app to the agents that it leaves.
+fn hosts_of_instances<'a>(
+    instances: &[&'a Instance],
+    app: &App,
+    constraints: &[Constraint],
+) -> Vec<&'a Host> {
+    let counts_draining_agents =
+        !app.allows_extra_instances() && !constraints.iter().any(Constraint::follows_placed_tasks);
+    instances
+        .iter()
+        .copied()
+        .filter(|it| it.is_live_and_reachable())
+        .filter(|it| !it.is_on_draining_agent || (counts_draining_agents && it.is_active()))
+        .map(|it| &*it.host)
+        .collect()
+}
+
+/// The shape of an instance regardless of the app's other instances and of the region, as `everyAgent` needs it.
+pub(crate) fn ignoring_other_instances<'a>(
     catalog: &'a Catalog,
     definition: &'a Definition,
     default_roles: AcceptedRoles,
 ) -> Shape<'a> {
     let region = None;
     let none_stays = |_: &Instance| false;
-    beside(catalog, definition, default_roles, region, none_stays)
+    beside_instances(catalog, definition, default_roles, region, none_stays)
 }
 
-/// The `agents` that need an instance of an app with `everyAgent`. One is `Occupied` while it has an instance that
+/// The `agents` that need an instance of an app with `everyAgent`. An agent is `Occupied` while it has an instance that
 /// does not stay.
 pub(crate) fn slots<'a>(
     service: &Service,
@@ -122,8 +133,12 @@ pub(crate) fn slots<'a>(
     slots.collect()
 }
 
-/// Up to `count` instances for the planner to place. A resident app gets no more than its idle and new volumes allow.
-pub(crate) fn pending<'a>(app: &PathId, shape: Shape<'a>, mut count: usize) -> PendingTasks<'a> {
+/// Up to `count` instances for the planner to place. An app with volumes gets no more than its idle and new volumes allow.
+pub(crate) fn pending_tasks<'a>(
+    app: &PathId,
+    shape: Shape<'a>,
+    mut count: usize,
+) -> PendingTasks<'a> {
     if let Some(volumes) = &shape.volumes {
         count = count.min(volumes.idle.len() + volumes.n_new);
     }

@@ -17,7 +17,7 @@ use crate::app::{App, Container, NetworkMode, ResourceLimit};
 
 /// The placement of one instance: its agent, resources and ports.
 #[derive(Debug)]
-pub(crate) struct Launch<'a> {
+pub(crate) struct InstanceLaunch<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) task: &'a str,
     pub(crate) agent: &'a str,
@@ -29,7 +29,7 @@ pub(crate) struct Launch<'a> {
 
 /// A task of the app that is placed nowhere, to see what it needs of an agent.
 pub(crate) fn sample(app: &App) -> TaskInfo {
-    let launch = Launch {
+    let launch = InstanceLaunch {
         definition: &Definition {
             app: app.clone(),
             ..Definition::default()
@@ -43,7 +43,7 @@ pub(crate) fn sample(app: &App) -> TaskInfo {
     launch.task_info()
 }
 
-impl Launch<'_> {
+impl InstanceLaunch<'_> {
     pub(crate) fn task_info(&self) -> TaskInfo {
         let app = &self.definition.app;
         let limits = app.resource_limits.iter().map(|(name, limit)| {

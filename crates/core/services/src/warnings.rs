@@ -56,7 +56,7 @@ impl Catalog {
         let inherited = groups.flat_map(|group| &group.dependencies);
         let all = definition.app.dependencies.iter().chain(inherited);
         all.filter(|path| {
-            self.within(path)
+            self.services_within(path)
                 .all(|service| service.definition().is_none())
         })
     }

@@ -49,7 +49,7 @@ impl Autoscale {
             .unwrap_or_else(|| app.cpus * self.cpu_percent.unwrap_or(100.0) / 100.0)
     }
 
-    pub(crate) fn bounded(&self, count: u32) -> u32 {
+    pub(crate) fn clamp_count(&self, count: u32) -> u32 {
         count.max(self.min).min(self.max)
     }
 }

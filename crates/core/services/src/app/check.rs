@@ -107,7 +107,7 @@ impl HealthCheck {
     }
 
     /// Fills in the defaults that depend on the protocol.
-    pub(super) fn complete(&mut self) {
+    pub(super) fn fill_defaults(&mut self) {
         self.command.take_if(|it| it.value.is_empty());
         if self.protocol != HealthProtocol::Command && self.port.is_none() {
             self.port_index.get_or_insert(0);
@@ -158,7 +158,7 @@ impl Default for ReadinessCheck {
 }
 
 impl ReadinessCheck {
-    pub(super) fn complete(&mut self) {
+    pub(super) fn fill_defaults(&mut self) {
         if self.http_status_codes_for_ready.is_empty() {
             self.http_status_codes_for_ready = Self::default().http_status_codes_for_ready;
         }
@@ -223,23 +223,25 @@ pub(crate) struct CheckCommand {
     pub(crate) shell: String,
 }
 
-pub(super) fn validate(app: &App, wrong: &mut Violations) {
+pub(super) fn validate(app: &App, violations: &mut Violations) {
     for (path, n, max) in [
         ("/healthChecks", app.health_checks.len(), HEALTH_CHECKS_MAX),
         ("/readinessChecks", app.readiness_checks.len(), 1),
     ] {
         if n > max {
-            wrong.add(path, format!("has {n} checks; the limit is {max}"));
+            violations.add(path, format!("has {n} checks; the limit is {max}"));
         }
     }
     for (n, check) in app.health_checks.iter().enumerate() {
-        let mut add =
-            |field: &str, message: &str| wrong.add(format!("/healthChecks({n})/{field}"), message);
+        let mut add = |field: &str, message: &str| {
+            violations.add(format!("/healthChecks({n})/{field}"), message)
+        };
         validate_health(app, check, &mut add);
     }
     if let Some(check) = app.readiness_checks.first() {
-        let mut add =
-            |field: &str, message: &str| wrong.add(format!("/readinessChecks(0)/{field}"), message);
+        let mut add = |field: &str, message: &str| {
+            violations.add(format!("/readinessChecks(0)/{field}"), message)
+        };
         validate_request(
             Some(&check.protocol),
             Some(&check.path),
@@ -257,14 +259,14 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
         validate_interval(check.interval_seconds, &mut add);
     }
     if let Some(check) = &app.check {
-        validate_general(app, check, wrong);
+        validate_general(app, check, violations);
     }
 }
 
 /// A function that records a violation, given the field and the message.
-type Report<'a> = &'a mut dyn FnMut(&str, &str);
+type AddViolation<'a> = &'a mut dyn FnMut(&str, &str);
 
-fn validate_health(app: &App, check: &HealthCheck, add: Report<'_>) {
+fn validate_health(app: &App, check: &HealthCheck, add: AddViolation<'_>) {
     let is_command = check.protocol == HealthProtocol::Command;
     if is_command != check.command.is_some() {
         let message = "is required for the protocol COMMAND, and allowed for no other";
@@ -280,17 +282,17 @@ fn validate_health(app: &App, check: &HealthCheck, add: Report<'_>) {
     validate_interval(check.interval_seconds, add);
 }
 
-fn validate_general(app: &App, check: &Check, wrong: &mut Violations) {
+fn validate_general(app: &App, check: &Check, violations: &mut Violations) {
     let kinds = [
         check.http.is_some(),
         check.tcp.is_some(),
         check.exec.is_some(),
     ];
     if kinds.iter().filter(|it| **it).count() != 1 {
-        return wrong.add("/check", "needs exactly one of 'http', 'tcp' and 'exec'");
+        return violations.add("/check", "needs exactly one of 'http', 'tcp' and 'exec'");
     }
     if !app.readiness_checks.is_empty() {
-        wrong.add(
+        violations.add(
             "/check",
             "an agent runs either this or readinessChecks; remove one",
         );
@@ -298,7 +300,7 @@ fn validate_general(app: &App, check: &Check, wrong: &mut Violations) {
     if let Some(target) = check.target() {
         let kind = if check.http.is_some() { "http" } else { "tcp" };
         let mut add =
-            |field: &str, message: &str| wrong.add(format!("/check/{kind}/{field}"), message);
+            |field: &str, message: &str| violations.add(format!("/check/{kind}/{field}"), message);
         validate_port(app, target.port, target.port_index.or(Some(0)), &mut add);
         validate_request(
             target.scheme.as_ref(),
@@ -307,11 +309,11 @@ fn validate_general(app: &App, check: &Check, wrong: &mut Violations) {
             &mut add,
         );
     }
-    let mut add = |field: &str, message: &str| wrong.add(format!("/check/{field}"), message);
+    let mut add = |field: &str, message: &str| violations.add(format!("/check/{field}"), message);
     validate_interval(check.interval_seconds, &mut add);
 }
 
-fn validate_port(app: &App, port: Option<u16>, index: Option<usize>, add: Report<'_>) {
+fn validate_port(app: &App, port: Option<u16>, index: Option<usize>, add: AddViolation<'_>) {
     let n_ports = app.ports().len();
     match (port, index) {
         (Some(0), _) => add("port", "must be 1 or more"),
@@ -324,7 +326,12 @@ fn validate_port(app: &App, port: Option<u16>, index: Option<usize>, add: Report
 }
 
 /// Checks the scheme and path of an HTTP check. `field` is the name under which a wrong scheme is reported.
-fn validate_request(scheme: Option<&String>, path: Option<&String>, field: &str, add: Report<'_>) {
+fn validate_request(
+    scheme: Option<&String>,
+    path: Option<&String>,
+    field: &str,
+    add: AddViolation<'_>,
+) {
     if let Some(scheme) = scheme.filter(|it| !matches!(it.as_str(), "HTTP" | "HTTPS")) {
         add(field, &format!("is '{scheme}'; expected HTTP or HTTPS"));
     }
@@ -333,7 +340,7 @@ fn validate_request(scheme: Option<&String>, path: Option<&String>, field: &str,
     }
 }
 
-fn validate_interval(seconds: u32, add: Report<'_>) {
+fn validate_interval(seconds: u32, add: AddViolation<'_>) {
     if seconds == 0 {
         add("intervalSeconds", "must be 1 or more");
     }

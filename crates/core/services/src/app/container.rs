@@ -96,7 +96,7 @@ impl App {
     }
 
     /// Whether persistent volumes tie its instances to their agents.
-    pub(crate) fn is_resident(&self) -> bool {
+    pub(crate) fn has_persistent_volumes(&self) -> bool {
         self.persistent_volumes().next().is_some()
     }
 }
@@ -109,19 +109,24 @@ pub(super) fn volume_paths(app: &App) -> impl Iterator<Item = VolumePath<'_>> {
     })
 }
 
-pub(super) fn validate_secret_paths(app: &App, wrong: &mut Violations) {
+pub(super) fn validate_secret_paths(app: &App, violations: &mut Violations) {
     let paths = volume_paths(app);
-    template::validate_secret_paths(paths, app.image().is_some(), "/container/volumes", wrong);
+    template::validate_secret_paths(
+        paths,
+        app.image().is_some(),
+        "/container/volumes",
+        violations,
+    );
 }
 
-pub(super) fn validate(app: &App, wrong: &mut Violations) {
-    Network::validate(&app.networks, "/networks", wrong);
+pub(super) fn validate(app: &App, violations: &mut Violations) {
+    Network::validate(&app.networks, "/networks", violations);
     let Some(container) = &app.container else {
         return;
     };
     match (container.r#type, app.image()) {
         (Containerizer::Docker, None | Some("")) => {
-            wrong.add("/container/docker/image", "is required for the type DOCKER, the default; without an image, set the type MESOS");
+            violations.add("/container/docker/image", "is required for the type DOCKER, the default; without an image, set the type MESOS");
         }
         // As in Marathon's `AppValidation.scala`: a `DockerInfo` has no field for it.
         (Containerizer::Docker, _)
@@ -130,32 +135,34 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
                 .as_ref()
                 .is_some_and(|it| it.pull_config.is_some()) =>
         {
-            wrong.add(
+            violations.add(
                 "/container/docker/pullConfig",
                 "needs the container type MESOS",
             );
         }
         (Containerizer::Mesos, Some("")) => {
-            wrong.add("/container/docker/image", "must not be empty")
+            violations.add("/container/docker/image", "must not be empty")
         }
         (Containerizer::Mesos, Some(_)) if container.has_docker_options() => {
-            wrong.add(
+            violations.add(
                 "/container/docker",
                 "'parameters' and 'privileged' need the container type DOCKER",
             );
         }
         _ => {}
     }
-    validate_volumes(container, wrong);
+    validate_volumes(container, violations);
 }
 
-fn validate_volumes(container: &Container, wrong: &mut Violations) {
+fn validate_volumes(container: &Container, violations: &mut Violations) {
     let mut paths = BTreeSet::new();
     for (n, volume) in container.volumes.iter().enumerate() {
-        let mut add =
-            |field, message: &str| wrong.add(format!("/container/volumes({n}){field}"), message);
+        let mut add = |field, message: &str| {
+            violations.add(format!("/container/volumes({n}){field}"), message)
+        };
         let path = volume.container_path.as_str();
-        if path.is_empty() || !paths.insert(path) {
+        let is_unique = paths.insert(path);
+        if path.is_empty() || !is_unique {
             add(
                 "/containerPath",
                 &format!("'{path}' is empty or used twice"),

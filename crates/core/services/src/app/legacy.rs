@@ -34,24 +34,24 @@ pub(super) const UNSUPPORTED: [(&str, &str); 7] = [
 ];
 
 pub(super) fn refuse_unsupported(app: &Value) -> Result<(), Error> {
-    let mut wrong = Violations::default();
+    let mut violations = Violations::default();
     for (pattern, message) in UNSUPPORTED {
         let mut found = vec![(String::new(), app)];
         for step in pattern.split('/') {
             found = found
                 .iter()
-                .flat_map(|(path, value)| select(path, value, step))
+                .flat_map(|(path, value)| matching_children(path, value, step))
                 .collect();
         }
         for (path, _) in found.iter().filter(|(_, value)| !is_empty(value)) {
-            wrong.add(path, message);
+            violations.add(path, message);
         }
     }
-    wrong.into_result()
+    violations.into_result()
 }
 
 /// The children of `value` that one step of a pattern matches, each with its path for an error message.
-fn select<'a>(path: &str, value: &'a Value, step: &str) -> Vec<(String, &'a Value)> {
+fn matching_children<'a>(path: &str, value: &'a Value, step: &str) -> Vec<(String, &'a Value)> {
     match value {
         Value::Array(items) if step == "*" => items
             .iter()
@@ -84,7 +84,7 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
     if let Some(uris) = app.remove("uris") {
         let uris: Vec<String> =
             deserialize_with_path(&uris).map_err(|error| error.below("/uris"))?;
-        fill(
+        set_unless_given(
             app,
             "fetch",
             uris.iter().map(|uri| json!({"uri": uri})).collect(),
@@ -93,7 +93,7 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
     if let Some(ports) = app.remove("ports") {
         let ports: Vec<u16> =
             deserialize_with_path(&ports).map_err(|error| error.below("/ports"))?;
-        fill(
+        set_unless_given(
             app,
             "portDefinitions",
             ports.iter().map(|port| json!({"port": port})).collect(),
@@ -107,7 +107,7 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
         mode = docker.remove("network");
         docker.retain(|field, value| field != "pullConfig" || !is_empty(value));
         if let Some(mappings) = docker.remove("portMappings").filter(|it| !is_empty(it)) {
-            fill(container, "portMappings", mappings);
+            set_unless_given(container, "portMappings", mappings);
         }
     }
     // `ipAddress.discovery.ports` becomes `container.portMappings`.
@@ -123,10 +123,10 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
             mapping.extend(number.map(|it| ("containerPort".to_owned(), it)));
             Value::Object(mapping)
         });
-        fill(container, "portMappings", mappings.collect());
+        set_unless_given(container, "portMappings", mappings.collect());
     }
     if let Some(network) = network(mode, address)? {
-        fill(app, "networks", json!([network]));
+        set_unless_given(app, "networks", json!([network]));
     }
     Ok(())
 }
@@ -158,7 +158,7 @@ fn network(mode: Option<Value>, address: Option<Value>) -> Result<Option<Value>,
 }
 
 /// Sets `key`, unless it already has a value that is not empty.
-fn fill(object: &mut Map<String, Value>, key: &str, value: Value) {
+fn set_unless_given(object: &mut Map<String, Value>, key: &str, value: Value) {
     if object.get(key).is_none_or(is_empty) {
         object.insert(key.to_owned(), value);
     }

@@ -151,9 +151,10 @@ pub(super) fn validate(app: &App) -> Result<(), Error> {
             .into_result()
             .map_err(|error| error.below(&path))?;
     }
-    match names.is_empty() {
-        true => Ok(()),
-        false => validate_container(app),
+    if names.is_empty() {
+        Ok(())
+    } else {
+        validate_container(app)
     }
 }
 

@@ -42,7 +42,7 @@ pub use self::rollout::{BeforeDeploy, Canary};
 pub(crate) use self::service_ports::ServicePorts;
 use self::unreachable_strategy::{UnreachableStrategy, UnreachableTimeouts};
 use self::upgrade_strategy::UpgradeStrategy;
-pub(crate) use self::upgrade_strategy::times;
+pub(crate) use self::upgrade_strategy::multiply_count;
 use crate::{PathId, RunAs};
 
 /// Marks an app of which only one instance may run (`Apps.LabelSingleInstanceApp` of Marathon).
@@ -237,7 +237,7 @@ impl App {
         RunAs {
             user: self.user.as_deref().unwrap_or(framework::USER).to_owned(),
             roles: vec![self.role.clone()],
-            has_volumes: self.is_resident(),
+            has_volumes: self.has_persistent_volumes(),
             secrets: self.secrets.names(self.secret_uses()),
         }
     }
@@ -271,7 +271,7 @@ impl App {
     }
 
     /// The name of the first field that it sets, among those that need `FEATURE_LEVEL_APPLICATIONS`.
-    pub(crate) fn application_field(&self) -> Option<&'static str> {
+    pub(crate) fn first_field_needing_applications_level(&self) -> Option<&'static str> {
         let fields = [
             ("'files'", !self.files.is_empty()),
             ("'init'", !self.init.is_empty()),

@@ -189,7 +189,7 @@ impl App {
     }
 }
 
-pub(super) fn validate(app: &App, wrong: &mut Violations) {
+pub(super) fn validate(app: &App, violations: &mut Violations) {
     let on_host = app.network_mode() == NetworkMode::Host;
     let list = if on_host {
         "/portDefinitions"
@@ -199,26 +199,32 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
     let mut names = BTreeSet::new();
     let mut numbers = BTreeSet::new();
     for (n, port) in app.ports().into_iter().enumerate() {
-        let mut add = |field, message: &str| wrong.add(format!("{list}({n}){field}"), message);
-        if let Some(name) = port
-            .name
-            .filter(|name| !is_dns_label(name) || !names.insert(*name))
-        {
-            add(
-                "/name",
-                &format!("'{name}' must be unique, and of lowercase letters, digits and hyphens"),
-            );
+        let mut add = |field, message: &str| violations.add(format!("{list}({n}){field}"), message);
+        if let Some(name) = port.name {
+            let is_unique = names.insert(name);
+            if !is_unique || !is_dns_label(name) {
+                add(
+                    "/name",
+                    &format!(
+                        "'{name}' must be unique, and of lowercase letters, digits and hyphens"
+                    ),
+                );
+            }
         }
         let number = if on_host {
             port.service
         } else {
             port.host.unwrap_or(0)
         };
-        let mut protocols = port.protocols.iter();
-        let is_duplicate =
-            number != 0 && protocols.any(|protocol| !numbers.insert((number, protocol)));
-        if is_duplicate {
-            add("", &format!("port {number} is used twice"));
+        if number == 0 {
+            continue;
+        }
+        for protocol in port.protocols {
+            let is_unique = numbers.insert((number, protocol));
+            if !is_unique {
+                add("", &format!("port {number} is used twice"));
+                break;
+            }
         }
     }
 }

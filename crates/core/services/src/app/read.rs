@@ -67,17 +67,17 @@ pub(crate) fn read(
             network.name = defaults.network.map(str::to_owned);
         }
     }
-    complete(&mut app, &merged);
+    fill_defaults(&mut app, &merged);
     patterns.charge(&app.constraints, "/constraints")?;
-    let mut wrong = Violations::default();
-    find_misspelt("", &merged, &json!(app), &mut wrong);
-    validate::app(&app, &mut wrong);
-    rollout::validate(&app, &mut wrong);
+    let mut violations = Violations::default();
+    find_misspelt("", &merged, &json!(app), &mut violations);
+    validate::app(&app, &mut violations);
+    rollout::validate(&app, &mut violations);
     // Only a container in the request is checked, so that an app which an earlier release accepted can still be scaled.
     if given.contains_key("container") {
-        container::validate_secret_paths(&app, &mut wrong);
+        container::validate_secret_paths(&app, &mut violations);
     }
-    wrong.into_result()?;
+    violations.into_result()?;
     validate::task(&app)?;
     Ok(app)
 }
@@ -88,9 +88,10 @@ fn resolve_dependencies(dependencies: &mut [Value], group: &PathId) -> Result<()
         if let Value::String(text) = dependency {
             let invalid = |reason| Error::invalid(format!("/dependencies({n})"), reason);
             // In Marathon the root is its own parent.
-            let path = match group.is_root() {
-                true => text.trim_start_matches("../"),
-                false => text.as_str(),
+            let path = if group.is_root() {
+                text.trim_start_matches("../")
+            } else {
+                text.as_str()
             };
             *text = group.join(path).map_err(invalid)?.to_string();
         }
@@ -127,11 +128,10 @@ pub(crate) fn with_kept_fields<'a>(body: &'a Value, stored: Option<&App>) -> Cow
     let mut body = Cow::Borrowed(body);
     // An export is a body that a client has read from `/v2` without `embed=condition`. It lacks `autoscale` too.
     let is_export = body.get("versionInfo").is_some() && body.get("condition").is_none();
-    // The first two conditions together mean that the app sets one of `KEPT_FIELDS`.
     let has_hidden_fields = |app: &&App| {
-        app.uses_discovery_fields()
-            || app.application_field().is_some()
-            || (is_export && app.autoscale.is_some())
+        let sets_kept_field =
+            app.uses_discovery_fields() || app.first_field_needing_applications_level().is_some();
+        sets_kept_field || (is_export && app.autoscale.is_some())
     };
     let Some(stored) = stored.filter(has_hidden_fields) else {
         return body;
@@ -149,7 +149,7 @@ pub(crate) fn with_kept_fields<'a>(body: &'a Value, stored: Option<&App>) -> Cow
 }
 
 /// Fills in the defaults that depend on other fields.
-fn complete(app: &mut App, given: &Value) {
+fn fill_defaults(app: &mut App, given: &Value) {
     app.cmd.take_if(|cmd| cmd.is_empty());
     app.user.take_if(|user| user.is_empty());
     if app.networks.is_empty() {
@@ -161,14 +161,16 @@ fn complete(app: &mut App, given: &Value) {
     app.complete_ports();
     app.health_checks
         .iter_mut()
-        .for_each(super::HealthCheck::complete);
+        .for_each(super::HealthCheck::fill_defaults);
     app.readiness_checks
         .iter_mut()
-        .for_each(super::ReadinessCheck::complete);
+        .for_each(super::ReadinessCheck::fill_defaults);
     for operator in app.constraints.iter_mut().filter_map(|it| it.get_mut(1)) {
         operator.make_ascii_uppercase();
     }
-    if (app.is_resident() || app.is_single_instance()) && given.get("upgradeStrategy").is_none() {
+    if (app.has_persistent_volumes() || app.is_single_instance())
+        && given.get("upgradeStrategy").is_none()
+    {
         app.upgrade_strategy = UpgradeStrategy {
             minimum_health_capacity: if app.is_single_instance() { 0.0 } else { 0.5 },
             maximum_over_capacity: 0.0,
@@ -180,7 +182,7 @@ fn complete(app: &mut App, given: &Value) {
             maximum_over_capacity: 0.0,
         };
     }
-    if app.is_resident() && given.get("unreachableStrategy").is_none() {
+    if app.has_persistent_volumes() && given.get("unreachableStrategy").is_none() {
         app.unreachable_strategy = UnreachableStrategy::After(UnreachableTimeouts {
             inactive_after_seconds: 3600,
             expunge_after_seconds: 7 * 24 * 3600,

@@ -76,24 +76,24 @@ impl App {
     }
 }
 
-pub(super) fn validate(app: &App, wrong: &mut Violations) {
+pub(super) fn validate(app: &App, violations: &mut Violations) {
     if let Some(step) = &app.before_deploy {
-        validate_command(step, wrong);
+        validate_command(step, violations);
     }
-    validate_ranges(app, wrong);
-    validate_combinations(app, wrong);
+    validate_ranges(app, violations);
+    validate_combinations(app, violations);
     if app.every_agent {
-        validate_every_agent_constraints(app, wrong);
+        validate_every_agent_constraints(app, violations);
     }
 }
 
-fn validate_every_agent_constraints(app: &App, wrong: &mut Violations) {
+fn validate_every_agent_constraints(app: &App, violations: &mut Violations) {
     for (index, words) in app.constraints.iter().enumerate() {
         if let Ok(constraint) = Constraint::new(words)
             && !constraint.is_selector()
             && !constraint.is_one_per_host()
         {
-            wrong.add(
+            violations.add(
                 format!("/constraints({index})"),
                 format!("'{:.200}' cannot be combined with everyAgent; select its agents with IS, LIKE or UNLIKE", constraint.text),
             );
@@ -101,14 +101,14 @@ fn validate_every_agent_constraints(app: &App, wrong: &mut Violations) {
     }
 }
 
-fn validate_command(step: &BeforeDeploy, wrong: &mut Violations) {
+fn validate_command(step: &BeforeDeploy, violations: &mut Violations) {
     let has_cmd = step.cmd.is_some();
     let has_args = !step.args.is_empty();
     if has_cmd == has_args {
-        wrong.add("/beforeDeploy", "needs either 'cmd' or 'args'");
+        violations.add("/beforeDeploy", "needs either 'cmd' or 'args'");
     }
     if step.cmd.as_ref().is_some_and(|cmd| cmd.trim().is_empty()) {
-        wrong.add("/beforeDeploy/cmd", "must not be empty");
+        violations.add("/beforeDeploy/cmd", "must not be empty");
     }
     if step
         .cmd
@@ -116,17 +116,17 @@ fn validate_command(step: &BeforeDeploy, wrong: &mut Violations) {
         .chain(&step.args)
         .any(|text| text.contains('\0'))
     {
-        wrong.add(
+        violations.add(
             "/beforeDeploy",
             "its command must not contain a NUL character",
         );
     }
 }
 
-fn validate_ranges(app: &App, wrong: &mut Violations) {
+fn validate_ranges(app: &App, violations: &mut Violations) {
     let mut check = |path: &str, value: Option<f64>, min: f64, max: f64| {
         if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
-            wrong.add(path, format!("got {value}, expected {min} to {max}"));
+            violations.add(path, format!("got {value}, expected {min} to {max}"));
         }
     };
     let amount_max = Milli::INPUT_MAX.to_f64();
@@ -157,15 +157,15 @@ fn validate_ranges(app: &App, wrong: &mut Violations) {
     }
 }
 
-fn validate_combinations(app: &App, wrong: &mut Violations) {
+fn validate_combinations(app: &App, violations: &mut Violations) {
     let has_canary = app.canary.is_some();
     let is_single = app.has_single_instance_label();
     let single_label =
         format!("the label {SINGLE_INSTANCE_LABEL}, which allows no second instance");
     let mut refuse = |path: &str, other: &str| {
-        wrong.add(path, format!("cannot be combined with {other}"));
+        violations.add(path, format!("cannot be combined with {other}"));
     };
-    if has_canary && app.is_resident() {
+    if has_canary && app.has_persistent_volumes() {
         refuse(
             "/canary",
             "persistent volumes, since a new instance needs those of an old one",
@@ -180,7 +180,7 @@ fn validate_combinations(app: &App, wrong: &mut Violations) {
             "everyAgent, whose instances are replaced in place",
         );
     }
-    if app.every_agent && app.is_resident() {
+    if app.every_agent && app.has_persistent_volumes() {
         refuse(
             "/everyAgent",
             "persistent volumes; keep its data in a hostPath",

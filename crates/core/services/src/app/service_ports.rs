@@ -41,8 +41,9 @@ impl ServicePorts {
 
     /// Ends one use of a port. It is free after the last.
     pub(crate) fn remove(&mut self, port: u16) {
-        if let Some(count) = self.use_counts.remove(&port).filter(|count| *count > 1) {
-            self.use_counts.insert(port, count - 1);
+        let n_uses = self.use_counts.remove(&port).unwrap_or(0);
+        if n_uses > 1 {
+            self.use_counts.insert(port, n_uses - 1);
         } else if (*SERVICE_PORTS.start()..self.scan_start).contains(&port) {
             self.released.insert(port);
         }
@@ -60,10 +61,11 @@ impl ServicePorts {
     /// Takes the lowest free port.
     pub(crate) fn assign(&mut self) -> Option<u16> {
         let port = self.released.get_min().copied().unwrap_or(self.scan_start);
-        SERVICE_PORTS.contains(&port).then(|| {
-            self.insert(port);
-            port
-        })
+        if !SERVICE_PORTS.contains(&port) {
+            return None;
+        }
+        self.insert(port);
+        Some(port)
     }
 }
 

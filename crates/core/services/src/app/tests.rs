@@ -289,7 +289,7 @@ fn the_capacity_rule_rounds_to_the_safe_side_and_leaves_room_to_move() {
         let strategy = json!({"minimumHealthCapacity": min, "maximumOverCapacity": over});
         let app = app(json!({"instances": instances, "upgradeStrategy": strategy})).unwrap();
         assert_eq!(
-            app.capacity(),
+            app.upgrade_bounds(),
             UpgradeBounds {
                 healthy_min,
                 active_max

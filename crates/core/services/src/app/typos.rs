@@ -10,7 +10,7 @@ use super::{App, KEPT_FIELDS};
 
 /// The names of optional fields. `find_misspelt` needs them, because it otherwise knows only the fields in the JSON of
 /// the parsed app, which leaves out those that are not set.
-static OPTIONAL: LazyLock<Vec<String>> = LazyLock::new(|| {
+static OPTIONAL_FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let defaults = json!(App::default());
     field_schemas::<App>()
         .map(|(name, _)| name)
@@ -23,21 +23,26 @@ static OPTIONAL: LazyLock<Vec<String>> = LazyLock::new(|| {
         .collect()
 });
 
-/// Refuses each key of `given` that is one typo away from a field of `understood`, the parsed app. Other unknown
+/// Refuses each key of `given` that is one typo away from a field of `parsed`, the JSON of the app. Other unknown
 /// fields are ignored, as in Marathon, since clients send back what they read. But an app with `healthCheck` would
 /// run unchecked.
-pub(super) fn find_misspelt(path: &str, given: &Value, understood: &Value, wrong: &mut Violations) {
-    match (given, understood) {
-        (Value::Array(given), Value::Array(understood)) => {
-            for (n, (given, understood)) in given.iter().zip(understood).enumerate() {
-                find_misspelt(&format!("{path}({n})"), given, understood, wrong);
+pub(super) fn find_misspelt(
+    path: &str,
+    given: &Value,
+    parsed: &Value,
+    violations: &mut Violations,
+) {
+    match (given, parsed) {
+        (Value::Array(given), Value::Array(parsed)) => {
+            for (n, (given, parsed)) in given.iter().zip(parsed).enumerate() {
+                find_misspelt(&format!("{path}({n})"), given, parsed, violations);
             }
         }
-        (Value::Object(given), Value::Object(understood)) => {
+        (Value::Object(given), Value::Object(parsed)) => {
             for (key, value) in given {
                 let path = format!("{path}/{key}");
-                if let Some(understood) = understood.get(key) {
-                    find_misspelt(&path, value, understood, wrong);
+                if let Some(parsed) = parsed.get(key) {
+                    find_misspelt(&path, value, parsed, violations);
                     continue;
                 }
                 let plain = key.to_lowercase().replace(['_', '-'], "");
@@ -46,8 +51,8 @@ pub(super) fn find_misspelt(path: &str, given: &Value, understood: &Value, wrong
                         && field.len().abs_diff(plain.len()) <= 1
                         && strsim::osa_distance(&plain, &field.to_lowercase()) <= 1
                 };
-                if let Some(meant) = understood.keys().chain(&*OPTIONAL).find(is_meant) {
-                    wrong.add(path, format!("is not a field; did you mean '{meant}'?"));
+                if let Some(meant) = parsed.keys().chain(&*OPTIONAL_FIELDS).find(is_meant) {
+                    violations.add(path, format!("is not a field; did you mean '{meant}'?"));
                 }
             }
         }

@@ -34,7 +34,10 @@ impl App {
             return None;
         };
         let has_own_timeouts = timeouts != UnreachableTimeouts::default();
-        (has_own_timeouts || !self.is_single_instance()).then_some(timeouts)
+        if self.is_single_instance() && !has_own_timeouts {
+            return None;
+        }
+        Some(timeouts)
     }
 
     /// Whether its only instance is not replaced while its agent is unreachable.

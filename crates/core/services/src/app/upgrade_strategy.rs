@@ -34,7 +34,7 @@ impl App {
     ///
     /// Example: 10 instances with `minimumHealthCapacity` 0.75 and `maximumOverCapacity` 0.25 keep at least 8
     /// healthy, and have at most 12.
-    pub(crate) fn capacity(&self) -> UpgradeBounds {
+    pub(crate) fn upgrade_bounds(&self) -> UpgradeBounds {
         if self.is_single_instance() {
             return UpgradeBounds {
                 healthy_min: 0,
@@ -42,40 +42,43 @@ impl App {
             };
         }
         let strategy = &self.upgrade_strategy;
-        let healthy_min = times(self.instances, strategy.minimum_health_capacity).ceil() as usize;
+        let healthy_min =
+            multiply_count(self.instances, strategy.minimum_health_capacity).ceil() as usize;
         if self.every_agent {
             return UpgradeBounds {
                 healthy_min: healthy_min.min(self.instances.saturating_sub(1) as usize),
                 active_max: self.instances as usize,
             };
         }
-        let extra = times(self.instances, strategy.maximum_over_capacity).floor() as usize;
-        let mut capacity = UpgradeBounds {
+        let extra = multiply_count(self.instances, strategy.maximum_over_capacity).floor() as usize;
+        let mut bounds = UpgradeBounds {
             healthy_min,
             active_max: self.instances as usize + extra,
         };
         // With equal bounds no instance could be stopped or started, so one bound gives way.
-        if healthy_min == capacity.active_max {
-            match self.is_resident() {
+        if healthy_min == bounds.active_max {
+            if self.has_persistent_volumes() {
                 // The new instance needs the volumes of the old one.
-                true => capacity.healthy_min = healthy_min.saturating_sub(1),
-                false => capacity.active_max += 1,
+                bounds.healthy_min = healthy_min.saturating_sub(1);
+            } else {
+                bounds.active_max += 1;
             }
         }
-        capacity
+        bounds
     }
 
     /// Whether a new instance may start before the one that it replaces has ended.
-    pub(crate) fn may_overlap(&self) -> bool {
-        self.capacity().active_max > self.instances as usize
+    pub(crate) fn allows_extra_instances(&self) -> bool {
+        self.upgrade_bounds().active_max > self.instances as usize
     }
 
     /// The time that an upgrade spends in shutdown delays: one for each batch of instances that its bounds allow.
-    pub(crate) fn upgrade_delay(&self) -> DurationMs {
-        let bounds = self.capacity();
-        let batch = match self.every_agent {
-            true => 1,
-            false => bounds.active_max.saturating_sub(bounds.healthy_min).max(1),
+    pub(crate) fn total_shutdown_delay(&self) -> DurationMs {
+        let bounds = self.upgrade_bounds();
+        let batch = if self.every_agent {
+            1
+        } else {
+            bounds.active_max.saturating_sub(bounds.healthy_min).max(1)
         };
         let n_batches = (self.instances as usize).div_ceil(batch).max(1) as u64;
         DurationMs::from_secs(n_batches * u64::from(self.shutdown_delay_seconds.unwrap_or(0)))
@@ -84,6 +87,6 @@ impl App {
 
 /// `instances * factor`, rounded to six decimals so that `ceil` and `floor` are right. In floating point, 100 times
 /// 0.07 is more than 7.
-pub(crate) fn times(instances: u32, factor: f64) -> f64 {
+pub(crate) fn multiply_count(instances: u32, factor: f64) -> f64 {
     (f64::from(instances) * factor * 1e6).round() / 1e6
 }

@@ -12,39 +12,39 @@ use super::{
 };
 use crate::{Error, task_info};
 
-/// Adds the invalid fields of an app to `wrong`. Each function below checks the part that it is named after.
-pub(super) fn app(app: &App, wrong: &mut Violations) {
-    command(app, wrong);
-    number_ranges(app, wrong);
-    time_labels(app, wrong);
-    resources(app, wrong);
-    strategies(app, wrong);
-    single_instance(app, wrong);
-    placement(app, wrong);
-    container::validate(app, wrong);
-    port::validate(app, wrong);
-    check::validate(app, wrong);
-    autoscale::validate(app, wrong);
+/// Adds the invalid fields of an app to `violations`.
+pub(super) fn app(app: &App, violations: &mut Violations) {
+    check_command(app, violations);
+    check_number_ranges(app, violations);
+    check_time_labels(app, violations);
+    check_resources(app, violations);
+    check_strategies(app, violations);
+    check_single_instance(app, violations);
+    check_placement(app, violations);
+    container::validate(app, violations);
+    port::validate(app, violations);
+    check::validate(app, violations);
+    autoscale::validate(app, violations);
 }
 
-fn command(app: &App, wrong: &mut Violations) {
-    app.command().validate("/fetch", wrong);
+fn check_command(app: &App, violations: &mut Violations) {
+    app.command().validate("/fetch", violations);
     if !matches!(app.executor.as_str(), "" | "//cmd") {
-        wrong.add("/executor", "custom executors are not supported");
+        violations.add("/executor", "custom executors are not supported");
     }
-    app.env.validate(wrong);
-    app.upstreams.validate(&app.env, wrong);
-    app.secrets.validate(app.secret_uses(), wrong);
+    app.env.validate(violations);
+    app.upstreams.validate(&app.env, violations);
+    app.secrets.validate(app.secret_uses(), violations);
     for name in app
         .labels
         .keys()
         .filter(|name| name.starts_with(task_info::LABEL_PREFIX))
     {
-        wrong.add(format!("/labels/{name}"), "is reserved");
+        violations.add(format!("/labels/{name}"), "is reserved");
     }
 }
 
-fn number_ranges(app: &App, wrong: &mut Violations) {
+fn check_number_ranges(app: &App, violations: &mut Violations) {
     const YEAR: f64 = 365.0 * 24.0 * 3600.0;
     let most = Milli::INPUT_MAX.to_f64();
     let upgrade = &app.upgrade_strategy;
@@ -81,20 +81,20 @@ fn number_ranges(app: &App, wrong: &mut Violations) {
         ),
     ] {
         if value < min {
-            wrong.add(path, format!("got {value}, expected {min} or more"));
+            violations.add(path, format!("got {value}, expected {min} or more"));
         } else if value > max {
-            wrong.add(path, format!("got {value}, expected {max} or less"));
+            violations.add(path, format!("got {value}, expected {max} or less"));
         }
     }
 }
 
 /// Checks the labels that set the minimum uptime and the deadline of an upgrade, both in seconds.
-fn time_labels(app: &App, wrong: &mut Violations) {
+fn check_time_labels(app: &App, violations: &mut Violations) {
     for (label, min) in [(MIN_UPTIME_LABEL, 0), (ROLLBACK_AFTER_LABEL, 1)] {
         if let Some(text) = app.labels.get(label)
             && !text.parse::<u16>().is_ok_and(|it| it >= min)
         {
-            wrong.add(
+            violations.add(
                 format!("/labels/{label}"),
                 format!(
                     "got '{text}', expected a whole number from {min} to {}",
@@ -103,27 +103,28 @@ fn time_labels(app: &App, wrong: &mut Violations) {
             );
         }
     }
-    if let Some((deadline, uptime)) = app.rollback_after_seconds().zip(app.min_uptime_seconds())
+    if let Some(deadline) = app.rollback_after_seconds()
+        && let Some(uptime) = app.min_uptime_seconds()
         && deadline <= uptime
     {
-        wrong.add(
+        violations.add(
             format!("/labels/{ROLLBACK_AFTER_LABEL}"),
             format!("got {deadline}, expected more than {MIN_UPTIME_LABEL}, which is {uptime}"),
         );
     }
 }
 
-fn resources(app: &App, wrong: &mut Violations) {
+fn check_resources(app: &App, violations: &mut Violations) {
     if app.cpus < 0.001 && app.mem < 0.001 {
-        wrong.add("/cpus", "an instance needs some cpus or some mem");
+        violations.add("/cpus", "an instance needs some cpus or some mem");
     }
     for (name, limit) in &app.resource_limits {
         let path = format!("/resourceLimits/{name}");
         let requested = if name == "cpus" { app.cpus } else { app.mem };
         if name != "cpus" && name != "mem" {
-            wrong.add(path, "only cpus and mem have limits");
+            violations.add(path, "only cpus and mem have limits");
         } else if matches!(limit, ResourceLimit::Amount(limit) if *limit < requested) {
-            wrong.add(
+            violations.add(
                 path,
                 format!("is less than the {requested} that the app asks for"),
             );
@@ -131,44 +132,44 @@ fn resources(app: &App, wrong: &mut Violations) {
     }
 }
 
-fn strategies(app: &App, wrong: &mut Violations) {
+fn check_strategies(app: &App, violations: &mut Violations) {
     if let UnreachableStrategy::After(after) = app.unreachable_strategy
         && after.expunge_after_seconds < after.inactive_after_seconds
     {
-        wrong.add(
+        violations.add(
             "/unreachableStrategy/expungeAfterSeconds",
             "must not be less than inactiveAfterSeconds",
         );
     }
-    if app.is_resident() && app.upgrade_strategy.maximum_over_capacity > 0.0 {
-        wrong.add(
+    if app.has_persistent_volumes() && app.upgrade_strategy.maximum_over_capacity > 0.0 {
+        violations.add(
             "/upgradeStrategy/maximumOverCapacity",
             "must be 0 with persistent volumes",
         );
     }
 }
 
-fn single_instance(app: &App, wrong: &mut Violations) {
+fn check_single_instance(app: &App, violations: &mut Violations) {
     if app.has_single_instance_label() && app.instances > 1 {
         let n = app.instances;
         let message = format!("got {n}, expected 0 or 1 with the label {SINGLE_INSTANCE_LABEL}");
-        wrong.add("/instances", message);
+        violations.add("/instances", message);
     }
 }
 
-fn placement(app: &App, wrong: &mut Violations) {
+fn check_placement(app: &App, violations: &mut Violations) {
     if let Err(error) = role::validate(&app.role) {
-        wrong.add("/role", error);
+        violations.add("/role", error);
     }
-    if app.is_resident() && app.role == role::DEFAULT {
-        wrong.add(
+    if app.has_persistent_volumes() && app.role == role::DEFAULT {
+        violations.add(
             "/role",
             "persistent volumes are reserved for a role; name one other than '*' here, or for all apps with --service-role on the masters",
         );
     }
     for accepted in &app.accepted_resource_roles {
         if accepted != role::DEFAULT && !role::is_within(&app.role, accepted) {
-            wrong.add(
+            violations.add(
                 "/acceptedResourceRoles",
                 format!(
                     "resources of '{accepted}' are not offered to the role '{}'; set 'role' too, or start the masters with --service-role {accepted}",
@@ -177,7 +178,7 @@ fn placement(app: &App, wrong: &mut Violations) {
             );
         }
     }
-    Constraint::validate(&app.constraints, "/constraints", wrong);
+    Constraint::validate(&app.constraints, "/constraints", violations);
 }
 
 /// Checks a sample task of the app, so that the request is refused instead of each launch.

@@ -26,7 +26,7 @@ pub struct AppHistory {
     /// The reason why the count does not follow the last of them.
     pub hold: Option<ScalingHold>,
     /// The counts that were needed within `scaleDownDelaySeconds`, each with the time at which it last was.
-    needed: BTreeMap<u32, ClusterTime>,
+    last_needed_at: BTreeMap<u32, ClusterTime>,
     meter: CpuMeter,
 }
 
@@ -61,7 +61,7 @@ impl AppHistory {
     ///
     /// `count` is the present one, `needed` is what the load calls for, and `wanted` is `needed` limited to one step up
     /// and to the policy's bounds. An app of 2 whose load needs 20 wants 6.
-    pub(super) fn decide(
+    pub(super) fn next_count(
         &mut self,
         app: &App,
         policy: &Autoscale,
@@ -74,38 +74,44 @@ impl AppHistory {
             needed_count(total / policy.target(app), count, load.n_instances)
         });
         let is_warming = load.n_warming > 0 || load.total.is_none();
-        let measurement_hold = load
-            .failure
-            .map(ScalingHold::Unmeasured)
-            .or(is_warming.then_some(ScalingHold::WarmUp));
+        let measurement_hold = match load.failure {
+            Some(reason) => Some(ScalingHold::Unmeasured(reason)),
+            None if is_warming => Some(ScalingHold::WarmUp),
+            None => None,
+        };
         let step_max = count.max(STEP_MIN);
-        let wanted = policy.bounded(needed.min(count.saturating_add(step_max)));
+        let wanted = policy.clamp_count(needed.min(count.saturating_add(step_max)));
         let delay = DurationMs::from_secs(policy.scale_down_delay_seconds.into());
-        self.needed.retain(|_, at| now.since(*at) < delay);
-        self.needed.insert(wanted, now);
+        self.last_needed_at.retain(|_, at| now.since(*at) < delay);
+        self.last_needed_at.insert(wanted, now);
         // Without a full measurement, or in the first round, the present count is taken as needed. That restarts the
         // delay.
         if measurement_hold.is_some() || self.samples.is_empty() {
-            self.needed.insert(count, now);
+            self.last_needed_at.insert(count, now);
         }
         // The delay runs from the last time at which at least the present count was needed.
-        let last_needed = self.needed.range(count..).map(|(_, at)| *at).max();
+        let last_needed = self.last_needed_at.range(count..).map(|(_, at)| *at).max();
         let is_at_maximum = needed > policy.max && wanted == policy.max && policy.min < policy.max;
-        self.hold = match measurement_hold {
-            Some(ScalingHold::Unmeasured(_)) => measurement_hold,
-            _ if is_at_maximum => Some(ScalingHold::AtMaximum(needed)),
-            Some(_) => measurement_hold,
-            None if wanted >= count => None,
-            None if deployment_floor >= count => Some(ScalingHold::Deployment),
-            None => {
-                last_needed.map(|at| ScalingHold::Delay((at + delay).since(now).0.div_ceil(1000)))
-            }
+        let is_unmeasured = matches!(measurement_hold, Some(ScalingHold::Unmeasured(_)));
+        self.hold = if is_at_maximum && !is_unmeasured {
+            Some(ScalingHold::AtMaximum(needed))
+        } else if measurement_hold.is_some() {
+            measurement_hold
+        } else if wanted >= count {
+            None
+        } else if deployment_floor >= count {
+            Some(ScalingHold::Deployment)
+        } else {
+            last_needed.map(|at| ScalingHold::Delay((at + delay).since(now).0.div_ceil(1000)))
         };
         if wanted >= count || self.hold.is_some() {
             return wanted.max(count);
         }
         // Shrink to the highest count that was needed within the delay.
-        self.needed.keys().copied().fold(deployment_floor, u32::max)
+        self.last_needed_at
+            .keys()
+            .copied()
+            .fold(deployment_floor, u32::max)
     }
 }
 
@@ -115,10 +121,11 @@ fn needed_count(targets: f64, count: u32, n_sharing: usize) -> u32 {
     // The extra instances of a rolling update use something even when idle. That is no reason to grow.
     let capacity = f64::from(count).max(n_sharing as f64);
     let tolerated = f64::from(count) * (1.0 - TOLERANCE)..=capacity * (1.0 + TOLERANCE);
-    match tolerated.contains(&targets) {
-        true => count,
+    if tolerated.contains(&targets) {
+        count
+    } else {
         // In floating point, 0.07 / 0.01 is slightly more than 7, and must not be rounded up to 8.
-        false => (targets * (1.0 - 1e-9)).ceil() as u32,
+        (targets * (1.0 - 1e-9)).ceil() as u32
     }
 }
 

@@ -60,16 +60,17 @@ impl CpuMeter {
         for instance in service.instances().filter(|it| it.is_active()) {
             if !instance.is_serving() {
                 load.n_warming += 1;
-                // One that has served may fail its checks because of its load, which is a reason to grow.
+                // An instance that has served before is still measured: its load may be why it fails its checks.
                 if !before.contains_key(instance.id()) {
                     continue;
                 }
             }
             let (since, last) = before.get(instance.id()).copied().unwrap_or((now, None));
             let is_warm = now.since(since) >= warm_up;
-            let reading = match is_warm {
-                true => reading(instance, readings).map(Some),
-                false => Ok(None),
+            let reading = if is_warm {
+                reading(instance, readings).map(Some)
+            } else {
+                Ok(None)
             };
             match (last, &reading) {
                 (_, Err(reason)) => {

@@ -20,7 +20,7 @@ pub use self::app_history::{AppHistory, ScalingHold};
 pub use self::load::{AgentReadings, CpuReading, StatisticsError};
 pub use self::query::{QueryError, QueryLoad, query_result};
 use crate::app::Autoscale;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::service::ScaledCount;
 use crate::{Catalog, Definition, PathId, Service};
 
@@ -102,9 +102,9 @@ impl Autoscaler {
         for service in catalog
             .services
             .values()
-            .filter(|it| it.contradiction().is_none())
+            .filter(|it| it.backup_contradiction().is_none())
         {
-            let key = || Key::Count(service.id.clone());
+            let key = || DocumentKey::Count(service.id.clone());
             let Some((definition @ Definition { app, .. }, policy)) = policy(service) else {
                 // The app no longer autoscales, so its stored count is removed.
                 if service.scaled_count.is_some() {
@@ -124,12 +124,14 @@ impl Autoscaler {
                 load: load.total,
                 count: app.instances,
             };
-            let count = history.decide(app, policy, load, deployment_floor(service), now);
+            let count = history.next_count(app, policy, load, deployment_floor(service), now);
             history.samples.push_back(sample);
             history
                 .samples
                 .drain(..history.samples.len().saturating_sub(SAMPLES_KEPT));
-            if let Some(load) = sample.load.filter(|_| count != app.instances) {
+            if count != app.instances
+                && let Some(load) = sample.load
+            {
                 let mut decisions = decisions(service, definition);
                 decisions.push(ScalingDecision {
                     at_ms: wall.0,

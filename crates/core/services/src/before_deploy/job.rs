@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::app::{App, BeforeDeploy, Containerizer};
-use crate::task_info::Launch;
+use crate::task_info::InstanceLaunch;
 use crate::{AcceptedRoles, Catalog, Definition, PathId, shape};
 
 /// Longest part of an app's id in the id of its job.
@@ -87,7 +87,7 @@ pub(crate) fn task_demand<'a>(
 ) -> Option<TaskDemand<'a>> {
     let app = &definition.app;
     let step = app.before_deploy.as_ref()?;
-    let mut demand = shape::alone(catalog, definition, default_roles)
+    let mut demand = shape::ignoring_other_instances(catalog, definition, default_roles)
         .needs
         .demand;
     demand.amounts = amounts(app, step);
@@ -107,7 +107,7 @@ fn amounts(app: &App, step: &BeforeDeploy) -> [f64; 4] {
 /// The environment that an instance of the app would get, since the app's files may use those variables. Host ports
 /// are 0. Variables that a job sets itself are left out, unless the app defines them.
 fn environment(definition: &Definition) -> Value {
-    let launch = Launch {
+    let launch = InstanceLaunch {
         definition,
         task: "",
         agent: "",

@@ -15,7 +15,7 @@ use regency_workload::restore;
 
 pub use self::job::job_id;
 pub(crate) use self::job::task_demand;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::progress::BeforeDeployPhase;
 use crate::{Catalog, Error, PathId, Service};
 
@@ -33,32 +33,30 @@ pub fn next_writes(
     if restore::awaits_agents(&catalog.state) {
         return None;
     }
-    let mut waiting_by_deployment = BTreeMap::new();
-    let mut blocked = catalog
+    let mut waits_by_deployment = BTreeMap::new();
+    for service in catalog
         .blocked_apps
         .iter()
-        .filter_map(|id| catalog.service(id));
-    let step = blocked.find_map(|service| {
-        let deployment = service
-            .deployment
-            .as_ref()
-            .and_then(|id| catalog.deployments.get(id));
-        let is_waiting = deployment.is_some_and(|deployment| {
-            waiting_by_deployment
+        .filter_map(|id| catalog.service(id))
+    {
+        let mut is_waiting = false;
+        if let Some(id) = &service.deployment
+            && let Some(deployment) = catalog.deployments.get(id)
+        {
+            let waits = waits_by_deployment
                 .entry(&deployment.id)
-                .or_insert_with(|| deployment.waiting_apps(catalog))
-                .contains_key(&service.id)
-        });
-        advance(catalog, service, jobs, is_waiting, now)
-    });
-    step.or_else(|| {
-        let apps = jobs
-            .apps()
-            .into_iter()
-            .filter_map(|id| catalog.service(&PathId::new(id).ok()?));
-        apps.map(|service| clean_up(service, jobs))
-            .find(|writes| !writes.is_empty())
-    })
+                .or_insert_with(|| deployment.waiting_apps(catalog));
+            is_waiting = waits.contains_key(&service.id);
+        }
+        if let Some(writes) = advance(catalog, service, jobs, is_waiting, now) {
+            return Some(writes);
+        }
+    }
+    jobs.apps()
+        .into_iter()
+        .filter_map(|id| catalog.service(&PathId::new(id).ok()?))
+        .map(|service| clean_up(service, jobs))
+        .find(|writes| !writes.is_empty())
 }
 
 /// The writes that move an app to its next phase, if that is due. `is_waiting` says that an earlier app of its
@@ -74,7 +72,8 @@ fn advance(
     let definition = service.definition()?;
     let job = job_id(&service.id);
     let must_wait = || {
-        let waits_for_dependencies = is_waiting || definition.progress.waiting_since.is_some();
+        let waits_for_dependencies =
+            is_waiting || definition.progress.awaits_dependencies_since.is_some();
         waits_for_dependencies || service.hold_reason().is_some() || jobs.is_busy(&job)
     };
     let mut writes = Vec::new();
@@ -113,7 +112,11 @@ fn advance(
     writes.extend(service.progress_write(state, definition.progress.with_before_deploy(next, now)));
     // A request that was planned before this entry would copy the earlier phase into its version. Rewriting the head
     // document, which every request expects to find unchanged, makes such a request fail.
-    writes.push(Key::Head.put(state, &catalog.head, definition.author.as_deref()));
+    writes.push(DocumentKey::Head.put(
+        state,
+        &catalog.last_written_version,
+        definition.author.as_deref(),
+    ));
     Some(writes)
 }
 
@@ -150,7 +153,7 @@ fn clean_up(service: &Service, jobs: &dyn JobRunner) -> Vec<DocumentWrite> {
         .and_then(|it| it.progress.before_deploy.as_ref());
     if matches!(phase, Some(BeforeDeployPhase::Started { .. })) {
         Vec::new()
-    } else if service.deleted().is_some() && !jobs.is_busy(&job) {
+    } else if service.deletion_version().is_some() && !jobs.is_busy(&job) {
         jobs.remove(&job)
     } else {
         jobs.stop_unstarted(&job)

@@ -10,7 +10,7 @@ use regency_state::{Difference, State};
 use regency_workload::document::SERVICES_PREFIX;
 
 use super::{Catalog, EditToken};
-use crate::service::Cache;
+use crate::service::ServiceCache;
 use crate::volume::VolumeSet;
 use crate::{PathId, Service};
 
@@ -48,16 +48,18 @@ impl Catalog {
     }
 
     /// Changes a service, which exists as long as anything is known of it.
-    pub(super) fn edit(&mut self, id: &PathId, change: impl FnOnce(&mut Service)) {
+    pub(super) fn edit_service(&mut self, id: &PathId, change: impl FnOnce(&mut Service)) {
         let entry = self.services.entry(id.clone());
         let service = Arc::make_mut(entry.or_insert_with(|| Arc::new(Service::new(id.clone()))));
-        service.cache = Cache::default();
+        service.cache = ServiceCache::default();
         change(service);
         // The last failure is forgotten if the app has no definition, or was created again since.
         let created = service.definition().map(|it| it.created);
-        service
-            .last_failure
-            .take_if(|it| created.is_none_or(|created| it.version() < created));
+        if let Some(failed) = &service.last_failure
+            && created.is_none_or(|created| failed.version() < created)
+        {
+            service.last_failure = None;
+        }
         let is_empty = service.history.is_empty()
             && service.scaled_count.is_none()
             && service.instances.is_empty()
@@ -75,9 +77,9 @@ impl Catalog {
 
     fn agent_changed(&mut self, change: Difference<'_, Agent>) {
         self.hosts.update(change);
-        self.match_agent(change);
+        self.update_target_agent(change);
         let Difference { before, after } = change;
-        // An evacuation moves the instances off an agent, so it changes their `is_displaced`.
+        // Each instance records whether its agent is being drained.
         if let (Some(old), Some(new)) = (before, after)
             && old.evacuation != new.evacuation
         {
@@ -85,6 +87,10 @@ impl Catalog {
                 self.refresh_instance(&key.task);
             }
         }
+        self.update_volumes(change);
+    }
+
+    fn update_volumes(&mut self, Difference { before, after }: Difference<'_, Agent>) {
         // The persistent volumes of apps are among the checkpointed resources.
         if before.map(|it| &it.checkpointed) == after.map(|it| &it.checkpointed) {
             return;
@@ -93,8 +99,8 @@ impl Catalog {
             .into_iter()
             .flat_map(|agent| VolumeSet::all_on(agent))
         {
-            self.edit(&set.app, |service| {
-                // Its agent may have got another id, whose record was read first.
+            self.edit_service(&set.app, |service| {
+                // If the agent has got a new id, the entry may already describe the volumes under that id.
                 if service
                     .volumes
                     .get(&set.key())
@@ -105,8 +111,8 @@ impl Catalog {
             });
         }
         for set in after.into_iter().flat_map(|agent| VolumeSet::all_on(agent)) {
-            self.edit(&set.app.clone(), |service| {
-                drop(service.volumes.insert(set.key(), Arc::new(set)))
+            self.edit_service(&set.app.clone(), |service| {
+                service.volumes.insert(set.key(), Arc::new(set));
             });
         }
     }

@@ -9,7 +9,7 @@ use regency_workload::document;
 use serde::de::DeserializeOwned;
 
 use super::{Catalog, Group};
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::{Deployment, PathId, Version};
@@ -18,11 +18,14 @@ impl Catalog {
     pub(super) fn document_changed(&mut self, key: &str, document: Option<&Document>) {
         self.unreadable.remove(key);
         let author = document.and_then(|it| it.principal.clone());
-        match Key::parse(key) {
+        match DocumentKey::parse(key) {
             None => {}
-            // The head is the version that the last request wrote.
-            Some(Key::Head) => self.head = self.read(document).unwrap_or(self.head),
-            Some(Key::App(id, version)) => {
+            Some(DocumentKey::Head) => {
+                self.last_written_version = self
+                    .decode_or_note_error(document)
+                    .unwrap_or(self.last_written_version)
+            }
+            Some(DocumentKey::App(id, version)) => {
                 let revision = document.map(|it| {
                     Revision::decode(it).unwrap_or_else(|error| {
                         self.unreadable.insert(key.to_owned(), error.to_string());
@@ -31,30 +34,32 @@ impl Catalog {
                 });
                 self.version_changed(&id, version, revision);
             }
-            Some(Key::Volumes(id)) => {
-                let ledger = self.read(document).unwrap_or_default();
-                self.edit(&id, |service| service.ledger = ledger);
+            Some(DocumentKey::Volumes(id)) => {
+                let ledger = self.decode_or_note_error(document).unwrap_or_default();
+                self.edit_service(&id, |service| service.ledger = ledger);
             }
-            Some(Key::Review(id)) => {
+            Some(DocumentKey::Review(id)) => {
                 let review = self
-                    .read(document)
+                    .decode_or_note_error(document)
                     .or_else(|| document.map(|_| RestoreReview::unreadable()));
-                self.edit(&id, |service| service.review = review.map(Arc::new));
+                self.edit_service(&id, |service| service.review = review.map(Arc::new));
             }
-            Some(Key::Count(id)) => {
-                let count = self.read(document);
-                self.edit(&id, |service| {
+            Some(DocumentKey::Count(id)) => {
+                let count = self.decode_or_note_error(document);
+                self.edit_service(&id, |service| {
                     service.scaled_count = count;
-                    service.apply_scaled_count();
+                    service.refresh_scaled_definition();
                 });
             }
-            Some(Key::Group(id)) => {
-                let group = self.read(document).map(|read| Group { author, ..read });
+            Some(DocumentKey::Group(id)) => {
+                let group = self
+                    .decode_or_note_error(document)
+                    .map(|read| Group { author, ..read });
                 self.groups = self.groups.alter(|_| group, id);
             }
-            Some(Key::Deployment(id)) => {
+            Some(DocumentKey::Deployment(id)) => {
                 let deployment = self
-                    .read(document)
+                    .decode_or_note_error(document)
                     .map(|read| Deployment { author, ..read });
                 self.deployment_changed(id, deployment);
             }
@@ -62,13 +67,19 @@ impl Catalog {
     }
 
     /// Decodes a document. If that fails, it is recorded as unreadable.
-    fn read<T: DeserializeOwned>(&mut self, document: Option<&Document>) -> Option<T> {
+    fn decode_or_note_error<T: DeserializeOwned>(
+        &mut self,
+        document: Option<&Document>,
+    ) -> Option<T> {
         let document = document?;
-        let record_error = |error: document::DecodeError| {
-            self.unreadable
-                .insert(document.key.clone(), error.to_string())
-        };
-        document::decode(document).map_err(record_error).ok()
+        match document::decode(document) {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.unreadable
+                    .insert(document.key.clone(), error.to_string());
+                None
+            }
+        }
     }
 
     /// Stores or removes one version of an app, and updates the indexes that follow its newest.
@@ -76,16 +87,20 @@ impl Catalog {
         for port in self.service_ports_of(id) {
             self.service_ports.remove(port);
         }
-        self.edit(id, |service| {
+        self.edit_service(id, |service| {
             service.history = service.history.alter(|_| revision, version);
-            service.apply_scaled_count();
+            service.refresh_scaled_definition();
         });
         self.service_ports.reserve(&self.service_ports_of(id));
-        self.select_agents(id);
-        match self.definition(id).is_some_and(|it| it.is_blocked()) {
-            true => self.blocked_apps.insert(id.clone()),
-            false => self.blocked_apps.remove(id),
-        };
+        self.recompute_target_agents(id);
+        if self
+            .definition(id)
+            .is_some_and(|it| it.awaits_dependencies_or_before_deploy())
+        {
+            self.blocked_apps.insert(id.clone());
+        } else {
+            self.blocked_apps.remove(id);
+        }
         self.update_names(id, version);
         self.refresh_absent_instances(id);
     }
@@ -100,7 +115,7 @@ impl Catalog {
         }
         // While a rollout is held at a gate, such as a dependency, an older version serves and keeps its names.
         let service = self.services.get(id);
-        match service.and_then(|it| it.version(it.version_behind_gate()?)) {
+        match service.and_then(|it| it.version(it.version_serving_during_gate()?)) {
             Some(old) => old.claim_names(&mut self.names_behind_gates),
             None => self.names_behind_gates.remove(id.as_str()),
         }
@@ -108,11 +123,15 @@ impl Catalog {
 
     /// Stores or removes a deployment, and updates the locks that it holds on its apps while it runs.
     fn deployment_changed(&mut self, id: String, deployment: Option<Deployment>) {
-        if let Some(before) = self.deployments.remove(&id).filter(|it| it.end.is_none()) {
+        let replaced = self.deployments.remove(&id);
+        if let Some(before) = replaced
+            && before.end.is_none()
+        {
             for change in &before.changes {
-                // The deployment that superseded it may have been read first.
-                self.edit(&change.app, |service| {
-                    if service.deployment.take_if(|lock| *lock == id).is_some() {
+                // The app may already be locked by a later deployment, whose document was read first.
+                self.edit_service(&change.app, |service| {
+                    if service.deployment.as_ref() == Some(&id) {
+                        service.deployment = None;
                         service.rollback_target = None;
                     }
                 });
@@ -121,7 +140,7 @@ impl Catalog {
         let Some(deployment) = deployment else { return };
         if deployment.end.is_none() {
             for change in deployment.own_changes() {
-                self.edit(&change.app, |service| {
+                self.edit_service(&change.app, |service| {
                     service.deployment = Some(id.clone());
                     service.rollback_target = change.before;
                 });

@@ -25,7 +25,7 @@ pub struct Group {
 
 impl Catalog {
     /// The services at and below a path.
-    pub(crate) fn within<'a>(
+    pub(crate) fn services_within<'a>(
         &'a self,
         group: &'a PathId,
     ) -> impl Iterator<Item = &'a Arc<Service>> {

@@ -18,25 +18,25 @@ impl Catalog {
         let Some(key) = key.filter(|key| framework::SERVICES.has_id(key.framework.as_str())) else {
             return;
         };
-        match after.is_some_and(|task| task.unacked.is_some()) {
-            true => self.unacknowledged.insert(key.clone()),
-            false => self.unacknowledged.remove(key),
-        };
+        if after.is_some_and(|task| task.unacked.is_some()) {
+            self.unacknowledged.insert(key.clone());
+        } else {
+            self.unacknowledged.remove(key);
+        }
         let id = &key.task;
-        // `withdrawn` has the instances in their shutdown delay, by the time at which their kill signal is due.
         if let Some(due) = before.and_then(|task| task.signal_at()) {
-            self.withdrawn.remove(&(due, id.clone()));
+            self.kill_signal_times.remove(&(due, id.clone()));
         }
         if let Some(due) = after.and_then(|task| task.signal_at()) {
-            self.withdrawn.insert((due, id.clone()));
+            self.kill_signal_times.insert((due, id.clone()));
         }
         if let Some(end) = self.instances.get(id).and_then(|it| it.warm_up_end()) {
-            self.warming.remove(&(end, id.clone()));
+            self.warm_up_ends.remove(&(end, id.clone()));
         }
-        if let Some(instance) = after.and_then(|task| self.instance_of(task)) {
+        if let Some(instance) = after.and_then(|task| self.instance_from_task(task)) {
             self.put_instance(instance);
         } else if let Some(instance) = self.instances.remove(id) {
-            self.edit(instance.app(), |service| drop(service.instances.remove(id)));
+            self.edit_service(instance.app(), |service| drop(service.instances.remove(id)));
         }
     }
 
@@ -44,30 +44,31 @@ impl Catalog {
     pub(super) fn put_instance(&mut self, instance: Arc<Instance>) {
         let id = instance.id().clone();
         self.newest_launched = self.newest_launched.max(instance.version());
-        let expunge_time = self
-            .expunge_time(&instance)
-            .filter(|_| !instance.is_expunged);
-        self.expunging
-            .extend(expunge_time.map(|due| (due, id.clone())));
-        self.warming
-            .extend(instance.warm_up_end().map(|end| (end, id.clone())));
-        self.edit(instance.app(), |service| {
-            drop(service.instances.insert(id.clone(), Arc::clone(&instance)))
+        if let Some(due) = self.expunge_time(&instance)
+            && !instance.is_expunged
+        {
+            self.expunge_times.insert((due, id.clone()));
+        }
+        if let Some(end) = instance.warm_up_end() {
+            self.warm_up_ends.insert((end, id.clone()));
+        }
+        self.edit_service(instance.app(), |service| {
+            service.instances.insert(id.clone(), Arc::clone(&instance));
         });
         self.instances.insert(id, instance);
     }
 
-    fn instance_of(&self, task: &Arc<Task>) -> Option<Arc<Instance>> {
+    fn instance_from_task(&self, task: &Arc<Task>) -> Option<Arc<Instance>> {
         let instance = match self.instances.get(&task.key.task) {
             Some(known) => known.updated(task),
             None => self.new_instance(task)?,
         };
-        let is_displaced = self
+        let is_on_draining_agent = self
             .state
             .agent(&task.agent)
             .is_some_and(|it| it.evacuation.is_some());
         Some(Arc::new(Instance {
-            is_displaced,
+            is_on_draining_agent,
             is_expunged: self
                 .expunge_time(&instance)
                 .is_some_and(|due| due <= self.state.now()),
@@ -93,7 +94,7 @@ impl Catalog {
         if let Some(instance) = self
             .instances
             .get(id)
-            .and_then(|it| self.instance_of(&it.task))
+            .and_then(|it| self.instance_from_task(&it.task))
         {
             self.put_instance(instance);
         }
@@ -106,7 +107,11 @@ impl Catalog {
         let Some(service) = self.services.get(id).filter(has_absent).cloned() else {
             return;
         };
-        for instance in service.instances.values().filter(|it| !it.is_present()) {
+        for instance in service
+            .instances
+            .values()
+            .filter(|it| !it.is_live_and_reachable())
+        {
             self.refresh_instance(instance.id());
         }
     }
@@ -127,26 +132,28 @@ impl Catalog {
             .take_while(is_new)
             .collect();
         for task in completed.into_iter().rev() {
-            let Some(ended) = self.instance_of(task) else {
+            let Some(ended) = self.instance_from_task(task) else {
                 continue;
             };
-            self.edit(ended.app(), |service| {
-                if let Some(set) = service.volumes_of(ended.id()).cloned() {
-                    let has_volumes = |it: &str| {
-                        service
-                            .volumes
-                            .contains_key(&(set.role.clone(), it.to_owned()))
-                    };
-                    service.use_order.note_end(&ended, has_volumes);
-                }
-                if ended.has_failed() {
-                    service.last_failure = Some(Arc::clone(&ended));
-                }
-                let config = service.definition().map(|it| it.config);
-                if ended.has_crashed() && config == Some(ended.labels.config) {
-                    service.failures.add(&ended);
-                }
-            });
+            self.edit_service(ended.app(), |service| record_end(service, &ended));
         }
+    }
+}
+
+/// Records the last use of an ended instance's volumes, and its failure, if it failed.
+fn record_end(service: &mut Service, ended: &Arc<Instance>) {
+    if let Some(set) = service.volumes_of(ended.id()).cloned() {
+        let has_volumes = |instance_id: &str| {
+            let key = (set.role.clone(), instance_id.to_owned());
+            service.volumes.contains_key(&key)
+        };
+        service.use_order.note_end(ended, has_volumes);
+    }
+    if ended.has_failed() {
+        service.last_failure = Some(Arc::clone(ended));
+    }
+    let newest_config = service.definition().map(|it| it.config);
+    if ended.has_crashed() && newest_config == Some(ended.labels.config) {
+        service.failures.add(ended);
     }
 }

@@ -16,7 +16,7 @@ impl Catalog {
     /// masters agree.
     pub(super) fn end_warm_ups(&mut self) {
         while let Some((end, id)) = self.due_warm_up() {
-            self.warming.remove(&(end, id.clone()));
+            self.warm_up_ends.remove(&(end, id.clone()));
             if let Some(instance) = self.instances.get(&id) {
                 self.put_instance(Arc::new(Instance {
                     is_warm: true,
@@ -34,7 +34,7 @@ impl Catalog {
             let started = instance.reached(TaskState::Running);
             started.is_some_and(|start| start.0 >= now + instance.labels.warm_up_ms())
         };
-        let earliest_and_latest = [self.warming.get_min(), self.warming.get_max()];
+        let earliest_and_latest = [self.warm_up_ends.get_min(), self.warm_up_ends.get_max()];
         earliest_and_latest
             .into_iter()
             .flatten()
@@ -43,8 +43,11 @@ impl Catalog {
     }
 
     pub(super) fn expunge_due_instances(&mut self, now: ClusterTime) {
-        while self.expunging.get_min().is_some_and(|(due, _)| *due <= now)
-            && let Some((_, id)) = self.expunging.remove_min()
+        while self
+            .expunge_times
+            .get_min()
+            .is_some_and(|(due, _)| *due <= now)
+            && let Some((_, id)) = self.expunge_times.remove_min()
         {
             self.refresh_instance(&id);
         }

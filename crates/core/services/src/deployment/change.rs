@@ -48,10 +48,10 @@ pub enum Action {
 impl Change {
     /// Whether a user has given the app's whole definition after a restore, and `before` is older than that. Undoing
     /// this change would then return to the backup, or delete an app that the backup lacks.
-    pub(crate) fn confirms_app(&self, catalog: &Catalog) -> bool {
+    pub(crate) fn undo_would_return_to_backup(&self, catalog: &Catalog) -> bool {
         catalog
             .definition(&self.app)
-            .is_some_and(|it| self.before < it.confirmed)
+            .is_some_and(|it| self.before < it.confirmed_after_restore)
     }
 
     /// Whether the app is as it should be. Instances on unreachable agents hold nothing up.
@@ -74,11 +74,15 @@ impl Change {
         let counts = service.counts();
         let Some(after) = service.definition() else {
             // A deletion is done when only orphans are left, which it does not stop.
-            return counts.present == service.orphans().filter(|it| it.is_present()).count();
+            return counts.present
+                == service
+                    .orphans()
+                    .filter(|it| it.is_live_and_reachable())
+                    .count();
         };
         let wanted = after.app.instances as usize;
         let is_suspension = self.action == Action::Scale && wanted == 0;
-        if after.progress.is_gated() && !is_suspension {
+        if after.progress.is_at_gate() && !is_suspension {
             return false;
         }
         if after.app.every_agent {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_types::DurationMs;
 
 use super::{Action, Change, Deployment};
-use crate::dependencies::Graph;
+use crate::dependencies::DependencyGraph;
 use crate::{Catalog, Definition, PathId};
 
 /// The wait of one app for an earlier step of its deployment.
@@ -51,7 +51,7 @@ impl Deployment {
             // If the app was taken over, later steps wait only for its instances, not for the end of its successor.
             // A deletion that was taken over is no dependency.
             Some(_) => {
-                self.follows_dependencies
+                self.apps_await_only_own_dependencies
                     && change.action != Action::Stop
                     && !change.is_done(catalog)
                     && !change.has_reached_goal(catalog)
@@ -62,9 +62,9 @@ impl Deployment {
             return BTreeMap::new();
         };
         let later = || self.own_changes().filter(|it| it.step > first.step);
-        if self.follows_dependencies && first.action != Action::Stop {
+        if self.apps_await_only_own_dependencies && first.action != Action::Stop {
             let unfinished: BTreeSet<&PathId> = unfinished.map(|it| &it.app).collect();
-            let awaited = Graph::from_catalog(catalog)
+            let awaited = DependencyGraph::from_catalog(catalog)
                 .find_dependencies(later().map(|it| &it.app), |app| unfinished.contains(app));
             // Requests refuse cycles. Should damaged documents have one, the steps still give an order.
             if let Ok(awaited) = awaited {
@@ -99,7 +99,7 @@ impl Deployment {
 
     /// The time that deadlines do not count: the sum, over the steps, of the longest delay of an app in that step. An
     /// app's delay is its shutdown delays plus what `pause` returns for it.
-    pub(crate) fn delays(
+    pub(crate) fn planned_delays(
         &self,
         catalog: &Catalog,
         pause: impl Fn(&Definition) -> DurationMs,
@@ -107,7 +107,7 @@ impl Deployment {
         let mut by_step = BTreeMap::new();
         for change in self.own_changes() {
             let definition = catalog.definition(&change.app);
-            let delay = definition.map_or(0, |it| it.app.upgrade_delay().0 + pause(it).0);
+            let delay = definition.map_or(0, |it| it.app.total_shutdown_delay().0 + pause(it).0);
             let longest = by_step.entry(change.step).or_default();
             *longest = delay.max(*longest);
         }

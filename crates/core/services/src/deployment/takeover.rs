@@ -44,7 +44,7 @@ impl Deployment {
     }
 
     /// The failure of a successor, which is its own too.
-    pub(crate) fn shared_failure(&self, catalog: &Catalog) -> Option<String> {
+    pub(crate) fn failure_of_successor(&self, catalog: &Catalog) -> Option<String> {
         self.successors()
             .find_map(|id| catalog.deployments.get(id)?.end.as_ref()?.failure.clone())
     }

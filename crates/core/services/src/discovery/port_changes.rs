@@ -25,8 +25,11 @@ impl Catalog {
         let mut lost_ports = BTreeSet::new();
         let mut configs = BTreeSet::from_iter(service.instances().map(|it| it.labels.config));
         configs.remove(&definition.config);
-        // Removing each configuration from the set visits only its newest version.
-        for earlier in service.versions().filter(|it| configs.remove(&it.config)) {
+        for earlier in service.versions() {
+            let is_newest_of_running_config = configs.remove(&earlier.config);
+            if !is_newest_of_running_config {
+                continue;
+            }
             let routing = app.routing();
             let earlier_routing = earlier.app.routing();
             if routing.changes_scheme(&earlier_routing) {

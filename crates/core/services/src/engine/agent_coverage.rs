@@ -9,12 +9,12 @@ use regency_types::AgentId;
 use regency_workload::every_agent::has_other_tasks;
 
 use super::reconcile::Reconciler;
-use super::unreachable::has_just_returned;
+use super::unreachable::agent_just_returned;
 use crate::{Definition, Instance, shape};
 
 /// The instances of an app, compared with its target agents.
 #[derive(Default)]
-struct Coverage<'a> {
+pub(super) struct AgentCoverage<'a> {
     /// The target agents without an active instance.
     pub(super) lacking: OrdSet<AgentId>,
     /// Whether an agent in `lacking` can get an instance without the end of other work.
@@ -38,13 +38,12 @@ impl<'a> Reconciler<'_, 'a> {
         definition: &Definition,
         targets: &OrdSet<AgentId>,
         active: &[&'a Instance],
-    ) -> Coverage<'a> {
+    ) -> AgentCoverage<'a> {
         let catalog = self.inputs.catalog;
-        // What one instance needs of an agent, regardless of the app's other instances.
-        let shape = shape::alone(catalog, definition, self.inputs.default_roles);
-        let exceeds_limit = catalog.limit_test(&shape);
+        let shape = shape::ignoring_other_instances(catalog, definition, self.inputs.default_roles);
+        let exceeds_limit = catalog.exceeds_pool_limit_test(&shape);
         let present = self.service.instances_by_agent();
-        let mut coverage = Coverage::default();
+        let mut coverage = AgentCoverage::default();
         let kept = self.one_on_each_agent(definition, targets, active, &mut coverage);
         // If the new version has only ever failed, an agent without an instance counts as unavailable even after other work
         // has filled it. Otherwise the upgrade would stop one old instance after another.
@@ -54,9 +53,11 @@ impl<'a> Reconciler<'_, 'a> {
             let Some(instance) = kept.get(agent).copied() else {
                 // An instance that is still ending here will leave its resources to the next.
                 let has_ending_instance = present.contains_key(agent);
-                // With `None`, no replaced instance has its resources counted as free.
-                let fits_now =
-                    || !exceeds_limit(None) && catalog.fit_on(&shape, agent, None).is_ok();
+                let replaced = None;
+                let fits_now = || {
+                    !exceeds_limit(replaced)
+                        && catalog.fit_on_agent(&shape, agent, replaced).is_ok()
+                };
                 let has_room = has_ending_instance || fits_now();
                 coverage.lacking.insert(agent.clone());
                 coverage.can_launch |= has_room;
@@ -64,14 +65,14 @@ impl<'a> Reconciler<'_, 'a> {
                 continue;
             };
             let is_available = instance.is_serving()
-                && (self.is_confirmed)(instance)
-                && !has_just_returned(self.inputs, instance);
-            let is_outdated = instance.labels.config != definition.config;
+                && (self.has_trusted_status)(instance)
+                && !agent_just_returned(self.inputs, instance);
+            let is_outdated = !instance.runs_config_of(definition);
             coverage.n_unavailable += usize::from(!is_available);
             let can_replace_in_place = || {
                 (self.inputs.is_attached)(agent)
                     && present[agent].len() == 1
-                    && catalog.fit_on(&shape, agent, Some(instance)).is_ok()
+                    && catalog.fit_on_agent(&shape, agent, Some(instance)).is_ok()
             };
             // An outdated instance that may serve, and cannot be replaced in place now, keeps running.
             if is_outdated && self.is_known_to_be_down(instance) {
@@ -89,17 +90,17 @@ impl<'a> Reconciler<'_, 'a> {
         definition: &Definition,
         targets: &OrdSet<AgentId>,
         active: &[&'a Instance],
-        coverage: &mut Coverage<'a>,
+        coverage: &mut AgentCoverage<'a>,
     ) -> BTreeMap<&'a AgentId, &'a Instance> {
         let catalog = self.inputs.catalog;
         let mut best_first: Vec<&Instance> = active
             .iter()
             .copied()
-            .filter(|it| it.is_present())
+            .filter(|it| it.is_live_and_reachable())
             .collect();
         // Serving instances come first, then those that are up to date, then the oldest.
         best_first.sort_by_key(|instance| {
-            let is_outdated = instance.labels.config != definition.config;
+            let is_outdated = !instance.runs_config_of(definition);
             (!instance.may_serve(), is_outdated, instance.task.generation)
         });
         let mut kept = BTreeMap::new();
@@ -114,7 +115,7 @@ impl<'a> Reconciler<'_, 'a> {
             // Instances of `everyAgent` apps are recognized by a suffix of their task id. One from before the app had
             // `everyAgent` lacks that mark and counts as other work, so its agent would never become empty.
             let is_unmarked = !regency_workload::every_agent::is_instance(&instance.task.key);
-            let blocks_drain = instance.is_displaced && is_unmarked;
+            let blocks_drain = instance.is_on_draining_agent && is_unmarked;
             let agent_matches = || {
                 targets.contains(id)
                     || catalog
@@ -122,7 +123,7 @@ impl<'a> Reconciler<'_, 'a> {
                         .get(id)
                         .is_some_and(|host| definition.matches(host))
             };
-            if instance.is_displaced && is_agent_emptied() {
+            if instance.is_on_draining_agent && is_agent_emptied() {
                 coverage.drained.push(instance);
             } else if blocks_drain || kept.contains_key(id) || !agent_matches() {
                 coverage.surplus.push(instance);
@@ -135,6 +136,6 @@ impl<'a> Reconciler<'_, 'a> {
 
     /// Whether an instance does not serve. If its agent has just returned from a partition, that is not known yet.
     pub(super) fn is_known_to_be_down(&self, instance: &Instance) -> bool {
-        !instance.may_serve() && !has_just_returned(self.inputs, instance)
+        !instance.may_serve() && !agent_just_returned(self.inputs, instance)
     }
 }

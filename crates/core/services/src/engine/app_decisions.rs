@@ -20,12 +20,11 @@ use crate::{Catalog, Instance, PathId, Service};
 
 /// The decisions of one round on all apps, apart from their demands.
 #[derive(Default)]
-pub(super) struct AppDecisions<'a> {
+pub(super) struct RoundDecisions<'a> {
     pub(super) kills: Vec<Call>,
-    /// The volumes that are to be destroyed.
-    pub(super) obsolete: Vec<Arc<VolumeSet>>,
+    pub(super) volumes_to_destroy: Vec<Arc<VolumeSet>>,
     /// The writes that each app needs before anything else is done for it.
-    pub(super) records: BTreeMap<&'a PathId, Vec<DocumentWrite>>,
+    pub(super) due_writes: BTreeMap<&'a PathId, Vec<DocumentWrite>>,
 }
 
 impl Engine {
@@ -35,33 +34,34 @@ impl Engine {
         inputs: Inputs<'_>,
         directives: &DeploymentDirectives<'_>,
         services: &[&'a Service],
-    ) -> AppDecisions<'a> {
+    ) -> RoundDecisions<'a> {
         let earlier_queue = std::mem::take(&mut self.queue);
-        let mut decisions = AppDecisions::default();
+        let mut decisions = RoundDecisions::default();
         for &service in services {
-            if self.set_aside.contains_key(&service.id) {
+            if self.apps_skipped_after_panic.contains_key(&service.id) {
                 continue;
             }
             let writes = records::due_writes(inputs, directives, service);
             if !writes.is_empty() {
-                decisions.records.insert(&service.id, writes);
-                // Kills and launches wait for these writes, so the kills that `decide` returns are dropped. It is
-                // called for the demands, without which the app would lose its claims.
-                self.decide(inputs, directives, service, &earlier_queue);
+                decisions.due_writes.insert(&service.id, writes);
+                // The kills are dropped, since they must wait for these writes. The demands are still queued, or the
+                // planner would stop keeping resources for the app.
+                let _postponed_kills =
+                    self.reconcile_app(inputs, directives, service, &earlier_queue);
                 self.defer_demands(&service.id);
                 continue;
             }
-            let obsolete = service
+            let volumes_to_destroy = service
                 .idle_volumes()
                 .filter(|set| directives.may_destroy(service, set));
-            decisions.obsolete.extend(obsolete.cloned());
-            // A steady app has exactly the instances that it should have. A contradiction is a report of the
-            // agents that disagrees with a restored backup.
-            let needs_reconciling = !service.is_steady()
-                || directives.kills_in(&service.id)
-                || service.contradiction().is_some();
+            decisions
+                .volumes_to_destroy
+                .extend(volumes_to_destroy.cloned());
+            let needs_reconciling = !service.has_converged()
+                || directives.has_kills_in(&service.id)
+                || service.backup_contradiction().is_some();
             if needs_reconciling {
-                let kills = self.decide(inputs, directives, service, &earlier_queue);
+                let kills = self.reconcile_app(inputs, directives, service, &earlier_queue);
                 decisions.kills.extend(kills);
             }
         }
@@ -69,7 +69,7 @@ impl Engine {
     }
 
     /// Puts what one app lacks into the queue, and returns its kills.
-    fn decide(
+    fn reconcile_app(
         &mut self,
         inputs: Inputs<'_>,
         directives: &DeploymentDirectives<'_>,
@@ -77,23 +77,17 @@ impl Engine {
         earlier_queue: &BTreeMap<Owner, Demand>,
     ) -> Vec<Call> {
         self.current_app = Some(service.id.clone());
-        // An instance's status is trusted on two conditions. Its agent is attached, because the tasks of a dead agent
-        // look healthy until it is marked unreachable. And this leader has led for a while, because a clock that is ahead
-        // of the previous leader's ends warm-ups too early.
         let leadership_ms = self.first_round.map_or(0, |it| inputs.now.since(it).0);
-        let confirmation_max_ms = 1000 * u64::from(UPGRADE_WARM_UP_SECONDS);
-        let is_confirmed = |instance: &Instance| {
-            let confirmation_ms = instance.labels.warm_up_ms().min(confirmation_max_ms);
-            (inputs.is_attached)(&instance.task.agent) && leadership_ms >= confirmation_ms
-        };
+        let has_trusted_status =
+            |instance: &Instance| can_trust_status(inputs, instance, leadership_ms);
         let reconciler = Reconciler {
             inputs,
             directives,
             service,
-            is_confirmed: &is_confirmed,
+            has_trusted_status: &has_trusted_status,
         };
         let decision = reconciler.decide();
-        for mut demand in decision.demand.into_iter().chain(decision.fallback) {
+        for mut demand in [decision.demand, decision.fallback].into_iter().flatten() {
             let before = earlier_queue.get(&demand.owner());
             demand.since = before.map_or(inputs.wall, |it| it.since);
             demand.hold = demand
@@ -101,7 +95,7 @@ impl Engine {
                 .or_else(|| self.backoffs.hold(&demand.definition, inputs.now));
             demand.failed_on = self.backoffs.failed_on(&demand.definition);
             demand.add_vacancies(inputs, directives, service, before);
-            if demand.n_wanted() > 0 || !demand.vacated.is_empty() {
+            if demand.n_wanted() > 0 || !demand.vacancies.is_empty() {
                 self.queue.insert(demand.owner(), demand);
             }
         }
@@ -117,7 +111,7 @@ impl Engine {
     fn defer_demands(&mut self, app: &PathId) {
         for owner in [Owner::app(app.as_str()), Owner::fallback(app.as_str())] {
             if let Some(demand) = self.queue.get_mut(&owner) {
-                demand.is_deferred = true;
+                demand.awaits_document_writes = true;
             }
         }
     }
@@ -136,4 +130,15 @@ pub(super) fn unsettled_services<'a>(
         .collect();
     let services = ids.into_iter().filter_map(|id| catalog.services.get(id));
     services.map(Arc::as_ref).collect()
+}
+
+/// Whether a leader that has led for `leadership_ms` can rely on the status of an instance.
+///
+/// The agent must be attached, because the tasks of a dead agent look healthy until it is marked unreachable. And the
+/// leader must have led for a while: if its clock is ahead of the previous leader's, instances seem to reach their
+/// minimum uptime too early.
+fn can_trust_status(inputs: Inputs<'_>, instance: &Instance, leadership_ms: u64) -> bool {
+    let wait_max_ms = 1000 * u64::from(UPGRADE_WARM_UP_SECONDS);
+    let wait_ms = instance.labels.warm_up_ms().min(wait_max_ms);
+    (inputs.is_attached)(&instance.task.agent) && leadership_ms >= wait_ms
 }

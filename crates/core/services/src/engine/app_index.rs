@@ -34,7 +34,7 @@ pub(super) struct AppTracker {
 
 impl AppTracker {
     /// Updates the index for the apps that have changed since the last call, and returns it.
-    pub(super) fn follow(&mut self, catalog: &Catalog, versions_max: usize) -> &AppIndex {
+    pub(super) fn update(&mut self, catalog: &Catalog, versions_max: usize) -> &AppIndex {
         // The limit affects every app. Against an empty catalog, all of them count as changed.
         if versions_max != self.versions_max {
             *self = Self {
@@ -75,7 +75,7 @@ impl AppIndex {
         if is_unsettled(service) {
             self.unsettled.insert(id());
         }
-        if let Some(version) = service.deleted()
+        if let Some(version) = service.deletion_version()
             && has_only_versions(service)
         {
             self.deleted.insert((version, id()));
@@ -95,26 +95,26 @@ impl AppIndex {
         self.unsettled.remove(&service.id);
         self.expiring.remove(&service.id);
         self.with_spare_versions.remove(&service.id);
-        if let Some(version) = service.deleted() {
+        if let Some(version) = service.deletion_version() {
             self.deleted.remove(&(version, service.id.clone()));
         }
-        // The role's count goes down by one, and its entry goes with its last app.
         if let Some(role) = service.definition().map(|it| &it.app.role)
-            && let Some(n_apps) = self.roles.remove(role).filter(|n| *n > 1)
+            && let Some(n_apps) = self.roles.get_mut(role)
         {
-            self.roles.insert(role.clone(), n_apps - 1);
+            *n_apps -= 1;
+            if *n_apps == 0 {
+                self.roles.remove(role);
+            }
         }
     }
 }
 
-/// Whether a round may have work with an app: its instances are not as defined, a volume is unused, the comparison of a
-/// restored backup with the agents' reports (the review) is open, or its stored list of volumes (the ledger) is
-/// outdated.
+/// Whether a round may have work with an app: with its instances, an unused volume, or one of its stored documents.
 fn is_unsettled(service: &Service) -> bool {
     // Orders to destroy (wipe) the volumes of instances belong to deployments, which this index does not follow.
     let no_wiped_instances = BTreeSet::new();
-    !service.is_steady()
+    !service.has_converged()
         || service.idle_volumes().next().is_some()
-        || service.has_open_review()
-        || service.ledger_update(&no_wiped_instances).is_some()
+        || service.is_under_restore_review()
+        || service.changed_volume_ledger(&no_wiped_instances).is_some()
 }

@@ -19,10 +19,8 @@ struct Backoff {
     until: ClusterTime,
     /// The failure count is reset if there is no further failure until then.
     reset_at: ClusterTime,
-    /// The cause of the last failure.
-    last: String,
-    /// The agent of the last failure.
-    agent: Option<AgentId>,
+    last_cause: String,
+    last_agent: Option<AgentId>,
 }
 
 #[derive(Debug, Default)]
@@ -37,14 +35,14 @@ pub(super) struct Backoffs {
 }
 
 impl Backoffs {
-    /// Remembers a launch, so that `observe` can count its refusal as a failure.
-    pub(super) fn launched(&mut self, task: String, definition: Arc<Definition>) {
+    /// Remembers a launch, so that `count_new_failures` can count its refusal as a failure.
+    pub(super) fn record_launch(&mut self, task: String, definition: Arc<Definition>) {
         self.launched.insert(task, definition);
     }
 
     /// Counts the failures since the last round. `unsettled` are the apps that may need work; no other has an ended
     /// instance.
-    pub(super) fn observe(
+    pub(super) fn count_new_failures(
         &mut self,
         catalog: &Catalog,
         unsettled: &[&Service],
@@ -56,7 +54,6 @@ impl Backoffs {
             .retain(|task| catalog.instances.contains_key(task));
         self.count_refused_launches(framework, now);
         for service in unsettled {
-            // An instance that is not present has ended or is unreachable.
             let may_have_ended_instances = service.counts().present < service.instances.len();
             if may_have_ended_instances {
                 self.count_ended_instances(service, now);
@@ -74,7 +71,8 @@ impl Backoffs {
             .filter(|(_, it)| it.state == TaskState::Error)
         {
             if let Some(definition) = launched.get(&status.task_id) {
-                self.count_failure(definition, now).last = describe(status.state, &status.message);
+                let backoff = self.count_failure(definition, now);
+                backoff.last_cause = describe(status.state, &status.message);
             }
         }
     }
@@ -95,13 +93,14 @@ impl Backoffs {
             else {
                 continue;
             };
-            if self.counted.insert(instance.id().clone()) {
+            let is_new_failure = self.counted.insert(instance.id().clone());
+            if is_new_failure {
                 self.count_failure(definition, now);
             }
             // Also for an instance that was counted before: its message may arrive later than its state.
             if let Some(backoff) = self.delays.get_mut(&key(definition)) {
-                backoff.last = describe(instance.state(), &instance.cause_of_end());
-                backoff.agent = Some(instance.task.agent.clone());
+                backoff.last_cause = describe(instance.state(), &instance.cause_of_end());
+                backoff.last_agent = Some(instance.task.agent.clone());
             }
         }
     }
@@ -136,13 +135,13 @@ impl Backoffs {
         Some(LaunchHold::Backoff {
             until: backoff.until,
             failures: backoff.failures,
-            last: backoff.last.clone(),
+            last: backoff.last_cause.clone(),
         })
     }
 
     /// The agent of the last failure of a definition.
     pub(super) fn failed_on(&self, definition: &Definition) -> Option<AgentId> {
-        self.delays.get(&key(definition))?.agent.clone()
+        self.delays.get(&key(definition))?.last_agent.clone()
     }
 
     pub(super) fn reset(&mut self, app: &PathId) {

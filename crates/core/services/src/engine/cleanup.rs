@@ -11,7 +11,7 @@ use super::version_expiry::expired_versions;
 use super::version_pruning::versions_pruned_for_room;
 use super::{Inputs, Round};
 use crate::deployment::DEPLOYMENT_RETENTION;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::{Deployment, DeploymentEnd};
 
 /// Adds the cleanup writes to `round`, the decisions of one pass of the engine. Then cuts its writes down to what fits
@@ -19,7 +19,10 @@ use crate::{Deployment, DeploymentEnd};
 pub(super) fn add_writes(inputs: Inputs<'_>, index: &AppIndex, round: &mut Round) {
     let catalog = inputs.catalog;
     let state = &inputs.catalog.state;
-    let successors: BTreeSet<_> = catalog.running().flat_map(Deployment::successors).collect();
+    let successors: BTreeSet<_> = catalog
+        .running_deployments()
+        .flat_map(Deployment::successors)
+        .collect();
     let deployments = catalog
         .deployments
         .values()
@@ -31,7 +34,7 @@ pub(super) fn add_writes(inputs: Inputs<'_>, index: &AppIndex, round: &mut Round
     }
     let versions = versions
         .into_iter()
-        .map(|(version, id)| Key::App(id.clone(), version).remove(state));
+        .map(|(version, id)| DocumentKey::App(id.clone(), version).remove(state));
     // An entry is limited in its number of writes (`FIRST` has the limits of the oldest feature level with documents),
     // and then in bytes.
     let all: Vec<_> = std::mem::take(&mut round.writes)
@@ -57,7 +60,7 @@ fn deployment_write(
 ) -> Option<DocumentWrite> {
     let catalog = inputs.catalog;
     let state = &catalog.state;
-    let key = || Key::Deployment(deployment.id.clone());
+    let key = || DocumentKey::Deployment(deployment.id.clone());
     let updated = match &deployment.end {
         Some(end) => {
             let is_expired = inputs.now.since(end.at) > DEPLOYMENT_RETENTION
@@ -67,7 +70,7 @@ fn deployment_write(
         None if deployment.is_done(catalog) => Deployment {
             end: Some(DeploymentEnd {
                 at: inputs.now,
-                failure: deployment.shared_failure(catalog),
+                failure: deployment.failure_of_successor(catalog),
             }),
             ..Deployment::clone(deployment)
         },

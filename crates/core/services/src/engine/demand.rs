@@ -38,9 +38,9 @@ pub struct Demand {
     /// yet. The app may have a second demand, for the new version.
     pub is_fallback: bool,
     /// The instances whose resources go to this demand when they end.
-    pub(super) scope: InstanceScope,
+    pub(super) inherits_resources_of: InstanceScope,
     /// With `everyAgent`, the agents that it is for.
-    pub(super) agents: Option<OrdSet<AgentId>>,
+    pub(super) only_on_agents: Option<OrdSet<AgentId>>,
     /// The default for apps that set no `acceptedResourceRoles`.
     pub(crate) default_roles: AcceptedRoles,
     /// The unused persistent volumes that instances return to.
@@ -52,18 +52,18 @@ pub struct Demand {
     /// The number of instances that the app lacks, including those that must wait for the end of others.
     pub(super) n_lacking: usize,
     /// The ending tasks whose resources the planner keeps for their successors.
-    pub(super) vacated: Vec<Vacancy>,
+    pub(super) vacancies: Vec<Vacancy>,
     /// The serving instance that is stopped as soon as its successor has room.
     pub(crate) predecessor: Option<Arc<Task>>,
     /// The agent on which an instance of the app last failed.
     pub(super) failed_on: Option<AgentId>,
     /// Whether it launches and stops nothing in this round, because the engine's writes about the app must be
     /// committed first.
-    pub(super) is_deferred: bool,
+    pub(super) awaits_document_writes: bool,
     /// A hash that changes with what an instance needs of an agent.
-    pub(super) digest: u128,
+    pub(super) shape_digest: u128,
     /// The number of the cluster's latest launch when the instances were counted. Later launches reduce the demand.
-    pub(super) counted_at: Generation,
+    pub(super) generation_when_counted: Generation,
 }
 
 impl Demand {
@@ -94,20 +94,22 @@ impl Demand {
             self.hold,
             Some(LaunchHold::Dependency(_) | LaunchHold::BeforeDeploy | LaunchHold::Refused(_))
         );
-        if is_held || self.is_deferred {
+        if is_held || self.awaits_document_writes {
             return 0;
         }
-        // A resident app is one with persistent volumes. Each instance needs idle ones or new ones.
-        match self.definition.app.is_resident() {
-            true => self.count.min(self.idle_volumes.len() + self.n_new_volumes),
-            false => self.count,
+        // Each instance of an app with persistent volumes needs idle volumes or new ones.
+        if self.definition.app.has_persistent_volumes() {
+            self.count.min(self.idle_volumes.len() + self.n_new_volumes)
+        } else {
+            self.count
         }
     }
 
     /// The number of instances of this configuration that were launched after this demand was made.
     pub(super) fn n_launched_since(&self, catalog: &Catalog) -> usize {
         // Each launch in the cluster gets the next generation.
-        let has_launches = Generation(catalog.state.counters().generation) > self.counted_at;
+        let has_launches =
+            Generation(catalog.state.counters().generation) > self.generation_when_counted;
         if !has_launches {
             return 0;
         }
@@ -117,8 +119,8 @@ impl Demand {
         service
             .instances
             .values()
-            .filter(|it| it.task.generation > self.counted_at)
-            .filter(|it| it.labels.config == self.definition.config)
+            .filter(|it| it.task.generation > self.generation_when_counted)
+            .filter(|it| it.runs_config_of(&self.definition))
             .count()
     }
 }

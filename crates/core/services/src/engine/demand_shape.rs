@@ -23,13 +23,14 @@ impl Demand {
             Some(predecessor) => predecessor.key != instance.task.key,
             None => true,
         };
-        let mut shape = shape::beside(catalog, &self.definition, self.default_roles, region, stays);
+        let mut shape =
+            shape::beside_instances(catalog, &self.definition, self.default_roles, region, stays);
         // Only an app with `everyAgent` has slots: one on each agent that needs an instance.
-        let agents = self
-            .agents
-            .as_ref()
-            .zip(catalog.service(&self.definition.app.id));
-        shape.slots = agents.map(|(agents, service)| shape::slots(service, agents, stays));
+        if let Some(agents) = &self.only_on_agents
+            && let Some(service) = catalog.service(&self.definition.app.id)
+        {
+            shape.slots = Some(shape::slots(service, agents, stays));
+        }
         if let Some(volumes) = &mut shape.volumes {
             volumes.idle = self.idle_volumes.iter().map(|it| idle_volume(it)).collect();
             volumes.n_new = self.n_new_volumes;
@@ -75,7 +76,7 @@ impl Demand {
     }
 
     /// A hash of the *shape*, what the next instance needs of an agent. The planner notices changes by it.
-    pub(super) fn shape_digest(&self, service: &Service) -> u128 {
+    pub(super) fn compute_shape_digest(&self, service: &Service) -> u128 {
         let app = &self.definition.app;
         let mut digest = Xxh3::new();
         digest.update(
@@ -88,15 +89,16 @@ impl Demand {
         for set in self.idle_volumes.iter().chain(&self.returning_volumes) {
             digest.update(set.instance.as_bytes());
         }
-        for agent in self.agents.iter().flatten() {
+        for agent in self.only_on_agents.iter().flatten() {
             digest.update(agent.as_str().as_bytes());
         }
         if !app.constraints.is_empty() {
             digest.update(&service.volumes.len().to_le_bytes());
             // Constraints depend on where the other instances are.
             for instance in service.instances.values() {
-                let is_leaving_drained_agent = instance.is_displaced && !instance.is_active();
-                if instance.is_present() && !is_leaving_drained_agent {
+                let is_leaving_drained_agent =
+                    instance.is_on_draining_agent && !instance.is_active();
+                if instance.is_live_and_reachable() && !is_leaving_drained_agent {
                     digest.update(&instance.task.generation.0.to_le_bytes());
                 }
             }

@@ -6,19 +6,19 @@
 use std::sync::Arc;
 
 use super::every_agent::CoverMode;
-use super::reconcile::{Decision, Reconciler, n_lacking};
+use super::reconcile::{AppDecision, Reconciler, n_lacking};
 use super::{Demand, LaunchHold};
 use crate::{Action, Change, Definition, Instance, PathId};
 
 impl<'a> Reconciler<'_, 'a> {
     /// While an app waits for an earlier step of its deployment, instances that end are replaced by the previous version.
-    pub(super) fn before_its_turn(
+    pub(super) fn decide_before_its_step(
         &self,
         newest: &Arc<Definition>,
         active: &[&'a Instance],
         change: &Change,
         awaited_app: &PathId,
-    ) -> Decision<'a> {
+    ) -> AppDecision<'a> {
         let counted = self.counted_instances(newest, active);
         // The previous version may allow two instances where the newest allows strictly one, which is not replaced even
         // while unreachable. The stricter limit already applies.
@@ -27,13 +27,16 @@ impl<'a> Reconciler<'_, 'a> {
         let previous = change
             .before
             .and_then(|version| self.service.version(version));
-        let launchable_previous = previous.filter(|it| !is_only_slot_taken && !it.is_blocked());
+        let launchable_previous =
+            previous.filter(|it| !is_only_slot_taken && !it.awaits_dependencies_or_before_deploy());
         let mut decision = match launchable_previous {
-            None => Decision::default(),
+            None => AppDecision::default(),
             Some(previous) if previous.app.every_agent => {
                 self.cover_agents(previous, active, CoverMode::FillOnly)
             }
-            Some(previous) => self.demand_for_previous(previous, newest, &counted).into(),
+            Some(previous) => {
+                AppDecision::without_kills(self.demand_for_previous(previous, newest, &counted))
+            }
         };
         decision
             .kills
@@ -55,13 +58,14 @@ impl<'a> Reconciler<'_, 'a> {
         let n_wanted = previous.app.instances.min(newest.app.instances);
         // The definition's count decides how many volumes may be used. With the higher count, an instance could start
         // on an older or empty volume, and then survive the scale-down.
-        let definition = match previous.app.is_resident() {
-            true => previous.with_instances(n_wanted),
-            false => Arc::clone(previous),
+        let definition = if previous.app.has_persistent_volumes() {
+            previous.with_instances(n_wanted)
+        } else {
+            Arc::clone(previous)
         };
         let n_missing = (n_wanted as usize).saturating_sub(counted.len());
         let count = n_missing.min(self.free_slots(previous, counted));
-        self.demand_if_any(&definition, count, self.refusal(previous))
+        self.demand_if_any(&definition, count, self.launch_refusal(previous))
     }
 }
 
@@ -69,6 +73,6 @@ impl<'a> Reconciler<'_, 'a> {
 pub(super) fn has_begun(change: &Change, newest: &Definition, counted: &[&Instance]) -> bool {
     // Scaling keeps the configuration, so such instances may be older than the change.
     let is_plain_scaling =
-        change.action == Action::Scale && !newest.app.every_agent && !newest.progress.is_gated();
-    !is_plain_scaling && counted.iter().any(|it| it.labels.config == newest.config)
+        change.action == Action::Scale && !newest.app.every_agent && !newest.progress.is_at_gate();
+    !is_plain_scaling && counted.iter().any(|it| it.runs_config_of(newest))
 }

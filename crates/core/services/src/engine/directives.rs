@@ -15,24 +15,26 @@ use crate::{Catalog, PathId, Service};
 #[derive(Debug, Default)]
 pub(super) struct DeploymentDirectives<'a> {
     /// Apps whose turn has not come, each with its change in the deployment, and an app that it waits for.
-    pub(super) waiting: BTreeMap<&'a PathId, DependencyWait<'a>>,
+    pub(super) dependency_waits: BTreeMap<&'a PathId, DependencyWait<'a>>,
     /// The tasks that deployments kill, by app.
     pub(super) kills: BTreeMap<&'a PathId, BTreeSet<&'a TaskId>>,
     /// The instances whose volumes a user has ordered to be destroyed.
-    pub(super) wiped: WipedInstances<'a>,
-    /// Whether all deployments wait, because the cluster was restored and has not heard from its agents.
-    pub(super) awaits_agents: bool,
+    pub(super) wiped_instances: WipedInstances<'a>,
+    /// Whether all deployments wait, because the cluster was restored and its agents have not reported their tasks yet.
+    pub(super) awaits_agents_after_restore: bool,
 }
 
 impl<'a> DeploymentDirectives<'a> {
     pub(super) fn from_catalog(catalog: &'a Catalog) -> Self {
         let mut directives = Self {
-            wiped: catalog.wiped_instances(),
-            awaits_agents: regency_workload::restore::awaits_agents(&catalog.state),
+            wiped_instances: catalog.wiped_instances(),
+            awaits_agents_after_restore: regency_workload::restore::awaits_agents(&catalog.state),
             ..Self::default()
         };
-        for deployment in catalog.running() {
-            directives.waiting.extend(deployment.waiting_apps(catalog));
+        for deployment in catalog.running_deployments() {
+            directives
+                .dependency_waits
+                .extend(deployment.waiting_apps(catalog));
             for (app, tasks) in &deployment.kills {
                 directives.kills.entry(app).or_default().extend(tasks);
             }
@@ -46,21 +48,22 @@ impl<'a> DeploymentDirectives<'a> {
     }
 
     /// Whether a deployment kills instances of this app.
-    pub(super) fn kills_in(&self, app: &PathId) -> bool {
+    pub(super) fn has_kills_in(&self, app: &PathId) -> bool {
         self.kills.contains_key(app)
     }
 
-    /// Whether an instance's volumes may be destroyed now. They must be *obsolete*: wiped, deleted with their app,
-    /// or only a leftover reservation.
+    /// Whether an instance's volumes may be destroyed now.
     pub(super) fn may_destroy(&self, service: &Service, set: &VolumeSet) -> bool {
-        if self.awaits_agents || service.ownership(set, &self.wiped) != Ownership::Obsolete {
+        if self.awaits_agents_after_restore
+            || service.ownership(set, &self.wiped_instances) != Ownership::ToBeDestroyed
+        {
             return false;
         }
-        // An app is left as it is while the agents' reports contradict a restored backup.
-        let is_held_after_restore = service.contradiction().is_some();
-        let deletion_waits = service.deleted().is_some() && self.waiting.contains_key(&service.id);
-        let is_deferred = is_held_after_restore || deletion_waits;
+        let is_held_after_restore = service.backup_contradiction().is_some();
+        let deletion_waits =
+            service.deletion_version().is_some() && self.dependency_waits.contains_key(&service.id);
+        let is_postponed = is_held_after_restore || deletion_waits;
         // Wiped volumes are destroyed even in those two cases.
-        !is_deferred || self.wiped.contains(set.instance.as_str())
+        !is_postponed || self.wiped_instances.contains(set.instance.as_str())
     }
 }

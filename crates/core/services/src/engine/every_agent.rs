@@ -12,7 +12,7 @@ use imbl::OrdSet;
 use regency_types::AgentId;
 
 use super::Demand;
-use super::reconcile::{Decision, Reconciler};
+use super::reconcile::{AppDecision, Reconciler};
 use crate::{Definition, Instance};
 
 /// The changes that a rollout on every agent may make.
@@ -32,13 +32,13 @@ impl<'a> Reconciler<'_, 'a> {
         definition: &Arc<Definition>,
         active: &[&'a Instance],
         mode: CoverMode,
-    ) -> Decision<'a> {
+    ) -> AppDecision<'a> {
         let may_replace = mode == CoverMode::FillAndReplace;
         let targets = self.target_agents(definition);
         let definition = &definition.with_instances(targets.len() as u32);
         let coverage = self.coverage(definition, &targets, active);
-        // The reason, if any, why this definition may not be launched. Nothing is then killed to make way for it.
-        let hold = self.refusal(definition);
+        // If this definition may not be launched, nothing is killed to make way for it.
+        let hold = self.launch_refusal(definition);
         let mut kills = coverage.drained;
         if may_replace && hold.is_none() {
             kills.extend(coverage.broken);
@@ -55,26 +55,27 @@ impl<'a> Reconciler<'_, 'a> {
         }
         // Launches and kills go before the stop of the next outdated instance.
         let has_other_steps = coverage.can_launch || !kills.is_empty();
-        let unavailable_max = targets.len() - definition.app.capacity().healthy_min;
+        let unavailable_max = targets.len() - definition.app.upgrade_bounds().healthy_min;
         let may_stop = may_replace && !has_other_steps && coverage.n_unavailable < unavailable_max;
         let next_to_stop = coverage.outdated.first().filter(|_| may_stop);
         let demand = match next_to_stop {
-            // It asks for 0 launches: the planner first has to allow the stop of the predecessor.
+            // The demand is for 0 launches: the planner first has to allow the stop of the outdated instance.
             Some(instance) => Some(Demand {
-                agents: Some(OrdSet::unit(instance.task.agent.clone())),
+                only_on_agents: Some(OrdSet::unit(instance.task.agent.clone())),
                 predecessor: Some(Arc::clone(&instance.task)),
-                ..self.demand(definition, 0, hold)
+                ..self.new_demand(definition, 0, hold)
             }),
             None => self
                 .demand_if_any(definition, coverage.lacking.len(), hold)
                 .map(|demand| Demand {
-                    agents: Some(coverage.lacking),
+                    only_on_agents: Some(coverage.lacking),
                     ..demand
                 }),
         };
-        Decision {
+        AppDecision {
             kills,
-            ..demand.into()
+            demand,
+            fallback: None,
         }
     }
 
@@ -83,9 +84,10 @@ impl<'a> Reconciler<'_, 'a> {
         let has_same_targets = self.service.definition().is_some_and(|newest| {
             newest.app.every_agent && newest.app.constraints == definition.app.constraints
         });
-        match has_same_targets {
-            true => self.service.target_agents.clone(),
-            false => self.inputs.catalog.target_agents(definition),
+        if has_same_targets {
+            self.service.target_agents.clone()
+        } else {
+            self.inputs.catalog.target_agents(definition)
         }
     }
 }

@@ -7,7 +7,7 @@
 
 use super::Demand;
 use super::demand::InstanceScope;
-use super::reconcile::{Decision, Reconciler};
+use super::reconcile::{AppDecision, Reconciler};
 use crate::{Definition, Instance};
 
 impl<'a> Reconciler<'_, 'a> {
@@ -21,23 +21,24 @@ impl<'a> Reconciler<'_, 'a> {
         &self,
         newest: &Definition,
         counted: &[&'a Instance],
-        decision: &mut Decision<'a>,
+        decision: &mut AppDecision<'a>,
     ) {
-        // `old` is the old definition. `fallback.generation` is the cluster's launch counter when the upgrade began.
-        let Some((old, fallback)) = self.service.fallback().zip(newest.progress.fallback) else {
+        let Some(old) = self.service.fallback() else {
             return;
         };
-        let healthy_min = newest.app.capacity().healthy_min;
+        let Some(fallback) = newest.progress.fallback else {
+            return;
+        };
+        let healthy_min = newest.app.upgrade_bounds().healthy_min;
         let n_wanted = healthy_min.min(old.app.instances as usize);
         let n_kept = n_old_after_kills(newest, counted, &decision.kills);
-        let mut n_lacking = n_wanted.saturating_sub(n_kept);
-        decision.kills.retain(|instance| {
-            let is_launched_during_upgrade = instance.task.generation.0 > fallback.generation;
-            let is_replacement = instance.labels.config == old.config && is_launched_during_upgrade;
-            let is_spared = n_lacking > 0 && is_replacement;
-            n_lacking -= usize::from(is_spared);
-            !is_spared
-        });
+        let n_missing = n_wanted.saturating_sub(n_kept);
+        let is_replacement = |instance: &Instance| {
+            instance.runs_config_of(&old)
+                && instance.task.generation.0 > fallback.generation_at_upgrade
+        };
+        let n_spared = cancel_kills(&mut decision.kills, is_replacement, n_missing);
+        let n_lacking = n_missing - n_spared;
         if n_lacking == 0 {
             return;
         }
@@ -50,18 +51,18 @@ impl<'a> Reconciler<'_, 'a> {
         if let Some(demand) = newest_demand {
             demand.count = demand.count.min(n_free_slots - count);
             if old_inherits_room {
-                demand.scope = InstanceScope::OfConfig(newest.config);
+                demand.inherits_resources_of = InstanceScope::OfConfig(newest.config);
             }
         }
         decision.fallback = Some(Demand {
             is_fallback: true,
             n_lacking,
-            scope: if old_inherits_room {
+            inherits_resources_of: if old_inherits_room {
                 InstanceScope::OfOtherConfigs(newest.config)
             } else {
                 InstanceScope::Empty
             },
-            ..self.demand(&old, count, self.refusal(&old))
+            ..self.new_demand(&old, count, self.launch_refusal(&old))
         });
     }
 
@@ -71,14 +72,25 @@ impl<'a> Reconciler<'_, 'a> {
             return true;
         }
         let mut instances = self.service.instances.values();
-        instances.any(|it| it.labels.config == newest.config)
+        instances.any(|it| it.runs_config_of(newest))
     }
 }
 
 /// The number of instances of older configurations that remain after `kills`.
 fn n_old_after_kills(newest: &Definition, counted: &[&Instance], kills: &[&Instance]) -> usize {
-    let is_old = |instance: &Instance| instance.labels.config != newest.config;
+    let is_old = |instance: &Instance| !instance.runs_config_of(newest);
     let old = counted.iter().filter(|it| is_old(it));
-    let killed = kills.iter().filter(|it| is_old(it) && it.is_present());
+    let killed = kills
+        .iter()
+        .filter(|it| is_old(it) && it.is_live_and_reachable());
     old.count() - killed.count()
+}
+
+/// Cancels the kills of the first `n_max` instances that `is_spared` selects, and returns how many it has cancelled.
+fn cancel_kills(
+    kills: &mut Vec<&Instance>,
+    is_spared: impl Fn(&Instance) -> bool,
+    n_max: usize,
+) -> usize {
+    kills.extract_if(.., |it| is_spared(it)).take(n_max).count()
 }

@@ -6,35 +6,42 @@ use super::demand::InstanceScope;
 use super::reconcile::Reconciler;
 use crate::{Definition, Instance, Service};
 
-/// Returns how many more instances may exist beside those in `scope`. Each present instance takes a slot, even while
-/// it is being killed. An unreachable one takes a slot while it is active, or until it ends if the app never replaces
-/// its only instance while that is unreachable.
+/// Returns how many more instances may exist beside the instances in `scope`.
+///
+/// An instance on a reachable agent takes a slot until it ends. An unreachable instance takes a slot while it is in
+/// `counted`, which excludes instances that are being killed or were given up. But an app that waits for its only
+/// instance keeps that slot taken until the instance ends.
 pub(super) fn free_slots(
     definition: &Definition,
     service: &Service,
-    active: &[&Instance],
+    counted: &[&Instance],
     scope: InstanceScope,
 ) -> usize {
     let app = &definition.app;
     let instances = service.instances.values().filter(|it| scope.contains(it));
-    let n_existing = match app.waits_for_unreachable() {
-        true => instances.filter(|it| !it.task.is_terminal()).count(),
-        false => {
-            let n_present = instances.filter(|it| it.is_present()).count();
-            let n_unreachable = active.iter().filter(|it| !it.is_present()).count();
-            n_present + n_unreachable
-        }
+    let n_existing = if app.waits_for_unreachable() {
+        instances.filter(|it| !it.task.is_terminal()).count()
+    } else {
+        let n_present = instances.filter(|it| it.is_live_and_reachable()).count();
+        let n_unreachable = counted
+            .iter()
+            .filter(|it| !it.is_live_and_reachable())
+            .count();
+        n_present + n_unreachable
     };
-    let n_slots = app.capacity().active_max + n_withdrawn_surplus(definition, service);
+    let n_slots = app.upgrade_bounds().active_max + n_withdrawn_surplus(definition, service);
     n_slots.saturating_sub(n_existing)
 }
 
 /// The number of instances in their shutdown delay after a scale-down. They take no slot, because a crashed instance
-/// could otherwise not be replaced during that delay. Zero for single-instance and resident apps, whose instances
+/// could otherwise not be replaced during that delay. Zero for single-instance apps and those with volumes, whose instances
 /// keep their slots.
 fn n_withdrawn_surplus(definition: &Definition, service: &Service) -> usize {
     let app = &definition.app;
-    if app.shutdown_delay_seconds.is_none() || app.is_single_instance() || app.is_resident() {
+    if app.shutdown_delay_seconds.is_none()
+        || app.is_single_instance()
+        || app.has_persistent_volumes()
+    {
         return 0;
     }
     // A *withdrawn* instance has left the endpoints, and gets its kill signal at `signal_at`.
@@ -42,11 +49,11 @@ fn n_withdrawn_surplus(definition: &Definition, service: &Service) -> usize {
         .instances()
         .filter(|it| it.task.signal_at().is_some());
     withdrawn
-        .filter(|it| it.labels.config == definition.config && !it.is_displaced)
+        .filter(|it| it.runs_config_of(definition) && !it.is_on_draining_agent)
         .count()
 }
 
-impl<'a> Reconciler<'_, 'a> {
+impl Reconciler<'_, '_> {
     /// The number of further instances that `definition` allows, beside those of all versions.
     pub(super) fn free_slots(&self, definition: &Definition, counted: &[&Instance]) -> usize {
         free_slots(definition, self.service, counted, InstanceScope::All)

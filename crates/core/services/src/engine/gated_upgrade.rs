@@ -6,19 +6,19 @@
 use std::sync::Arc;
 
 use super::demand::InstanceScope;
-use super::reconcile::{Decision, Reconciler};
+use super::reconcile::{AppDecision, Reconciler};
 use super::{Demand, LaunchHold};
 use crate::progress::awaited_dependency;
 use crate::{Definition, Instance};
 
 impl<'a> Reconciler<'_, 'a> {
     /// While the newest version may not start, the old one is kept running as if there were no other.
-    pub(super) fn while_blocked(
+    pub(super) fn decide_while_start_is_blocked(
         &self,
         newest: &Arc<Definition>,
         active: &[&'a Instance],
         hold: LaunchHold,
-    ) -> Decision<'a> {
+    ) -> AppDecision<'a> {
         let mut decision = self.keep_old_version(newest, active, InstanceScope::All);
         if let Some(demand) = &mut decision.fallback
             && newest.app.waits_for_unreachable()
@@ -32,11 +32,11 @@ impl<'a> Reconciler<'_, 'a> {
     }
 
     /// The canaries and the old instances are reconciled separately, as if they were two apps.
-    pub(super) fn during_canary(
+    pub(super) fn decide_during_canary(
         &self,
         newest: &Arc<Definition>,
         active: &[&'a Instance],
-    ) -> Decision<'a> {
+    ) -> AppDecision<'a> {
         let mut decision =
             self.keep_old_version(newest, active, InstanceScope::OfOtherConfigs(newest.config));
         let canaries = newest.with_instances(newest.app.n_canaries());
@@ -52,16 +52,16 @@ impl<'a> Reconciler<'_, 'a> {
         newest: &Definition,
         active: &[&'a Instance],
         scope: InstanceScope,
-    ) -> Decision<'a> {
+    ) -> AppDecision<'a> {
         // An app that runs on every agent is not scaled by `instances`.
         if newest.app.instances == 0 && !newest.app.every_agent {
-            return Decision {
+            return AppDecision {
                 kills: active
                     .iter()
                     .copied()
-                    .filter(|it| it.is_present() && scope.contains(it))
+                    .filter(|it| it.is_live_and_reachable() && scope.contains(it))
                     .collect(),
-                ..Decision::default()
+                ..AppDecision::default()
             };
         }
         let old = self
@@ -69,7 +69,7 @@ impl<'a> Reconciler<'_, 'a> {
             .fallback()
             .map(|old| self.roll_out(&old, active, scope))
             .unwrap_or_default();
-        Decision {
+        AppDecision {
             kills: old.kills,
             demand: None,
             fallback: old.demand.map(|demand| Demand {
@@ -83,14 +83,16 @@ impl<'a> Reconciler<'_, 'a> {
     /// `BeforeDeploy`. A wait that is halted, so that only a user can end it, also gives `BeforeDeploy`.
     pub(super) fn gate_hold(&self, newest: &Definition) -> LaunchHold {
         let id = &self.service.id;
-        let waits_for_dependencies = newest.progress.waiting_since.is_some();
-        let awaited_app = match self.directives.waiting.get(id) {
+        let waits_for_dependencies = newest.progress.awaits_dependencies_since.is_some();
+        let awaited_app = match self.directives.dependency_waits.get(id) {
             Some(wait) => Some(wait.awaited_app),
             None if waits_for_dependencies => awaited_dependency(self.inputs.catalog, id),
             None => None,
         };
         match awaited_app {
-            Some(app) if newest.progress.halt.is_none() => LaunchHold::Dependency(app.clone()),
+            Some(app) if newest.progress.halt_reason.is_none() => {
+                LaunchHold::Dependency(app.clone())
+            }
             _ => LaunchHold::BeforeDeploy,
         }
     }

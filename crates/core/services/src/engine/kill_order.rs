@@ -11,35 +11,42 @@ use crate::{Definition, Instance};
 pub(super) fn sort_best_first(
     definition: &Definition,
     instances: &mut [&Instance],
-    has_just_returned: &dyn Fn(&Instance) -> bool,
+    agent_just_returned: &dyn Fn(&Instance) -> bool,
 ) {
     instances.sort_by_key(|it| it.task.generation);
     if definition.app.kill_selection == KillSelection::OldestFirst {
         instances.reverse();
     }
-    instances.sort_by_key(|it| (!it.is_serving(), !it.is_present(), has_just_returned(it)));
+    instances.sort_by_key(|it| {
+        (
+            !it.is_serving(),
+            !it.is_live_and_reachable(),
+            agent_just_returned(it),
+        )
+    });
 }
 
-/// Moves a displaced instance that now violates the app's constraints to the end, where it is killed first. Replacements
-/// are placed as if all displaced instances were gone, so the violation shows that a replacement took its place.
+/// Among the instances `to_move` off draining agents, puts one that now violates the app's constraints last.
+/// Replacements are placed as if all of `to_move` were gone, so the violation shows that a replacement has taken that
+/// instance's place.
 pub(super) fn put_replaced_last(
     definition: &Definition,
     current: &[&Instance],
-    displaced: &mut [&Instance],
+    to_move: &mut [&Instance],
 ) {
     let constraints = definition.constraints().unwrap_or_default();
     let is_replaced = |instance: &&Instance| {
         let others = current
             .iter()
-            .chain(&*displaced)
+            .chain(&*to_move)
             .filter(|it| it.id() != instance.id());
         let counts = ConstraintCounts::new(constraints, others.map(|it| &*it.host));
         counts
             .violated(&instance.host, definition.app.instances as usize)
             .is_some()
     };
-    if let Some(index) = displaced.iter().rposition(is_replaced) {
-        displaced[index..].rotate_left(1);
+    if let Some(index) = to_move.iter().rposition(is_replaced) {
+        to_move[index..].rotate_left(1);
     }
 }
 

@@ -18,19 +18,19 @@ pub(super) struct KillSelector<'r, 'a> {
 }
 
 impl<'a> KillSelector<'_, 'a> {
-    /// Selects surplus and outdated instances, as far as enough healthy ones remain.
-    /// `has_unconfirmed` is whether any serving instance is unconfirmed.
+    /// Selects surplus and outdated instances, as far as enough healthy instances remain. `has_untrusted_status` is whether
+    /// any instance serves by a status that this leader cannot trust.
     pub(super) fn select_unwanted(
         &mut self,
         worst_first: impl Iterator<Item = &'a Instance>,
         n_active: usize,
-        has_unconfirmed: bool,
+        has_untrusted_status: bool,
     ) {
         let app = &self.definition.app;
         let wanted = app.instances as usize;
-        let healthy_min = app.capacity().healthy_min;
-        let stops_before_successor = app.is_single_instance() || app.is_resident();
-        for instance in worst_first.filter(|it| it.is_present()) {
+        let healthy_min = app.upgrade_bounds().healthy_min;
+        let stops_before_successor = app.is_single_instance() || app.has_persistent_volumes();
+        for instance in worst_first.filter(|it| it.is_live_and_reachable()) {
             let is_healthy = (self.is_healthy)(instance);
             let may_serve = (self.may_serve)(instance);
             let n_other_healthy = self.n_healthy - usize::from(is_healthy);
@@ -40,10 +40,11 @@ impl<'a> KillSelector<'_, 'a> {
                 continue;
             }
             let is_surplus = n_active - self.kills.len() > wanted;
-            // Killing this healthy instance would keep an unconfirmed one in its place. That one may be dead, and its
-            // volume outdated, so wait until its agent attaches or is marked unreachable.
-            let would_keep_unconfirmed = has_unconfirmed && is_healthy && n_other_healthy < wanted;
-            if app.is_resident() && is_surplus && would_keep_unconfirmed {
+            // Killing this healthy instance would keep an instance with an untrusted status in its place. The latter
+            // may be dead, and its volume outdated, so wait until its agent attaches or is marked unreachable.
+            let would_keep_untrusted =
+                has_untrusted_status && is_healthy && n_other_healthy < wanted;
+            if app.has_persistent_volumes() && is_surplus && would_keep_untrusted {
                 break;
             }
             if stops_before_successor && may_serve && !is_surplus {
@@ -55,8 +56,12 @@ impl<'a> KillSelector<'_, 'a> {
         }
     }
 
-    /// Selects the displaced instances that have been replaced. An app that has no slot for a replacement stops one first.
-    pub(super) fn select_displaced(
+    /// Selects the instances on draining agents that have been replaced. An app that allows no extra instance gets a
+    /// predecessor instead.
+    ///
+    /// `n_current` counts the instances with the configuration that is rolled out. `has_exact_count` is whether the app
+    /// has exactly as many tasks as it wants instances.
+    pub(super) fn select_moved(
         &mut self,
         worst_first: impl Iterator<Item = &'a Instance>,
         mut n_current: usize,
@@ -64,7 +69,7 @@ impl<'a> KillSelector<'_, 'a> {
     ) {
         let app = &self.definition.app;
         let wanted = app.instances as usize;
-        for instance in worst_first.filter(|it| it.is_present()) {
+        for instance in worst_first.filter(|it| it.is_live_and_reachable()) {
             let n_other_healthy = self.n_healthy - usize::from((self.is_healthy)(instance));
             let has_replacement = n_current > wanted;
             let is_needed = || n_other_healthy < wanted && (self.may_serve)(instance);
@@ -77,7 +82,7 @@ impl<'a> KillSelector<'_, 'a> {
             let are_others_healthy = n_other_healthy + 1 >= wanted;
             let is_otherwise_settled =
                 self.kills.is_empty() && are_others_healthy && has_exact_count;
-            if !app.may_overlap() && is_otherwise_settled {
+            if !app.allows_extra_instances() && is_otherwise_settled {
                 self.predecessor.get_or_insert(instance);
             }
         }

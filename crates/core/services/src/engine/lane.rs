@@ -25,7 +25,7 @@ impl Demand {
         }
     }
 
-    /// Its queue in the planner; `None` while a dependency, `beforeDeploy` or a refusal blocks all launches.
+    /// This demand's queue in the planner; `None` while a dependency, `beforeDeploy` or a refusal blocks all launches.
     pub(super) fn lane<'a>(
         &'a self,
         catalog: &'a Catalog,
@@ -43,7 +43,7 @@ impl Demand {
         let service = catalog.services.get(&app.id)?;
         let demand = self.planner_demand(service, self.n_launched_since(catalog), delay);
         Some(Lane {
-            digest: self.digest,
+            digest: self.shape_digest,
             roles: std::slice::from_ref(&app.role),
             amounts: self.amounts(),
             // Only runs of jobs have a priority and a submitter.
@@ -70,10 +70,9 @@ impl Demand {
         // A predecessor that has stopped since the round is one more vacancy, and one more lacking instance.
         let stopped_predecessor = predecessor.filter(|task| !is_running(task));
         let n_lacking = self.n_lacking + usize::from(stopped_predecessor.is_some());
-        let vacated = self.open_vacancies(n_launched).map(|it| &*it.task);
-        // A deferred demand stops nothing until the app's pending documents are committed.
-        let may_stop = self.hold.is_none() && !self.is_deferred;
-        let is_for_every_agent = self.agents.is_some();
+        let vacancies = self.open_vacancies(n_launched).map(|it| &*it.task);
+        let may_stop = self.hold.is_none() && !self.awaits_document_writes;
+        let is_for_every_agent = self.only_on_agents.is_some();
         regency_planner::Demand {
             owner: self.owner(),
             sequence: self.since.0,
@@ -87,7 +86,7 @@ impl Demand {
             restart: Restart {
                 n_lacking: n_lacking.saturating_sub(n_launched),
                 delay,
-                vacated: vacated.chain(stopped_predecessor).collect(),
+                vacated: vacancies.chain(stopped_predecessor).collect(),
                 predecessor: predecessor.filter(|task| may_stop && is_running(task)),
             },
             ..regency_planner::Demand::default()
@@ -99,8 +98,8 @@ impl Demand {
         let current = service
             .instances
             .values()
-            .filter(|it| it.is_active() && it.is_present())
-            .filter(|it| it.labels.config == self.definition.config);
+            .filter(|it| it.is_active() && it.is_live_and_reachable())
+            .filter(|it| it.runs_config_of(&self.definition));
         service.counts().displaced > 0 && current.count() >= self.definition.app.instances as usize
     }
 }

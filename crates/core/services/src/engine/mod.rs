@@ -50,7 +50,7 @@ use regency_planner::{Owner, Stop};
 use regency_types::ClusterTime;
 use regency_workload::{Call, framework};
 
-use self::app_decisions::{AppDecisions, unsettled_services};
+use self::app_decisions::{RoundDecisions, unsettled_services};
 use self::app_index::AppTracker;
 use self::backoff::Backoffs;
 pub use self::demand::{Demand, LaunchHold};
@@ -85,7 +85,7 @@ pub struct Engine {
     /// The app that is being decided on, to know the culprit after a panic.
     current_app: Option<PathId>,
     /// Apps that caused a panic, with their version at that time, if any. They are skipped until it changes.
-    set_aside: BTreeMap<PathId, Option<crate::Version>>,
+    apps_skipped_after_panic: BTreeMap<PathId, Option<crate::Version>>,
 }
 
 impl Engine {
@@ -110,54 +110,65 @@ impl Engine {
         self.first_round.get_or_insert(inputs.now);
         // The tracker is put back at the end. A panic thus leaves an empty one, which the next round rebuilds.
         let mut apps = std::mem::take(&mut self.apps);
-        let index = apps.follow(catalog, inputs.versions_max);
+        let index = apps.update(catalog, inputs.versions_max);
         let directives = DeploymentDirectives::from_catalog(catalog);
         let unsettled = unsettled_services(catalog, index, &directives);
         self.backoffs
-            .observe(catalog, &unsettled, framework, inputs.now);
-        self.set_aside
+            .count_new_failures(catalog, &unsettled, framework, inputs.now);
+        self.apps_skipped_after_panic
             .retain(|id, version| catalog.definition(id).map(|it| it.version) == *version);
-        let AppDecisions {
+        let RoundDecisions {
             mut kills,
-            obsolete,
-            records,
+            volumes_to_destroy,
+            due_writes,
         } = self.decide_apps(inputs, &directives, &unsettled);
 
-        let mut calls = roles::calls(index, framework, &self.queue, &obsolete);
+        let mut calls = roles::calls(index, framework, &self.queue, &volumes_to_destroy);
         // `SetRoles` rescinds the offers of removed roles, so no offer is answered in the same round.
         if !matches!(calls[..], [Call::SetRoles { .. }]) {
             let mut placement = Placement::new(inputs, framework);
-            obsolete.iter().for_each(|set| placement.destroy(set));
-            calls.extend(self.place(placement));
+            volumes_to_destroy
+                .iter()
+                .for_each(|set| placement.destroy(set));
+            calls.extend(self.launch_on_offers(placement));
         }
-        let mut stops: Vec<Stop> = self.stops(inputs).take(STOPS_MAX).cloned().collect();
+        let mut stops: Vec<Stop> = self
+            .allowed_stops(inputs)
+            .take(STOPS_MAX)
+            .cloned()
+            .collect();
         // A stop without a claim needs no transaction, and becomes a plain kill.
         let unclaimed = stops.extract_if(.., |it| it.claim.is_none());
         kills.extend(unclaimed.map(|it| Call::Kill(it.task)));
-        self.waiting = Some(Arc::new(self.waiting_apps(inputs, obsolete)));
+        self.waiting = Some(Arc::new(self.waiting_apps(inputs, volumes_to_destroy)));
         calls.extend(kills.into_iter().take(ROUND_MAX));
-        calls.extend(acknowledgements(catalog, |app| records.contains_key(app)));
+        calls.extend(acknowledgements(catalog, |app| {
+            due_writes.contains_key(app)
+        }));
 
         let mut round = Round {
             calls,
             stops,
-            writes: records.into_values().flatten().collect(),
+            writes: due_writes.into_values().flatten().collect(),
             needs_entry: has_due_timer(inputs),
             ..Round::default()
         };
-        // This replaces the kills of instances that must first leave the endpoints with withdrawals.
-        withdrawal::delay_kills(inputs, &mut round);
+        withdrawal::withdraw_before_killing(inputs, &mut round);
         cleanup::add_writes(inputs, index, &mut round);
         self.apps = apps;
         round
     }
 
     /// The snapshot of this round's demands that the planner reads.
-    fn waiting_apps(&self, inputs: Inputs<'_>, obsolete: Vec<Arc<VolumeSet>>) -> WaitingApps {
+    fn waiting_apps(
+        &self,
+        inputs: Inputs<'_>,
+        volumes_to_destroy: Vec<Arc<VolumeSet>>,
+    ) -> WaitingApps {
         let catalog = inputs.catalog;
         WaitingApps {
             demands: self.queue.values().cloned().collect(),
-            obsolete,
+            volumes_to_destroy,
             decided_on: catalog.state.clone(),
             target_agents: catalog
                 .every_agent_apps
@@ -169,29 +180,30 @@ impl Engine {
     }
 
     /// The stops that the planner allows and the apps still want.
-    fn stops<'a>(&'a self, inputs: Inputs<'a>) -> impl Iterator<Item = &'a Stop> {
+    fn allowed_stops<'a>(&'a self, inputs: Inputs<'a>) -> impl Iterator<Item = &'a Stop> {
         let due = self
             .queue
             .values()
-            .filter(|it| it.hold.is_none() && !it.is_deferred);
+            .filter(|it| it.hold.is_none() && !it.awaits_document_writes);
         due.filter_map(move |demand| {
             let task = &demand.predecessor.as_ref()?.key.task;
             let stop = inputs.assignments.stop(&demand.owner())?;
             // An equal digest means that the successor still needs what the planner has found room for.
-            let is_still_wanted = stop.task == *task && stop.digest == demand.digest;
+            let is_still_wanted = stop.task == *task && stop.digest == demand.shape_digest;
             is_still_wanted.then_some(stop)
         })
     }
 
     /// Launches the demands on the offers that were made for their apps, and returns the answers to the offers.
-    fn place(&mut self, mut placement: Placement<'_>) -> Vec<Call> {
+    fn launch_on_offers(&mut self, mut placement: Placement<'_>) -> Vec<Call> {
         for (index, owner) in placement.apps() {
             let Some(demand) = self.queue.get(&owner) else {
                 continue;
             };
             self.current_app = Some(demand.definition.app.id.clone());
             for task in placement.launch(index, demand, self.seed, &mut self.n_launches) {
-                self.backoffs.launched(task, Arc::clone(&demand.definition));
+                self.backoffs
+                    .record_launch(task, Arc::clone(&demand.definition));
             }
         }
         self.current_app = None;
@@ -212,7 +224,7 @@ impl Engine {
     /// After a round that panicked: skips the app that it was working on until the app is changed. Returns its id.
     pub fn set_culprit_aside(&mut self, catalog: &Catalog) -> Option<PathId> {
         let id = self.current_app.take()?;
-        self.set_aside
+        self.apps_skipped_after_panic
             .insert(id.clone(), catalog.definition(&id).map(|it| it.version));
         Some(id)
     }
@@ -220,31 +232,31 @@ impl Engine {
     /// The apps that are skipped because they caused a panic.
     #[must_use]
     pub fn set_aside(&self) -> BTreeSet<PathId> {
-        self.set_aside.keys().cloned().collect()
+        self.apps_skipped_after_panic.keys().cloned().collect()
     }
 }
 
 /// Whether the warm-up of an instance has ended, or an unreachable instance is due to be expunged.
 fn has_due_timer(inputs: Inputs<'_>) -> bool {
-    let next_warm_up = inputs.catalog.warming.get_min();
+    let next_warm_up = inputs.catalog.warm_up_ends.get_min();
     if next_warm_up.is_some_and(|(end, _task)| *end <= inputs.wall) {
         return true;
     }
-    let next_expunge = inputs.catalog.expunging.get_min();
+    let next_expunge = inputs.catalog.expunge_times.get_min();
     next_expunge.is_some_and(|(due, _task)| *due <= inputs.now)
 }
 
-/// Acknowledges status updates, except those of deferred apps, whose records must be written first.
+/// Acknowledges status updates, except those of the apps whose documents must be written first.
 fn acknowledgements(
     catalog: &Catalog,
-    is_deferred: impl Fn(&PathId) -> bool,
+    awaits_document_writes: impl Fn(&PathId) -> bool,
 ) -> impl Iterator<Item = Call> {
     catalog
         .unacknowledged
         .iter()
         .filter(move |key| {
             let instance = catalog.instances.get(&key.task);
-            !instance.is_some_and(|it| is_deferred(it.app()))
+            !instance.is_some_and(|it| awaits_document_writes(it.app()))
         })
         .take(ROUND_MAX)
         .filter_map(|key| {

@@ -8,11 +8,11 @@ use regency_types::Generation;
 use super::demand::InstanceScope;
 use super::reconcile::Reconciler;
 use super::{Demand, LaunchHold};
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::volume::{Ownership, VolumeSet};
 use crate::{Definition, Service};
 
-impl<'a> Reconciler<'_, 'a> {
+impl Reconciler<'_, '_> {
     /// A demand for `count` instances; `None` if that is 0.
     pub(super) fn demand_if_any(
         &self,
@@ -20,11 +20,11 @@ impl<'a> Reconciler<'_, 'a> {
         count: usize,
         hold: Option<LaunchHold>,
     ) -> Option<Demand> {
-        (count > 0).then(|| self.demand(definition, count, hold))
+        (count > 0).then(|| self.new_demand(definition, count, hold))
     }
 
-    /// A demand for `count` instances. The engine completes it later, as with its backoff and its `digest`.
-    pub(super) fn demand(
+    /// A demand for `count` instances. The engine completes it later, as with its backoff and its `shape_digest`.
+    pub(super) fn new_demand(
         &self,
         definition: &Arc<Definition>,
         count: usize,
@@ -32,7 +32,7 @@ impl<'a> Reconciler<'_, 'a> {
     ) -> Demand {
         let service = self.service;
         let usable = |set: &&Arc<VolumeSet>| {
-            service.ownership(set, &self.directives.wiped) == Ownership::Owned
+            service.ownership(set, &self.directives.wiped_instances) == Ownership::Owned
         };
         let n_volumes = service.volumes.values().filter(usable).count();
         Demand {
@@ -41,25 +41,25 @@ impl<'a> Reconciler<'_, 'a> {
             since: self.inputs.wall,
             hold,
             is_fallback: false,
-            scope: InstanceScope::All,
-            agents: None,
+            inherits_resources_of: InstanceScope::All,
+            only_on_agents: None,
             default_roles: self.inputs.default_roles,
             idle_volumes: resumable_volumes(service, definition, usable),
             n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
             returning_volumes: Vec::new(),
             n_lacking: count,
-            vacated: Vec::new(),
+            vacancies: Vec::new(),
             predecessor: None,
             failed_on: None,
-            is_deferred: false,
-            digest: 0,
+            awaits_document_writes: false,
+            shape_digest: 0,
             // The number of the cluster's latest launch. Later launches of these instances reduce the demand.
-            counted_at: Generation(self.inputs.catalog.state.counters().generation),
+            generation_when_counted: Generation(self.inputs.catalog.state.counters().generation),
         }
     }
 
     /// The reason why no instance of a definition may be launched, if any.
-    pub(super) fn refusal(&self, definition: &Definition) -> Option<LaunchHold> {
+    pub(super) fn launch_refusal(&self, definition: &Definition) -> Option<LaunchHold> {
         if let Err(error) = definition.constraints() {
             return Some(LaunchHold::Refused(error.to_string()));
         }
@@ -69,7 +69,9 @@ impl<'a> Reconciler<'_, 'a> {
         if let Err(denial) = (self.inputs.authorize)(definition) {
             return Some(LaunchHold::Refused(denial.to_string()));
         }
-        definition.is_blocked().then_some(LaunchHold::BeforeDeploy)
+        definition
+            .awaits_dependencies_or_before_deploy()
+            .then_some(LaunchHold::BeforeDeploy)
     }
 }
 
@@ -80,7 +82,7 @@ fn resumable_volumes(
     definition: &Definition,
     usable: impl Fn(&&Arc<VolumeSet>) -> bool,
 ) -> Vec<Arc<VolumeSet>> {
-    let instance_ids: BTreeSet<&str> = service.instances.keys().map(instance_of).collect();
+    let instance_ids: BTreeSet<&str> = service.instances.keys().map(instance_id_of_task).collect();
     let sets = service.volumes.values().filter(usable).cloned();
     let (used, mut idle): (Vec<_>, Vec<_>) =
         sets.partition(|it| instance_ids.contains(it.instance.as_str()));

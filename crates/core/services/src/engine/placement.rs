@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Demand, Inputs, ROUND_MAX};
 use crate::id::derived_uuid;
 use crate::instance::{instance_id, task_id};
-use crate::task_info::Launch;
+use crate::task_info::InstanceLaunch;
 use crate::volume::{self, VolumeSet};
 
 /// The launch number in the id of a new instance's task.
@@ -113,8 +113,8 @@ impl<'a> Placement<'a> {
     ) -> Vec<String> {
         let catalog = self.inputs.catalog;
         let offers = &mut self.by_app[app_index];
-        // A deferred demand launches nothing in this round, but needs its offers afterwards.
-        offers.keeps_unused = demand.is_deferred;
+        // Such a demand launches nothing in this round, but needs its offers once the writes are committed.
+        offers.keeps_unused = demand.awaits_document_writes;
         let mut shape = demand.launch_shape(catalog, self.inputs.region);
         let mut tasks = Vec::new();
         // Each sweep puts at most one instance on each offer, because GROUP_BY may admit a second one on an agent only
@@ -213,7 +213,7 @@ fn launch_on(
         .free
         .checked_sub(&fit.total())
         .expect("a fit is part of what is free");
-    let launch = Launch {
+    let launch = InstanceLaunch {
         definition,
         task: &task,
         agent: offered.agent.id.as_str(),

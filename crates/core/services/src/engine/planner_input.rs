@@ -31,7 +31,7 @@ pub fn demands<'a>(
         .demands
         .iter()
         .filter_map(|it| it.lane(catalog, region, now));
-    let volumes = waiting.obsolete.iter().map(|set| VolumeDemand {
+    let volumes = waiting.volumes_to_destroy.iter().map(|set| VolumeDemand {
         owner: Owner::app(set.app.as_str()),
         role: &set.role,
         agent: &set.agent,
@@ -51,15 +51,19 @@ impl WaitingApps {
     fn on_new_agents<'a>(&self, catalog: &'a Catalog) -> Vec<NewAgentDemand<'a>> {
         let mut demands = Vec::new();
         for (id, earlier_targets) in &self.target_agents {
-            let Some((service, definition)) = catalog.service(id).zip(catalog.definition(id))
-            else {
+            let Some(service) = catalog.service(id) else {
                 continue;
             };
-            let shape = LazyCell::new(|| shape::alone(catalog, definition, self.default_roles));
+            let Some(definition) = service.definition() else {
+                continue;
+            };
+            let shape = LazyCell::new(|| {
+                shape::ignoring_other_instances(catalog, definition, self.default_roles)
+            });
             let replaced_instance = None;
             for change in earlier_targets.diff(&service.target_agents) {
                 if let DiffItem::Add(agent) = change
-                    && let Ok(resources) = catalog.fit_on(&shape, agent, replaced_instance)
+                    && let Ok(resources) = catalog.fit_on_agent(&shape, agent, replaced_instance)
                 {
                     demands.push(NewAgentDemand {
                         role: &definition.app.role,

@@ -40,9 +40,10 @@ impl WaitingApps {
             let has_guarantee = !pool.quota.guarantees.is_empty();
             let is_diagnosed = has_guarantee && *n_apps <= DIAGNOSES_MAX;
             let diagnose = || demand.diagnose(catalog, region, &mut cluster.borrow_mut());
-            let per_instance = match app.is_resident() {
-                true => demand.shape(catalog, region).amounts_with_new_volumes(),
-                false => demand.amounts(),
+            let per_instance = if app.has_persistent_volumes() {
+                demand.shape(catalog, region).amounts_with_new_volumes()
+            } else {
+                demand.amounts()
             };
             let is_visible = rights.may_view(Some(&app.run_as()));
             apps.push(WaitingApp {

@@ -13,24 +13,23 @@ use super::dependency_wait::has_begun;
 use super::directives::DeploymentDirectives;
 use super::every_agent::CoverMode;
 use super::free_slots::free_slots;
-use super::unreachable::has_just_returned;
+use super::unreachable::agent_just_returned;
 use super::{Demand, Inputs, rollout};
 use crate::{Definition, Instance, Service};
 
 /// The inputs for one app.
 pub(super) struct Reconciler<'r, 'a> {
     pub(super) inputs: Inputs<'r>,
-    /// What the running deployments order: which apps wait, which tasks are killed, and whose volumes are destroyed
-    /// (`wiped`).
+    /// The orders of the running deployments: which apps wait, and which tasks are killed.
     pub(super) directives: &'r DeploymentDirectives<'r>,
     pub(super) service: &'a Service,
     /// Whether this leader can trust an instance's status. Only such instances count towards the healthy minimum.
-    pub(super) is_confirmed: &'r dyn Fn(&Instance) -> bool,
+    pub(super) has_trusted_status: &'r dyn Fn(&Instance) -> bool,
 }
 
 /// The result for one app.
 #[derive(Default)]
-pub(super) struct Decision<'a> {
+pub(super) struct AppDecision<'a> {
     pub(super) kills: Vec<&'a Instance>,
     /// The instances to launch.
     pub(super) demand: Option<Demand>,
@@ -38,8 +37,8 @@ pub(super) struct Decision<'a> {
     pub(super) fallback: Option<Demand>,
 }
 
-impl From<Option<Demand>> for Decision<'_> {
-    fn from(demand: Option<Demand>) -> Self {
+impl AppDecision<'_> {
+    pub(super) fn without_kills(demand: Option<Demand>) -> Self {
         Self {
             demand,
             ..Self::default()
@@ -49,11 +48,12 @@ impl From<Option<Demand>> for Decision<'_> {
 
 impl<'a> Reconciler<'_, 'a> {
     /// Kills the instances that deployments name explicitly, and reconciles the others.
-    pub(super) fn decide(&self) -> Decision<'a> {
+    pub(super) fn decide(&self) -> AppDecision<'a> {
         // A restored cluster postpones these kills until its agents have reported.
-        let requested_ids = match self.directives.awaits_agents {
-            true => None,
-            false => self.directives.kills.get(&self.service.id),
+        let requested_ids = if self.directives.awaits_agents_after_restore {
+            None
+        } else {
+            self.directives.kills.get(&self.service.id)
         };
         let instances = self.service.instances.values().map(AsRef::as_ref);
         let (requested_kills, active): (Vec<_>, Vec<_>) = instances
@@ -65,37 +65,37 @@ impl<'a> Reconciler<'_, 'a> {
         decision
     }
 
-    /// Chooses the rule for the app's phase: deleted, held after a restore, at a gate, waiting for its step, or rolling out.
-    fn decide_by_phase(&self, active: &[&'a Instance]) -> Decision<'a> {
+    /// Chooses the rule for the app's phase: deleted, held after a restore, waiting to start, at its canary, or rolling
+    /// out.
+    fn decide_by_phase(&self, active: &[&'a Instance]) -> AppDecision<'a> {
         let service = self.service;
-        let waiting = self.directives.waiting.get(&service.id);
+        let waiting = self.directives.dependency_waits.get(&service.id);
         let restore_hold = self.restore_hold();
         let Some(newest) = service.definition() else {
             let is_deletion_due =
-                service.deleted().is_some() && waiting.is_none() && restore_hold.is_none();
-            return match is_deletion_due {
-                true => self.kill_deleted_instances(active),
-                false => Decision::default(),
+                service.deletion_version().is_some() && waiting.is_none() && restore_hold.is_none();
+            return if is_deletion_due {
+                self.kill_deleted_instances(active)
+            } else {
+                AppDecision::default()
             };
         };
         let counted = self.counted_instances(newest, active);
         if let Some(reason) = restore_hold {
-            return self
-                .demand_during_restore_hold(newest, &counted, reason)
-                .into();
+            let demand = self.demand_during_restore_hold(newest, &counted, reason);
+            return AppDecision::without_kills(demand);
         }
-        // At the gate of its dependencies or its `beforeDeploy`.
-        if newest.is_blocked() {
-            return self.while_blocked(newest, active, self.gate_hold(newest));
+        if newest.awaits_dependencies_or_before_deploy() {
+            return self.decide_while_start_is_blocked(newest, active, self.gate_hold(newest));
         }
-        // A change that has begun continues, even if an app before it loses an instance.
+        // A rollout that has begun continues, even if an app of an earlier step loses an instance.
         if let Some(wait) = waiting
             && !has_begun(wait.change, newest, &counted)
         {
-            return self.before_its_turn(newest, active, wait.change, wait.awaited_app);
+            return self.decide_before_its_step(newest, active, wait.change, wait.awaited_app);
         }
         if newest.progress.canary.is_some() {
-            return self.during_canary(newest, active);
+            return self.decide_during_canary(newest, active);
         }
         let mut decision = self.roll_out(newest, active, InstanceScope::All);
         self.replace_old_instances(newest, &counted, &mut decision);
@@ -103,13 +103,13 @@ impl<'a> Reconciler<'_, 'a> {
     }
 
     /// Kills the instances of the versions before a deletion of the app.
-    fn kill_deleted_instances(&self, active: &[&'a Instance]) -> Decision<'a> {
+    fn kill_deleted_instances(&self, active: &[&'a Instance]) -> AppDecision<'a> {
         let instances = active.iter().copied();
-        Decision {
+        AppDecision {
             kills: instances
-                .filter(|it| self.service.has_deleted(it))
+                .filter(|it| self.service.was_deleted_after_version_of(it))
                 .collect(),
-            ..Decision::default()
+            ..AppDecision::default()
         }
     }
 
@@ -119,20 +119,20 @@ impl<'a> Reconciler<'_, 'a> {
         definition: &Arc<Definition>,
         active: &[&'a Instance],
         scope: InstanceScope,
-    ) -> Decision<'a> {
+    ) -> AppDecision<'a> {
         if definition.app.every_agent {
             return self.cover_agents(definition, active, CoverMode::FillAndReplace);
         }
         let mut counted = self.counted_instances(definition, active);
         counted.retain(|it| scope.contains(it));
         let n_lacking = n_lacking(definition, &counted);
-        let mut decision = Decision {
+        let mut decision = AppDecision {
             kills: self.replaced_single_instances(definition, active),
-            ..Decision::default()
+            ..AppDecision::default()
         };
-        // Displaced instances are on agents that are being drained, and need replacements too.
+        // `displaced` counts the instances on draining agents, which need replacements too.
         let needs_launches = n_lacking > 0 || self.service.counts().displaced > 0;
-        if needs_launches && let Some(hold) = self.refusal(definition) {
+        if needs_launches && let Some(hold) = self.launch_refusal(definition) {
             // Nothing is killed that could not be replaced.
             decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));
             return decision;
@@ -145,14 +145,14 @@ impl<'a> Reconciler<'_, 'a> {
             .filter(|it| scope.contains(it))
             .count();
         let has_exact_count = n_tasks == definition.app.instances as usize;
-        let step = rollout::step(
+        let step_inputs = rollout::StepInputs {
             definition,
-            counted,
             n_free_slots,
-            self.is_confirmed,
-            &|it| has_just_returned(self.inputs, it),
+            has_trusted_status: self.has_trusted_status,
+            agent_just_returned: &|it| agent_just_returned(self.inputs, it),
             has_exact_count,
-        );
+        };
+        let step = rollout::next_step(step_inputs, counted);
         decision.kills.extend(step.kills);
         // A predecessor is an instance that must stop before its successor starts. While there is one, only the
         // launches of this step count as lacking; otherwise also the instances that wait for a free slot.
@@ -161,21 +161,20 @@ impl<'a> Reconciler<'_, 'a> {
             None => step.n_launches.max(n_lacking),
         };
         // A predecessor needs a demand even without a launch, so that the planner finds resources for its successor.
-        let has_demand = n_to_come > 0 || step.predecessor.is_some();
-        decision.demand = has_demand.then(|| Demand {
-            n_lacking: n_to_come,
-            scope,
-            predecessor: step.predecessor.map(|it| Arc::clone(&it.task)),
-            ..self.demand(definition, step.n_launches, None)
-        });
+        if n_to_come > 0 || step.predecessor.is_some() {
+            decision.demand = Some(Demand {
+                n_lacking: n_to_come,
+                inherits_resources_of: scope,
+                predecessor: step.predecessor.map(|it| Arc::clone(&it.task)),
+                ..self.new_demand(definition, step.n_launches, None)
+            });
+        }
         decision
     }
 }
 
 /// The number of instances of its own configuration that a definition still lacks.
 pub(super) fn n_lacking(definition: &Definition, counted: &[&Instance]) -> usize {
-    let current = counted
-        .iter()
-        .filter(|it| it.labels.config == definition.config);
+    let current = counted.iter().filter(|it| it.runs_config_of(definition));
     (definition.app.instances as usize).saturating_sub(current.count())
 }

@@ -11,11 +11,11 @@ use super::{Demand, LaunchHold};
 use crate::restore::Contradiction;
 use crate::{Definition, Instance};
 
-impl<'a> Reconciler<'_, 'a> {
+impl Reconciler<'_, '_> {
     /// The reason why the app is left as it is, if any: agents have yet to report after a restore, or they report
     /// instances that contradict its definition.
     pub(super) fn restore_hold(&self) -> Option<String> {
-        if self.directives.awaits_agents {
+        if self.directives.awaits_agents_after_restore {
             let reason =
                 "the restored cluster waits for the reports of its agents; see 'regency status'";
             return Some(reason.to_owned());
@@ -31,21 +31,26 @@ impl<'a> Reconciler<'_, 'a> {
         counted: &[&Instance],
         reason: String,
     ) -> Option<Demand> {
-        let may_launch = !self.directives.awaits_agents && !newest.app.every_agent;
-        let n_reported = match self.service.contradiction() {
+        let may_launch = !self.directives.awaits_agents_after_restore && !newest.app.every_agent;
+        let n_reported = match self.service.backup_contradiction() {
             Some(Contradiction::MoreInstances(n_reported)) if may_launch => n_reported,
             _ => {
                 let hold = Some(LaunchHold::Refused(reason));
                 return self.demand_if_any(newest, n_lacking(newest, counted), hold);
             }
         };
-        let n_wanted = match newest.app.is_single_instance() {
-            true => 1,
-            false => n_reported,
+        let n_wanted = if newest.app.is_single_instance() {
+            1
+        } else {
+            n_reported
         };
         let definition = newest.with_instances(n_wanted);
         let n_ended = (n_wanted as usize).saturating_sub(counted.len());
         let n_free_slots = self.free_slots(&definition, counted);
-        self.demand_if_any(&definition, n_ended.min(n_free_slots), self.refusal(newest))
+        self.demand_if_any(
+            &definition,
+            n_ended.min(n_free_slots),
+            self.launch_refusal(newest),
+        )
     }
 }

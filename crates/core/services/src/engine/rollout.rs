@@ -1,6 +1,6 @@
 //! The rolling update rule: the next kills and launches of an app, within its upgrade bounds.
 //!
-//! Starting, scaling, upgrading, rolling back, evacuating and replacing failed instances all use the function `step`.
+//! Starting, scaling, upgrading, rolling back, evacuating and replacing failed instances all use the function `next_step`.
 //!
 //! An app of 3 instances with `minimumHealthCapacity: 1` and room for one more is upgraded like this:
 //!
@@ -19,53 +19,72 @@ use crate::{Definition, Instance};
 
 /// The next kills and launches of one app.
 #[derive(Debug)]
-pub(super) struct Step<'a> {
+pub(super) struct RolloutStep<'a> {
     pub(super) kills: Vec<&'a Instance>,
     pub(super) n_launches: usize,
     /// The instance that has to stop before its successor starts. It is stopped once the planner has room for the successor.
     pub(super) predecessor: Option<&'a Instance>,
 }
 
-/// Decides the next step.
-///
-/// - `active` are the instances that have not ended, are not being killed, and were not given up as unreachable.
-/// - `is_confirmed` is whether this leader can trust the status of an instance.
-/// - `has_just_returned` is whether its agent was unreachable until a moment ago.
-/// - `has_exact_count` is whether the app has exactly as many tasks as it wants.
-pub(super) fn step<'a>(
-    definition: &Definition,
+/// The situation of an app before a step.
+#[derive(Clone, Copy)]
+pub(super) struct StepInputs<'r> {
+    /// The version that is rolled out.
+    pub(super) definition: &'r Definition,
+    pub(super) n_free_slots: usize,
+    /// Whether this leader can trust the status of an instance. It cannot while the agent is disconnected.
+    pub(super) has_trusted_status: &'r dyn Fn(&Instance) -> bool,
+    /// Whether the agent of an instance was unreachable until a moment ago.
+    pub(super) agent_just_returned: &'r dyn Fn(&Instance) -> bool,
+    /// Whether the app has exactly as many tasks as it wants instances.
+    pub(super) has_exact_count: bool,
+}
+
+/// Decides the next step. `active` are the instances that have not ended, are not being killed, and were not given up
+/// as unreachable.
+pub(super) fn next_step<'a>(
+    inputs: StepInputs<'_>,
     mut active: Vec<&'a Instance>,
-    n_free_slots: usize,
-    is_confirmed: &dyn Fn(&Instance) -> bool,
-    has_just_returned: &dyn Fn(&Instance) -> bool,
-    has_exact_count: bool,
-) -> Step<'a> {
+) -> RolloutStep<'a> {
+    let StepInputs {
+        definition,
+        n_free_slots,
+        has_trusted_status,
+        agent_just_returned,
+        has_exact_count,
+    } = inputs;
     let app = &definition.app;
     let wanted = app.instances as usize;
-    let is_healthy = |it: &Instance| it.is_serving() && is_confirmed(it) && !has_just_returned(it);
+    let is_healthy =
+        |it: &Instance| it.is_serving() && has_trusted_status(it) && !agent_just_returned(it);
     let n_healthy = active.iter().filter(|it| is_healthy(it)).count();
     let n_active = active.len();
-    let has_unconfirmed = active.iter().any(|it| it.is_serving() && !is_confirmed(it));
+    let has_untrusted_status = active
+        .iter()
+        .any(|it| it.is_serving() && !has_trusted_status(it));
 
-    sort_best_first(definition, &mut active, has_just_returned);
+    sort_best_first(definition, &mut active, agent_just_returned);
     let (mut current, outdated): (Vec<_>, Vec<_>) = active
         .into_iter()
-        .partition(|it| it.labels.config == definition.config);
-    let mut displaced: Vec<_> = current
-        .extract_if(.., |it| it.is_displaced && !app.is_resident())
+        .partition(|it| it.runs_config_of(definition));
+    // Instances on draining agents must move, unless persistent volumes tie them there.
+    let mut to_move: Vec<_> = current
+        .extract_if(.., |it| {
+            it.is_on_draining_agent && !app.has_persistent_volumes()
+        })
         .collect();
-    let n_current = current.len() + displaced.len();
+    let n_current = current.len() + to_move.len();
     if n_current > wanted && !app.constraints.is_empty() {
-        put_replaced_last(definition, &current, &mut displaced);
+        put_replaced_last(definition, &current, &mut to_move);
     }
-    let n_launches = n_launches_needed(wanted, n_current, &displaced).min(n_free_slots);
+    let n_launches = n_launches_needed(wanted, n_current, &to_move).min(n_free_slots);
     if current.len() > wanted {
         keep_groups_even(definition, &mut current);
     }
     let surplus = current.into_iter().skip(wanted);
 
     // An instance may have become healthy during a partition, and its agent reports that only after its return.
-    let may_serve = |it: &Instance| it.may_serve() || has_just_returned(it);
+    let may_serve = |it: &Instance| it.may_serve() || agent_just_returned(it);
     let mut selector = KillSelector {
         definition,
         is_healthy: &is_healthy,
@@ -74,20 +93,25 @@ pub(super) fn step<'a>(
         kills: Vec::new(),
         predecessor: None,
     };
-    selector.select_unwanted(surplus.chain(outdated).rev(), n_active, has_unconfirmed);
-    selector.select_displaced(displaced.into_iter().rev(), n_current, has_exact_count);
-    Step {
+    selector.select_unwanted(
+        surplus.chain(outdated).rev(),
+        n_active,
+        has_untrusted_status,
+    );
+    selector.select_moved(to_move.into_iter().rev(), n_current, has_exact_count);
+    RolloutStep {
         kills: selector.kills,
         n_launches,
         predecessor: selector.predecessor,
     }
 }
 
-/// The launches that bring `n_current` instances, which include the `displaced` ones, up to `wanted`.
+/// The launches that bring `n_current` instances, which include those `to_move` off draining agents, up to `wanted`.
 ///
-/// One displaced instance at a time gets a replacement while it still runs. That launch may not preempt jobs, so it
-/// waits for the launches of missing instances, which may.
-fn n_launches_needed(wanted: usize, n_current: usize, displaced: &[&Instance]) -> usize {
-    let replaces_displaced = !displaced.is_empty() && n_current >= wanted;
-    (wanted + usize::from(replaces_displaced)).saturating_sub(n_current)
+/// One instance at a time is moved, by launching its replacement while it still runs. That launch may not preempt jobs,
+/// so it waits for the launches of missing instances, which may.
+fn n_launches_needed(wanted: usize, n_current: usize, to_move: &[&Instance]) -> usize {
+    let moves_one = !to_move.is_empty() && n_current >= wanted;
+    let n_extra = usize::from(moves_one);
+    (wanted + n_extra).saturating_sub(n_current)
 }

@@ -33,10 +33,13 @@ impl<'a> Reconciler<'_, 'a> {
     ) -> Vec<&'a Instance> {
         let is_replaced = definition.app.is_single_instance()
             && active.iter().any(|it| it.task.state == TaskState::Running);
+        if !is_replaced {
+            return Vec::new();
+        }
         active
             .iter()
             .copied()
-            .filter(|it| is_replaced && is_given_up(self.inputs, definition, it))
+            .filter(|it| is_given_up(self.inputs, definition, it))
             .collect()
     }
 }
@@ -47,7 +50,7 @@ fn is_given_up(inputs: Inputs<'_>, newest: &Definition, instance: &Instance) -> 
     let Some(unreachable_since) = inputs.catalog.unreachable_since(instance) else {
         return false;
     };
-    let is_outdated = instance.labels.config != newest.config;
+    let is_outdated = !instance.runs_config_of(newest);
     if is_outdated {
         return true;
     }
@@ -59,7 +62,7 @@ fn is_given_up(inputs: Inputs<'_>, newest: &Definition, instance: &Instance) -> 
 
 /// Whether an instance was unreachable and its agent has only just reregistered. Its status may then still be the one
 /// from before the partition.
-pub(super) fn has_just_returned(inputs: Inputs<'_>, instance: &Instance) -> bool {
+pub(super) fn agent_just_returned(inputs: Inputs<'_>, instance: &Instance) -> bool {
     if instance.reached(TaskState::Unreachable).is_none() {
         return false;
     }

@@ -10,12 +10,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use regency_state::State;
 use regency_state::model::Task;
 use regency_types::{ClusterTime, DurationMs};
 
 use super::directives::DeploymentDirectives;
 use super::{Demand, Inputs};
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::volume::{Ownership, VolumeSet};
 use crate::{Instance, Service};
 
@@ -29,7 +30,7 @@ const CHOICES_PER_INSTANCE: usize = 4;
 pub(super) struct Vacancy {
     pub(super) task: Arc<Task>,
     expires_at: ClusterTime,
-    /// Whether no earlier demand has named it.
+    /// Whether this round is the first to list the vacancy.
     is_new: bool,
 }
 
@@ -43,29 +44,21 @@ impl Demand {
         service: &Service,
         previous: Option<&Self>,
     ) {
-        let mut vacated = self.all_vacancies(inputs, service, previous);
-        // `agents` is set only for an app with `everyAgent`, and lists the agents that the demand is for.
-        if let Some(agents) = &self.agents {
-            vacated.retain(|it| agents.contains(&it.task.agent));
+        let mut vacancies = self.all_vacancies(inputs, service, previous);
+        if let Some(agents) = &self.only_on_agents {
+            vacancies.retain(|it| agents.contains(&it.task.agent));
         }
         // The planner gets several vacancies to choose from, unless volumes fix the agents.
-        let vacancies_max = match self.definition.app.is_resident() {
-            true => self.n_lacking,
-            false => self.n_lacking.saturating_mul(CHOICES_PER_INSTANCE),
+        let vacancies_max = if self.definition.app.has_persistent_volumes() {
+            self.n_lacking
+        } else {
+            self.n_lacking.saturating_mul(CHOICES_PER_INSTANCE)
         };
-        let state = &inputs.catalog.state;
-        vacated.sort_by_key(|vacancy| {
-            let agent = state.agent(&vacancy.task.agent);
-            agent.is_some_and(|it| it.is_active())
-        });
-        // The end of the list is kept. The stable sort has put vacancies on active agents there, and among those the
-        // inherited ones before the current ones.
-        let n_dropped = vacated.len().saturating_sub(vacancies_max);
-        self.vacated = vacated.split_off(n_dropped);
-        if self.definition.app.is_resident() {
+        self.vacancies = best_vacancies(vacancies, vacancies_max, &inputs.catalog.state);
+        if self.definition.app.has_persistent_volumes() {
             self.returning_volumes = self.volumes_of_ending_tasks(directives, service);
         }
-        self.digest = self.shape_digest(service);
+        self.shape_digest = self.compute_shape_digest(service);
     }
 
     /// The unfilled vacancies of `previous` whose tasks have left the state, then those of the instances that are ending.
@@ -79,7 +72,7 @@ impl Demand {
         let mut known_generations = BTreeSet::new();
         if let Some(previous) = previous {
             known_generations = previous
-                .vacated
+                .vacancies
                 .iter()
                 .map(|it| it.task.generation)
                 .collect();
@@ -95,8 +88,8 @@ impl Demand {
             }
         }
         for instance in service.instances.values() {
-            // During an upgrade each version may have its own demand. `scope` says whose vacancies go to this one.
-            if is_ending(instance) && self.scope.contains(instance) {
+            // During an upgrade each version may have its own demand, which gets only some of the vacancies.
+            if is_ending(instance) && self.inherits_resources_of.contains(instance) {
                 vacancies.push(Vacancy {
                     task: Arc::clone(&instance.task),
                     expires_at: inputs.now + VACANCY_LIFE,
@@ -113,16 +106,16 @@ impl Demand {
         directives: &DeploymentDirectives<'_>,
         service: &Service,
     ) -> Vec<Arc<VolumeSet>> {
-        let vacating = self.vacated.iter().map(|it| &it.task);
+        let vacating = self.vacancies.iter().map(|it| &it.task);
         let tasks = vacating.chain(&self.predecessor);
         // Tasks that have left the state are skipped: if a successor needs their volumes, `idle_volumes` has them.
         let tasks = tasks.filter(|it| service.instances.contains_key(&it.key.task));
-        let instance_ids: Vec<&str> = tasks.map(|it| instance_of(&it.key.task)).collect();
-        // The app no longer owns the volumes that a user has ordered to be destroyed (`wiped`).
+        let instance_ids: Vec<&str> = tasks.map(|it| instance_id_of_task(&it.key.task)).collect();
+        // The app no longer owns the volumes that a user has ordered to be destroyed.
         let sets = service.volumes.values().filter(|set| {
             instance_ids.contains(&set.instance.as_str())
                 && !self.idle_volumes.contains(set)
-                && service.ownership(set, &directives.wiped) == Ownership::Owned
+                && service.ownership(set, &directives.wiped_instances) == Ownership::Owned
         });
         sets.cloned().collect()
     }
@@ -130,16 +123,30 @@ impl Demand {
     /// The vacancies that remain if each of `n_launched` launches has filled one. Those launches used offers that are
     /// older than this demand, so they cannot have filled a vacancy with `is_new`.
     pub(super) fn open_vacancies(&self, n_launched: usize) -> impl Iterator<Item = &Vacancy> {
-        let earlier = self.vacated.iter().filter(|it| !it.is_new);
+        let earlier = self.vacancies.iter().filter(|it| !it.is_new);
         // With `everyAgent`, an instance on one agent fills no vacancy on another.
-        let n_filled = if self.agents.is_some() { 0 } else { n_launched };
+        let n_filled = if self.only_on_agents.is_some() {
+            0
+        } else {
+            n_launched
+        };
         earlier
             .skip(n_filled)
-            .chain(self.vacated.iter().filter(|it| it.is_new))
+            .chain(self.vacancies.iter().filter(|it| it.is_new))
     }
 }
 
 /// Whether an instance has ended, or is being killed on an agent that is not unreachable.
 fn is_ending(instance: &Instance) -> bool {
-    instance.task.is_terminal() || (instance.is_present() && !instance.is_active())
+    instance.task.is_terminal() || (instance.is_live_and_reachable() && !instance.is_active())
+}
+
+/// Up to `n_max` of the vacancies. Those on active agents are preferred, and then those later in the list.
+fn best_vacancies(mut vacancies: Vec<Vacancy>, n_max: usize, state: &State) -> Vec<Vacancy> {
+    vacancies.sort_by_key(|vacancy| {
+        let agent = state.agent(&vacancy.task.agent);
+        agent.is_some_and(|it| it.is_active())
+    });
+    let n_dropped = vacancies.len().saturating_sub(n_max);
+    vacancies.split_off(n_dropped)
 }

@@ -61,7 +61,11 @@ pub(super) fn versions_beyond_limits(
         let is_needed =
             n_newer < n_needed || is_deletion_with_volumes() || is_fallback || is_kept_for_rollback;
         let exceeds_limits = n_newer >= versions_max || bytes > HISTORY_BYTES_MAX;
-        (exceeds_limits && !is_needed).then_some(*version)
+        if exceeds_limits && !is_needed {
+            Some(*version)
+        } else {
+            None
+        }
     })
 }
 

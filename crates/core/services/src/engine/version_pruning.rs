@@ -4,13 +4,13 @@
 
 use std::collections::BinaryHeap;
 
-use regency_workload::store::{Owner, StoreSize};
+use regency_workload::store::{Capacity, Owner, StoreSize};
 
 use super::Inputs;
 use super::app_index::AppIndex;
 use super::version_expiry::versions_beyond_limits;
 use crate::revision::Revision;
-use crate::{PathId, Version};
+use crate::{Catalog, PathId, Version};
 
 /// The versions that a nearly full store gives up, in order: those of deleted apps, then always the oldest of the app that keeps most.
 pub(super) fn versions_pruned_for_room<'a>(
@@ -20,23 +20,7 @@ pub(super) fn versions_pruned_for_room<'a>(
     let catalog = inputs.catalog;
     let capacity = catalog.store_capacity();
     let usage = catalog.store_usage();
-    // The store decides by author whose history is pruned. An app is affected if any of its authors is.
-    let loses_history = |id: &&PathId| {
-        let mut versions = catalog.services[*id]
-            .history
-            .values()
-            .filter_map(Revision::definition);
-        versions.any(|it| usage.loses_history(&Owner::new(it.author.as_deref()), capacity))
-    };
-    let mut pruned = Vec::new();
-    for (_, id) in &index.deleted {
-        let history = &catalog.services[id].history;
-        // A lone deletion restores nothing, and has no definition whose author could be checked.
-        let has_only_deletion = history.len() == 1;
-        if has_only_deletion || loses_history(&id) {
-            pruned.extend(history.keys().map(|version| (*version, id)));
-        }
-    }
+    let mut pruned = versions_of_deleted_apps(catalog, index);
     if !pruned.is_empty() {
         return pruned;
     }
@@ -44,7 +28,11 @@ pub(super) fn versions_pruned_for_room<'a>(
     let target = capacity.size.share(73, 100);
     let mut used = usage.total();
     let mut candidates = BinaryHeap::new();
-    for id in index.with_spare_versions.iter().filter(loses_history) {
+    for id in index
+        .with_spare_versions
+        .iter()
+        .filter(|id| loses_history(catalog, id, capacity))
+    {
         let service = &catalog.services[id];
         let last_good = service.last_good_version(inputs.wall);
         let versions_max = 1;
@@ -55,9 +43,10 @@ pub(super) fn versions_pruned_for_room<'a>(
         for version in spare {
             let bytes = service.version(version).map_or(0, |it| it.bytes);
             cumulative = cumulative + StoreSize::from_document(Some(bytes));
-            let rank = match used.documents > target.documents {
-                true => (cumulative.documents, cumulative.bytes),
-                false => (cumulative.bytes, cumulative.documents),
+            let rank = if used.documents > target.documents {
+                (cumulative.documents, cumulative.bytes)
+            } else {
+                (cumulative.bytes, cumulative.documents)
             };
             candidates.push(PruneCandidate {
                 rank,
@@ -85,4 +74,31 @@ struct PruneCandidate<'a> {
     version: Version,
     app: &'a PathId,
     bytes: usize,
+}
+
+fn versions_of_deleted_apps<'a>(
+    catalog: &Catalog,
+    index: &'a AppIndex,
+) -> Vec<(Version, &'a PathId)> {
+    let capacity = catalog.store_capacity();
+    let mut versions = Vec::new();
+    for (_, id) in &index.deleted {
+        let history = &catalog.services[id].history;
+        // A lone deletion restores nothing, and has no definition whose author could be checked.
+        let has_only_deletion = history.len() == 1;
+        if has_only_deletion || loses_history(catalog, id, capacity) {
+            versions.extend(history.keys().map(|version| (*version, id)));
+        }
+    }
+    versions
+}
+
+/// Whether old versions of an app may be pruned. The store decides that by author, and any author of the app counts.
+fn loses_history(catalog: &Catalog, app: &PathId, capacity: Capacity) -> bool {
+    let usage = catalog.store_usage();
+    let mut versions = catalog.services[app]
+        .history
+        .values()
+        .filter_map(Revision::definition);
+    versions.any(|it| usage.loses_history(&Owner::new(it.author.as_deref()), capacity))
 }

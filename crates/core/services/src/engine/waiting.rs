@@ -18,8 +18,7 @@ use crate::{AcceptedRoles, Catalog, PathId, shape};
 #[derive(Debug, Clone, Default)]
 pub struct WaitingApps {
     pub(super) demands: Vec<Demand>,
-    /// The volumes that are to be destroyed.
-    pub(super) obsolete: Vec<Arc<VolumeSet>>,
+    pub(super) volumes_to_destroy: Vec<Arc<VolumeSet>>,
     /// The replicated state from which the round computed `demands`.
     pub(super) decided_on: State,
     /// For each app with `everyAgent`, the agents that should have had an instance in that round.
@@ -31,7 +30,7 @@ pub struct WaitingApps {
 /// The parts of a demand whose change gives the planner something new to do.
 #[derive(PartialEq, Eq)]
 struct DemandSummary {
-    /// The hash of its shape.
+    /// A hash of what an instance needs of an agent.
     digest: u128,
     /// The instances for which it asks for offers now.
     n_requested: usize,
@@ -39,7 +38,7 @@ struct DemandSummary {
     n_lacking: usize,
     /// The ending instances whose resources are kept for their successors.
     n_vacancies: usize,
-    /// The launch number of the predecessor, which identifies it.
+    /// The launch number of the instance that must stop before its successor starts.
     predecessor: Option<Generation>,
     is_held: bool,
 }
@@ -62,7 +61,7 @@ impl WaitingApps {
     pub fn differs_from(&self, earlier: &Self) -> bool {
         let summaries = self.demands.iter().map(Demand::summary);
         let earlier_summaries = earlier.demands.iter().map(Demand::summary);
-        self.obsolete != earlier.obsolete
+        self.volumes_to_destroy != earlier.volumes_to_destroy
             || self.target_agents != earlier.target_agents
             || !summaries.eq(earlier_summaries)
     }
@@ -77,7 +76,7 @@ impl WaitingApps {
         // A new machine helps neither a held demand nor one that is for certain agents.
         let due = self
             .queue()
-            .filter(|it| it.hold.is_none() && it.agents.is_none());
+            .filter(|it| it.hold.is_none() && it.only_on_agents.is_none());
         let pending = due.filter_map(|demand| {
             // `catalog` may be newer than the demand. A demand that launches have met since is left out.
             let n_launched = demand.n_launched_since(catalog);
@@ -90,7 +89,7 @@ impl WaitingApps {
             Some(PendingTasks {
                 owner: demand.owner(),
                 predecessor: demand.blocking_predecessor(),
-                ..shape::pending(&demand.definition.app.id, shape, n_still_waiting)
+                ..shape::pending_tasks(&demand.definition.app.id, shape, n_still_waiting)
             })
         });
         pending.filter(|it| it.count > 0).collect()
@@ -100,10 +99,10 @@ impl WaitingApps {
 impl Demand {
     fn summary(&self) -> DemandSummary {
         DemandSummary {
-            digest: self.digest,
+            digest: self.shape_digest,
             n_requested: self.n_requested(),
             n_lacking: self.n_lacking,
-            n_vacancies: self.vacated.len(),
+            n_vacancies: self.vacancies.len(),
             predecessor: self.predecessor.as_ref().map(|task| task.generation),
             is_held: self.hold.is_some(),
         }

@@ -14,7 +14,7 @@ use crate::{Catalog, Version};
 
 /// Edits `round`, the decisions of one pass of the service engine: replaces the kills and stops of such apps by
 /// withdrawals, and adds a kill for up to `ROUND_MAX` withdrawn instances whose delay is over.
-pub(super) fn delay_kills(inputs: Inputs<'_>, round: &mut Round) {
+pub(super) fn withdraw_before_killing(inputs: Inputs<'_>, round: &mut Round) {
     let catalog = inputs.catalog;
     let mut without_claims = Transaction::default();
     for call in std::mem::take(&mut round.calls) {
@@ -39,9 +39,12 @@ pub(super) fn delay_kills(inputs: Inputs<'_>, round: &mut Round) {
             None => round.stops.push(stop),
         }
     }
-    let due = catalog.withdrawn.iter().filter(|(signal_at, task)| {
-        *signal_at <= inputs.now || is_cut_short(inputs, task, *signal_at)
-    });
+    let due = catalog
+        .kill_signal_times
+        .iter()
+        .filter(|(signal_at, task)| {
+            *signal_at <= inputs.now || is_delay_cut_short(inputs, task, *signal_at)
+        });
     round.calls.extend(
         due.take(ROUND_MAX)
             .map(|(_, task)| Call::Kill(task.clone())),
@@ -50,15 +53,15 @@ pub(super) fn delay_kills(inputs: Inputs<'_>, round: &mut Round) {
 
 /// Whether the signal is due before `signal_at`: the app's newest version has a shorter delay, and was written at least
 /// that long ago.
-fn is_cut_short(inputs: Inputs<'_>, task: &TaskId, signal_at: ClusterTime) -> bool {
+fn is_delay_cut_short(inputs: Inputs<'_>, task: &TaskId, signal_at: ClusterTime) -> bool {
     let instance = inputs.catalog.instances.get(task);
     let newest = instance.and_then(|it| inputs.catalog.definition(it.app()));
     let Some(newest) = newest else {
         return false;
     };
     let delay = DurationMs::from_secs(newest.app.shutdown_delay_seconds.unwrap_or(0).into());
-    // If the newest delay, begun now, ends before `signal_at`, the withdrawal had a longer one. That reasoning needs a
-    // time no earlier than the withdrawal, which the state has and `inputs.now` may not be.
+    // If the newest delay, begun now, would end before `signal_at`, the instance was withdrawn with a longer delay.
+    // That is true only if `now` is not before the withdrawal. `inputs.now` may be, but the time of the state never is.
     let now = inputs.now.max(inputs.catalog.newest_state.now());
     let is_lowered = now + delay < signal_at;
     // A version is the time at which it was written.
@@ -75,7 +78,7 @@ fn withdrawal(catalog: &Catalog, task: &TaskId) -> Option<Withdrawal> {
         .filter(|it| it.task.state == TaskState::Running)?;
     let successor_must_wait = || {
         let newest = catalog.definition(instance.app());
-        newest.is_some_and(|it| !it.app.may_overlap())
+        newest.is_some_and(|it| !it.app.allows_extra_instances())
     };
     // An instance that fails its checks gets no requests, and a delay would only postpone its successor.
     if !instance.passes_checks() && successor_must_wait() {

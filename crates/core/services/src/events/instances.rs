@@ -4,22 +4,22 @@ use regency_types::TaskState;
 use regency_wire::v1;
 use serde_json::json;
 
-use super::Events;
+use super::EventCollector;
 use super::bodies::{HealthStatusChange, InstanceChange, InstanceHealthChange, StatusUpdate};
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::{Instance, view};
 
-impl Events<'_> {
+impl EventCollector<'_> {
     /// Adds the events for a change of an instance's state, readiness or health.
-    pub(super) fn instance(&mut self, old: Option<&Instance>, new: &Instance) {
+    pub(super) fn add_instance_change(&mut self, old: Option<&Instance>, new: &Instance) {
         let app = new.app();
-        let id = instance_of(new.id());
+        let id = instance_id_of_task(new.id());
         let version = new.version();
         let health_changed = old.and_then(|it| it.healthy) != new.healthy;
         if old.is_none_or(|old| old.state() != new.state()) {
-            self.status(new, new.state());
+            self.add_state_change(new, new.state());
         } else if old.is_some_and(|old| old.ready != new.ready) {
-            self.status_update(new, new.state());
+            self.add_status_update(new, new.state());
         }
         // The next two events depend on a new status update (a new `task_seq`), and not on a new state: the masters may
         // learn of a task's state before they get its status.
@@ -66,21 +66,21 @@ impl Events<'_> {
 
     /// Adds the end of an instance that has left the state. Its last status and the acknowledgement of that may have
     /// been applied together, so that no catalog has shown it as ended.
-    pub(super) fn removed_instance(&mut self, old: &Instance) {
+    pub(super) fn add_instance_removal(&mut self, old: &Instance) {
         let catalog = self.catalog;
         match catalog.state.completed(&old.task) {
-            Some(ended) => self.instance(Some(old), &old.updated(&ended)),
+            Some(ended) => self.add_instance_change(Some(old), &old.updated(&ended)),
             None if old.state().is_terminal() => {}
             None => {
                 let state = catalog.state.final_state_of(&old.task);
-                self.status(old, state.unwrap_or(TaskState::Gone));
+                self.add_state_change(old, state.unwrap_or(TaskState::Gone));
             }
         }
     }
 
     /// Adds both events of a new state: `status_update_event` and `instance_changed_event`.
-    fn status(&mut self, instance: &Instance, state: TaskState) {
-        self.status_update(instance, state);
+    fn add_state_change(&mut self, instance: &Instance, state: TaskState) {
+        self.add_status_update(instance, state);
         let condition = match state {
             TaskState::Lost | TaskState::GoneByOperator => TaskState::Gone,
             other => other,
@@ -88,7 +88,7 @@ impl Events<'_> {
         // Marathon spells `TASK_RUNNING` as `Running`.
         let (initial, rest) = condition.name().trim_start_matches("TASK_").split_at(1);
         let fields = InstanceChange {
-            instance_id: instance_of(instance.id()),
+            instance_id: instance_id_of_task(instance.id()),
             condition: format!("{initial}{}", rest.to_lowercase()),
             run_spec_id: instance.app(),
             run_spec_version: instance.version(),
@@ -98,7 +98,7 @@ impl Events<'_> {
         self.add("instance_changed_event", [instance.app()], fields);
     }
 
-    pub(super) fn status_update(&mut self, instance: &Instance, state: TaskState) {
+    pub(super) fn add_status_update(&mut self, instance: &Instance, state: TaskState) {
         let fields = StatusUpdate {
             app_id: instance.app(),
             task_id: instance.id(),

@@ -14,7 +14,7 @@ use crate::{Catalog, Instance};
 
 impl Catalog {
     /// The resources that a task would take on an agent, or why it does not fit. Those of `replaced` count as free.
-    pub(crate) fn fit_on(
+    pub(crate) fn fit_on_agent(
         &self,
         shape: &Shape<'_>,
         id: &AgentId,
@@ -36,7 +36,10 @@ impl Catalog {
 
     /// Returns a function that tells whether one more task of `shape` would exceed the quota limit of its pool. Its
     /// argument is the instance that the task would replace, if any, whose resources then count as free.
-    pub(crate) fn limit_test(&self, shape: &Shape<'_>) -> impl Fn(Option<&Instance>) -> bool {
+    pub(crate) fn exceeds_pool_limit_test(
+        &self,
+        shape: &Shape<'_>,
+    ) -> impl Fn(Option<&Instance>) -> bool {
         let pool = role::top(shape.role());
         let limits = self.state.quota_of(pool).limits;
         let used = LazyCell::new(move || self.state.consumed_quota(pool).without_offers());

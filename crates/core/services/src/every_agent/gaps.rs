@@ -35,7 +35,7 @@ impl Service {
     pub(crate) fn agents_without_room(&self, catalog: &Catalog) -> Option<String> {
         let definition = self
             .definition()
-            .filter(|it| it.app.every_agent && !self.is_steady())?;
+            .filter(|it| it.app.every_agent && !self.has_converged())?;
         let gaps = self.gaps(catalog, definition).into_iter();
         let mut misses: Vec<(Mismatch, &Host)> = gaps
             .filter_map(|gap| Some((gap.mismatch?, &**catalog.hosts.get(gap.agent)?)))
@@ -47,7 +47,7 @@ impl Service {
             .take(NAMES_MAX)
             .map(|(_, host)| host.name.as_str())
             .collect();
-        let needs = shape::alone(catalog, definition, AcceptedRoles::Any).needs;
+        let needs = shape::ignoring_other_instances(catalog, definition, AcceptedRoles::Any).needs;
         let cause = match misses.first()? {
             (mismatch, _) if *mismatch == AT_POOL_LIMIT => format!(
                 "it is at the limit of pool '{}'",
@@ -67,18 +67,21 @@ impl Service {
     }
 
     fn gaps(&self, catalog: &Catalog, definition: &Definition) -> Vec<Gap<'_>> {
-        let shape = shape::alone(catalog, definition, AcceptedRoles::Any);
+        let shape = shape::ignoring_other_instances(catalog, definition, AcceptedRoles::Any);
         let by_agent = self.instances_by_agent();
-        let exceeds_limit = catalog.limit_test(&shape);
+        let exceeds_limit = catalog.exceeds_pool_limit_test(&shape);
         let gaps = self.target_agents.iter().filter_map(|agent| {
             let instances = by_agent.get(agent).map_or(&[][..], Vec::as_slice);
-            let obstacle = |replaced: Option<&Instance>| match exceeds_limit(replaced) {
-                true => Some(AT_POOL_LIMIT),
-                false => catalog.fit_on(&shape, agent, replaced).err(),
+            let obstacle = |replaced: Option<&Instance>| {
+                if exceeds_limit(replaced) {
+                    Some(AT_POOL_LIMIT)
+                } else {
+                    catalog.fit_on_agent(&shape, agent, replaced).err()
+                }
             };
             let mismatch = match instances {
                 [] => obstacle(None),
-                [old] if old.labels.config != definition.config => obstacle(Some(*old)),
+                [old] if !old.runs_config_of(definition) => obstacle(Some(*old)),
                 // This agent is no gap.
                 [current] if current.is_serving() => return None,
                 // A gap without an obstacle: the instance does not serve yet, or there are several.

@@ -75,7 +75,7 @@ pub(super) fn degraded_message(
     }
     let n_starting = service
         .instances()
-        .filter(|it| it.is_present() && !it.is_serving())
+        .filter(|it| it.is_live_and_reachable() && !it.is_serving())
         .filter(|it| now.since(it.task.launched) < START_TIME)
         .count();
     (counts.up_to_date + n_starting < wanted).then(|| {
@@ -94,7 +94,7 @@ pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<Strin
     let id = &service.id;
     let newest = service
         .definition()
-        .filter(|it| it.progress.is_gated() && service.counts().serving > 0)?;
+        .filter(|it| it.progress.is_at_gate() && service.counts().serving > 0)?;
     if service.deployment.is_none() && !service.has_failed_gate() {
         let gate = service
             .gate_message()
@@ -105,10 +105,10 @@ pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<Strin
     }
     let old = service
         .fallback()
-        .filter(|it| newest.progress.awaits_decision() && !it.app.every_agent)?;
+        .filter(|it| newest.progress.awaits_user_decision() && !it.app.every_agent)?;
     let present = service
         .instances()
-        .filter(|it| it.labels.config != newest.config && it.is_present());
+        .filter(|it| !it.runs_config_of(newest) && it.is_live_and_reachable());
     let n_old = present
         .filter(|it| it.is_serving() || now.since(it.task.launched) < START_TIME)
         .count();

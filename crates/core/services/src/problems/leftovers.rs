@@ -57,7 +57,7 @@ pub(super) fn undestroyed_message(
             .state
             .agent(&set.agent)
             .is_some_and(|it| !it.is_active())
-            && service.ownership(set, wiped) == Ownership::Obsolete
+            && service.ownership(set, wiped) == Ownership::ToBeDestroyed
             && rights.may_view(service.volume_run_as(set).as_ref())
     })?;
     Some(format!(
@@ -69,7 +69,7 @@ pub(super) fn undestroyed_message(
 }
 
 /// An app that has lost a volume, or the record of which volume it used last.
-pub(super) fn volume_message(service: &Service) -> Option<String> {
+pub(super) fn lost_volume_message(service: &Service) -> Option<String> {
     let id = &service.id;
     let Some(lost) = service.ledger.lost.first() else {
         return service.ledger.is_order_guessed.then(|| format!(
@@ -80,12 +80,13 @@ pub(super) fn volume_message(service: &Service) -> Option<String> {
     let host = &lost.hostname;
     let mut sets = service.volumes.values();
     let is_back = sets.any(|it| it.instance == lost.instance && it.has_data());
-    Some(match is_back {
-        true => format!(
+    Some(if is_back {
+        format!(
             "the lost volume {name} of app {id} is back on {host}, and not in use; copy its data, or wipe the instance that replaced it"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "app {id} has lost its volume {name} on {host}, so it may run on an empty or older one; check or restore its data, then run 'regency volume destroy {name}'"
-        ),
+        )
     })
 }

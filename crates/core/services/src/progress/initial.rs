@@ -1,10 +1,9 @@
 //! The gates with which a new version begins: an upgrade gets `beforeDeploy` and a canary, scaling keeps the gates that
 //! the app has reached, and a rollback has none.
 //!
-//! A *gate* is a step that a new configuration passes before it replaces the old one. A *configuration* is shared by
-//! the versions that need no restart between them, and is identified by the first of them. The *fallback* is the old
-//! version, whose failed instances are still replaced during the upgrade. A *halt* is a wait for dependencies that
-//! only a further request ends.
+//! A *gate* is a step that a new version passes before it replaces the old one. A *configuration* is shared by the
+//! versions that need no restart between them. The *fallback* is the old version, whose failed instances are still
+//! replaced during the upgrade.
 
 use regency_state::FEATURE_LEVEL_APPLICATIONS;
 use regency_types::ClusterTime;
@@ -23,7 +22,7 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) config: Version,
     /// Whether the request gives `beforeDeploy`, which retries a failure.
     pub(crate) gives_before_deploy: bool,
-    /// Whether it gives `dependencies` or the whole app, which lifts a halt.
+    /// Whether the request gives `dependencies` or the whole app, which resumes a halted wait for dependencies.
     pub(crate) gives_dependencies: bool,
     pub(crate) now: ClusterTime,
 }
@@ -49,9 +48,9 @@ impl NewVersion<'_> {
                 .unwrap_or_default(),
         };
         if self.gives_dependencies {
-            progress.halt = None;
+            progress.halt_reason = None;
         }
-        if self.gives_before_deploy && progress.failure().is_some() {
+        if self.gives_before_deploy && progress.before_deploy_failure().is_some() {
             progress.before_deploy = Some(BeforeDeployPhase::Due { since: self.now });
         }
         progress
@@ -73,7 +72,7 @@ impl NewVersion<'_> {
         }
         Progress {
             paused_ms: 0,
-            continued_at: progress.is_gated().then_some(self.now),
+            continued_at: progress.is_at_gate().then_some(self.now),
             ..progress
         }
     }
@@ -85,17 +84,17 @@ impl NewVersion<'_> {
         let has_canary = self.app.canary.is_some()
             && old.is_some_and(|it| !it.app.is_single_instance() && !it.app.every_agent);
         let previous = service.and_then(Service::definition).map(|it| &it.progress);
-        let was_waiting = previous.is_some_and(|it| it.waiting_since.is_some());
+        let was_waiting = previous.is_some_and(|it| it.awaits_dependencies_since.is_some());
         let has_before_deploy = self.app.before_deploy.is_some();
         let mut progress = Progress {
             before_deploy: has_before_deploy.then_some(BeforeDeployPhase::Due { since: self.now }),
             canary: has_canary.then_some(CanaryPhase::Starting),
-            waiting_since: was_waiting.then_some(self.now),
-            halt: previous.and_then(|it| it.halt.clone()),
+            awaits_dependencies_since: was_waiting.then_some(self.now),
+            halt_reason: previous.and_then(|it| it.halt_reason.clone()),
             ..Progress::default()
         };
         progress.fallback = fallback.filter(|fallback| {
-            progress.is_gated()
+            progress.is_at_gate()
                 || old.is_some_and(|old| fallback.outlasts_gates(&old.app, self.app))
         });
         progress
@@ -110,7 +109,7 @@ impl NewVersion<'_> {
             .filter_map(Revision::definition);
         let earlier = newest_first
             .find(|it| it.config == self.config)
-            .filter(|it| it.is_blocked())?;
+            .filter(|it| it.awaits_dependencies_or_before_deploy())?;
         let before_deploy = earlier
             .progress
             .before_deploy
@@ -123,10 +122,11 @@ impl NewVersion<'_> {
                 },
                 phase => phase,
             });
-        let waiting_since = earlier.progress.waiting_since.map(|_| self.now);
+        let awaits_dependencies_since =
+            earlier.progress.awaits_dependencies_since.map(|_| self.now);
         Some(Progress {
-            waiting_since,
-            halt: waiting_since.map(|_| {
+            awaits_dependencies_since,
+            halt_reason: awaits_dependencies_since.map(|_| {
                 "its dependencies had not passed their gates when it was replaced".to_owned()
             }),
             before_deploy,

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::initial::NewVersion;
 use self::old_version::Fallback;
 pub(crate) use self::old_version::fallback;
-pub(crate) use self::update::{awaited_dependency, updated};
-use crate::document::Key;
+pub(crate) use self::update::{awaited_dependency, next_progress};
+use crate::document::DocumentKey;
 use crate::{Definition, Service};
 
 /// The gates that a new configuration has yet to pass, and its fallback. The default has neither.
@@ -27,11 +27,11 @@ use crate::{Definition, Service};
 #[serde(default)]
 pub(crate) struct Progress {
     /// Set while it waits for the gates of its dependencies.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) waiting_since: Option<ClusterTime>,
+    #[serde(rename = "waiting_since", skip_serializing_if = "Option::is_none")]
+    pub(crate) awaits_dependencies_since: Option<ClusterTime>,
     /// The reason why that wait cannot end by itself. Applying the app again lifts it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) halt: Option<String>,
+    #[serde(rename = "halt", skip_serializing_if = "Option::is_none")]
+    pub(crate) halt_reason: Option<String>,
     /// `None` if the app has no `beforeDeploy`, or once that has succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) before_deploy: Option<BeforeDeployPhase>,
@@ -69,17 +69,19 @@ impl Progress {
     }
 
     /// Whether a gate is still to be passed. Until then all old instances stay.
-    pub(crate) fn is_gated(&self) -> bool {
-        self.waiting_since.is_some() || self.before_deploy.is_some() || self.canary.is_some()
+    pub(crate) fn is_at_gate(&self) -> bool {
+        self.awaits_dependencies_since.is_some()
+            || self.before_deploy.is_some()
+            || self.canary.is_some()
     }
 
     /// Whether a gate or the fallback is left.
-    pub(crate) fn is_open(&self) -> bool {
-        self.is_gated() || self.fallback.is_some()
+    pub(crate) fn has_gate_or_fallback(&self) -> bool {
+        self.is_at_gate() || self.fallback.is_some()
     }
 
     /// The cause of a failure of `beforeDeploy`.
-    pub(crate) fn failure(&self) -> Option<&str> {
+    pub(crate) fn before_deploy_failure(&self) -> Option<&str> {
         match &self.before_deploy {
             Some(BeforeDeployPhase::Failed { cause, .. }) => Some(cause),
             _ => None,
@@ -87,18 +89,18 @@ impl Progress {
     }
 
     /// Whether the rollout is paused at a failed `beforeDeploy`, a halt or a serving canary.
-    pub(crate) fn awaits_decision(&self) -> bool {
-        self.failure().is_some()
-            || self.halt.is_some()
+    pub(crate) fn awaits_user_decision(&self) -> bool {
+        self.before_deploy_failure().is_some()
+            || self.halt_reason.is_some()
             || matches!(self.canary, Some(CanaryPhase::Serving { .. }))
     }
 
     /// The time that it has spent at gates until `now`: the pauses that have ended, plus the current one.
-    pub(crate) fn paused(&self, now: ClusterTime) -> DurationMs {
+    pub(crate) fn time_at_gates(&self, now: ClusterTime) -> DurationMs {
         let since = match (&self.before_deploy, &self.canary) {
             (Some(BeforeDeployPhase::Started { since, .. }), _)
             | (_, Some(CanaryPhase::Serving { since })) => *since,
-            _ => self.waiting_since.unwrap_or(now),
+            _ => self.awaits_dependencies_since.unwrap_or(now),
         };
         let since = self.continued_at.map_or(since, |time| time.max(since));
         DurationMs(self.paused_ms + now.since(since).0)
@@ -111,7 +113,7 @@ impl Progress {
     ) -> Self {
         Self {
             before_deploy: phase,
-            paused_ms: self.paused(now).0,
+            paused_ms: self.time_at_gates(now).0,
             ..self.clone()
         }
     }
@@ -119,7 +121,7 @@ impl Progress {
     pub(crate) fn with_canary(&self, phase: Option<CanaryPhase>, now: ClusterTime) -> Self {
         Self {
             canary: phase,
-            paused_ms: self.paused(now).0,
+            paused_ms: self.time_at_gates(now).0,
             ..self.clone()
         }
     }
@@ -127,16 +129,17 @@ impl Progress {
 
 impl Definition {
     /// Whether no instance of it may start, because of its dependencies or its `beforeDeploy`.
-    pub(crate) fn is_blocked(&self) -> bool {
-        self.progress.waiting_since.is_some() || self.progress.before_deploy.is_some()
+    pub(crate) fn awaits_dependencies_or_before_deploy(&self) -> bool {
+        self.progress.awaits_dependencies_since.is_some() || self.progress.before_deploy.is_some()
     }
 }
 
 impl Service {
     /// Whether its newest version is halted, or its `beforeDeploy` has failed.
     pub(crate) fn has_failed_gate(&self) -> bool {
-        self.definition()
-            .is_some_and(|it| it.progress.failure().is_some() || it.progress.halt.is_some())
+        self.definition().is_some_and(|it| {
+            it.progress.before_deploy_failure().is_some() || it.progress.halt_reason.is_some()
+        })
     }
 
     /// The write that stores another progress with the newest version.
@@ -150,7 +153,7 @@ impl Service {
             progress,
             ..Definition::clone(stored)
         };
-        Some(Key::App(self.id.clone(), stored.version).put(
+        Some(DocumentKey::App(self.id.clone(), stored.version).put(
             state,
             &definition,
             stored.author.as_deref(),

@@ -21,7 +21,8 @@ pub(crate) struct Fallback {
     /// Whether the old version served when the upgrade began. If not, it is kept only until the last gate is passed.
     pub(crate) has_served: bool,
     /// The state's launch counter when the upgrade began. Old instances with a higher one are replacements.
-    pub(crate) generation: u64,
+    #[serde(rename = "generation")]
+    pub(crate) generation_at_upgrade: u64,
 }
 
 impl Service {
@@ -31,9 +32,8 @@ impl Service {
         let newest = self.definition()?;
         let fallback = newest.progress.fallback?;
         let old = self.version(fallback.version)?;
-        // An app that allows no additional instances must not get them through its old version. A resident app is one
-        // with persistent volumes.
-        let is_exclusive = newest.app.is_single_instance() || newest.app.is_resident();
+        // An app that allows no additional instances must not get them through its old version.
+        let is_exclusive = newest.app.is_single_instance() || newest.app.has_persistent_volumes();
         let count = if old.app.is_single_instance() {
             fallback.instances.min(1)
         } else if is_exclusive {
@@ -45,16 +45,19 @@ impl Service {
     }
 
     /// The version that serves while the newest is at a gate.
-    pub(crate) fn version_behind_gate(&self) -> Option<Version> {
+    pub(crate) fn version_serving_during_gate(&self) -> Option<Version> {
         let progress = &self.definition()?.progress;
-        Some(progress.fallback.filter(|_| progress.is_gated())?.version)
+        if !progress.is_at_gate() {
+            return None;
+        }
+        Some(progress.fallback?.version)
     }
 
     /// The version whose names and routes are in force.
     #[must_use]
     pub fn published_version(&self) -> Option<&Arc<Definition>> {
         let old = self
-            .version_behind_gate()
+            .version_serving_during_gate()
             .and_then(|version| self.version(version));
         old.or_else(|| self.definition())
     }
@@ -64,25 +67,23 @@ impl Service {
 pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Option<Fallback> {
     // No fallback while a restore is being checked against the agents: the version in the backup may be older than the
     // app's data.
-    let is_in_doubt =
-        service.has_open_review() || regency_workload::restore::awaits_agents(&catalog.state);
+    let is_in_doubt = service.is_under_restore_review()
+        || regency_workload::restore::awaits_agents(&catalog.state);
     if app.instances == 0 || is_in_doubt {
         return None;
     }
     let before = service.definition()?;
-    // Open means unfinished: a gate or the fallback is left.
-    let fallback = match before.progress.is_open() {
-        true => before.progress.fallback?,
-        false => {
-            let running = running_version(service, before)?;
-            Fallback {
-                version: running.version,
-                instances: running.app.instances,
-                has_served: service
-                    .instances()
-                    .any(|it| it.labels.config == running.config && it.may_serve()),
-                generation: catalog.state.counters().generation,
-            }
+    let fallback = if before.progress.has_gate_or_fallback() {
+        before.progress.fallback?
+    } else {
+        let running = running_version(service, before)?;
+        Fallback {
+            version: running.version,
+            instances: running.app.instances,
+            has_served: service
+                .instances()
+                .any(|it| it.runs_config_of(running) && it.may_serve()),
+            generation_at_upgrade: catalog.state.counters().generation,
         }
     };
     (fallback.instances > 0).then_some(fallback)
@@ -92,7 +93,9 @@ pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Optio
 /// version that never started must not become the fallback in place of one that runs.
 fn running_version<'a>(service: &'a Service, newest: &'a Definition) -> Option<&'a Definition> {
     // An older version with volumes is ruled out: an instance of `newest` may have changed the data before it ended.
-    let is_eligible = |older: &Definition| !older.app.is_resident() && !older.is_blocked();
+    let is_eligible = |older: &Definition| {
+        !older.app.has_persistent_volumes() && !older.awaits_dependencies_or_before_deploy()
+    };
     let serving = service.versions().find(|it| service.is_served_by(it));
     if let Some(version) = serving
         && version.config != newest.config
@@ -118,6 +121,9 @@ impl Fallback {
     /// Whether the fallback stays after the last gate, until an instance of the new version serves. It must have
     /// served, both versions must allow additional instances, and the upgrade must keep some instance healthy.
     pub(super) fn outlasts_gates(&self, old: &App, new: &App) -> bool {
-        self.has_served && old.may_overlap() && new.may_overlap() && new.capacity().healthy_min > 0
+        self.has_served
+            && old.allows_extra_instances()
+            && new.allows_extra_instances()
+            && new.upgrade_bounds().healthy_min > 0
     }
 }

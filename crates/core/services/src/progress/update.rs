@@ -7,23 +7,27 @@
 use regency_types::{AgentId, ClusterTime, DurationMs};
 
 use super::{CanaryPhase, Progress};
-use crate::dependencies::Graph;
+use crate::dependencies::DependencyGraph;
 use crate::{Catalog, Definition, Instance, PathId, Service};
 
 /// A dependency of an app that is at a gate, or is still being deployed.
 pub(crate) fn awaited_dependency<'a>(catalog: &'a Catalog, id: &'a PathId) -> Option<&'a PathId> {
     let is_unfinished = |app: &PathId| {
-        let Some((service, definition)) = catalog.service(app).zip(catalog.definition(app)) else {
+        let Some(service) = catalog.service(app) else {
             return false;
         };
-        let lacks_instances = match definition.app.every_agent {
-            true => !service.serves_where_it_fits(catalog, definition),
-            false => service.counts().up_to_date < definition.app.instances as usize,
+        let Some(definition) = service.definition() else {
+            return false;
         };
-        definition.progress.is_gated() || (service.deployment.is_some() && lacks_instances)
+        let lacks_instances = if definition.app.every_agent {
+            !service.serves_where_it_fits(catalog, definition)
+        } else {
+            service.counts().up_to_date < definition.app.instances as usize
+        };
+        definition.progress.is_at_gate() || (service.deployment.is_some() && lacks_instances)
     };
     // Requests refuse cycles, and no wait within one could end.
-    let awaited = Graph::from_catalog(catalog)
+    let awaited = DependencyGraph::from_catalog(catalog)
         .find_dependencies([id].into_iter(), is_unfinished)
         .ok()?;
     awaited[id]
@@ -32,27 +36,28 @@ pub(crate) fn awaited_dependency<'a>(catalog: &'a Catalog, id: &'a PathId) -> Op
 /// The next progress of an app, if one is due.
 ///
 /// After a restore, adopted instances show that the former cluster had come further than its backup.
-pub(crate) fn updated(
+pub(crate) fn next_progress(
     catalog: &Catalog,
     service: &Service,
     is_attached: &dyn Fn(&AgentId) -> bool,
     now: ClusterTime,
 ) -> Option<Progress> {
-    let newest = service.definition().filter(|it| it.progress.is_open())?;
+    let newest = service
+        .definition()
+        .filter(|it| it.progress.has_gate_or_fallback())?;
     let progress = &newest.progress;
     let instances = service.instances.values().map(AsRef::as_ref);
-    let new_instances: Vec<&Instance> = instances
-        .filter(|it| it.labels.config == newest.config)
-        .collect();
+    let new_instances: Vec<&Instance> = instances.filter(|it| it.runs_config_of(newest)).collect();
     // An instance of the new version proves that the gates before its start were passed.
     let has_started = !new_instances.is_empty();
-    if progress.waiting_since.is_some() {
+    if progress.awaits_dependencies_since.is_some() {
         let is_wait_over = has_started
-            || (progress.halt.is_none() && awaited_dependency(catalog, &service.id).is_none());
+            || (progress.halt_reason.is_none()
+                && awaited_dependency(catalog, &service.id).is_none());
         return is_wait_over.then(|| Progress {
-            waiting_since: None,
-            halt: None,
-            paused_ms: progress.paused(now).0,
+            awaits_dependencies_since: None,
+            halt_reason: None,
+            paused_ms: progress.time_at_gates(now).0,
             ..progress.clone()
         });
     }
@@ -92,10 +97,10 @@ fn advance_canary(
     let are_serving = n_canaries > 0 && n_serving >= n_canaries;
     let reported = new_instances
         .iter()
-        .filter(|it| it.is_active() && it.is_present() && !it.is_displaced);
+        .filter(|it| it.is_active() && it.is_live_and_reachable() && !it.is_on_draining_agent);
     // After a restore, more new instances than the canary has show that the former cluster had promoted it.
     let was_promoted = has_adopted(new_instances)
-        && service.has_open_review()
+        && service.is_under_restore_review()
         && reported.count() > newest.app.canary?.instances as usize;
     let is_promotion_due = |since: ClusterTime| {
         let delay = newest.app.canary.and_then(|it| it.promote_after_seconds);
@@ -111,8 +116,10 @@ fn advance_canary(
         ..newest.progress.with_canary(None, now)
     };
     let in_phase = |next: CanaryPhase| newest.progress.with_canary(Some(next), now);
+    if was_promoted {
+        return Some(promoted());
+    }
     let progress = match phase {
-        _ if was_promoted => promoted(),
         CanaryPhase::Starting if are_serving => in_phase(CanaryPhase::Serving { since: now }),
         CanaryPhase::Serving { .. } if !are_serving => in_phase(CanaryPhase::Starting),
         CanaryPhase::Serving { since } if is_promotion_due(since) => promoted(),

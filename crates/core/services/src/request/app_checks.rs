@@ -21,10 +21,10 @@ pub(super) fn check_feature_level(app: &App, level: u32) -> Result<(), Error> {
             level,
         )?;
     }
-    // The first field in use, such as `files` or `init`, that came with this level.
-    app.application_field().map_or(Ok(()), |field| {
-        Error::require_level(field, FEATURE_LEVEL_APPLICATIONS, level)
-    })
+    if let Some(field) = app.first_field_needing_applications_level() {
+        Error::require_level(field, FEATURE_LEVEL_APPLICATIONS, level)?;
+    }
+    Ok(())
 }
 
 pub(super) fn refuse_manual_scaling(app: &App) -> Result<(), Error> {
@@ -83,7 +83,7 @@ pub(super) fn check_volumes_unchanged(before: &App, after: &App) -> Result<(), E
             "persistent volumes cannot be changed; create another app",
         ));
     }
-    if before.is_resident() && before.role != after.role {
+    if before.has_persistent_volumes() && before.role != after.role {
         return Err(Error::invalid(
             "/role",
             format!(

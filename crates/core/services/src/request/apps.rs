@@ -44,9 +44,11 @@ pub(super) fn member_id(
             format!("'{id}' does not lie in the group '{group}'"),
         ));
     }
-    match defined_ids.insert(id.clone()) {
-        true => Ok(id),
-        false => Err(Error::invalid("/id", format!("'{id}' is defined twice"))),
+    let is_unique = defined_ids.insert(id.clone());
+    if is_unique {
+        Ok(id)
+    } else {
+        Err(Error::invalid("/id", format!("'{id}' is defined twice")))
     }
 }
 
@@ -85,7 +87,7 @@ fn refuse_ignored_count(
 impl Draft<'_> {
     pub(super) fn create_app(&mut self, body: &Value) -> Result<(), Error> {
         let id = member_id(body, &PathId::root(), &mut BTreeSet::new())?;
-        self.claim(&id)?;
+        self.authorize_and_add_to_scope(&id)?;
         if self.catalog.definition(&id).is_some() {
             return Err(Error::Conflict(format!(
                 "An app with id [{id}] already exists."
@@ -127,7 +129,7 @@ impl Draft<'_> {
     ) -> Result<(), Error> {
         refuse_reserved_names(id)?;
         // Authorize before parsing: an error may quote the existing definition.
-        self.claim(id)?;
+        self.authorize_and_add_to_scope(id)?;
         let fields = regency_workload::json::object(body)?;
         // `version` alone requests a rollback. With other fields it is only echoed from a GET.
         if let Some(version) = fields.get("version")
@@ -135,7 +137,11 @@ impl Draft<'_> {
         {
             let version =
                 deserialize_with_path(version).map_err(|error| error.below("/version"))?;
-            return self.restore(self.catalog.app_version(id, version, self.context.rights)?);
+            return self.return_to_version(self.catalog.app_version(
+                id,
+                version,
+                self.context.rights,
+            )?);
         }
         // The app that supplies the fields which the body leaves out.
         let base = match (update, self.catalog.definition(id)) {
@@ -150,16 +156,7 @@ impl Draft<'_> {
             role: enforced.as_deref().unwrap_or(self.context.defaults.role),
             ..self.context.defaults
         };
-        // The draft notes which of these fields the request gives, as opposed to those kept from the stored app.
-        if base.is_none() || fields.contains_key("labels") {
-            self.relabelled.insert(id.clone());
-        }
-        if base.is_none() || fields.contains_key("dependencies") {
-            self.with_dependencies.insert(id.clone());
-        }
-        if fields.contains_key("beforeDeploy") {
-            self.with_before_deploy.insert(id.clone());
-        }
+        self.note_given_fields(id, &fields, base);
         let body = &app::with_kept_fields(body, self.catalog.definition(id).map(|it| &it.app));
         let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         refuse_ignored_count(&app, base, &fields)?;
@@ -178,14 +175,27 @@ impl Draft<'_> {
         };
         let service = self.catalog.service(id);
         let needs_confirmation =
-            service.is_some_and(|it| it.has_open_review() || it.orphans().next().is_some());
+            service.is_some_and(|it| it.is_under_restore_review() || it.orphans().next().is_some());
         if needs_confirmation && (base.is_none() || is_complete_definition()) {
-            self.confirmed.insert(id.clone());
+            self.apps_confirmed_after_restore.insert(id.clone());
         }
         if self.catalog.definition(id).is_none() {
             self.check_foreign_groups(&app)?;
         }
-        self.define(app, None)
+        self.add_version(app, None)
+    }
+
+    /// Notes which fields the request gives, as opposed to those kept from `base`. Without a base it gives the whole app.
+    fn note_given_fields(&mut self, id: &PathId, fields: &Map<String, Value>, base: Option<&App>) {
+        if base.is_none() || fields.contains_key("labels") {
+            self.apps_with_given_labels.insert(id.clone());
+        }
+        if base.is_none() || fields.contains_key("dependencies") {
+            self.apps_with_given_dependencies.insert(id.clone());
+        }
+        if fields.contains_key("beforeDeploy") {
+            self.apps_with_given_before_deploy.insert(id.clone());
+        }
     }
 
     pub(super) fn restart_app(&mut self, id: &PathId) -> Result<(), Error> {
@@ -195,12 +205,12 @@ impl Draft<'_> {
                 "{id} is not restarted while it is {reason}"
             )));
         }
-        if definition.progress.is_gated() {
+        if definition.progress.is_at_gate() {
             return Err(Error::Conflict(format!(
                 "{id} is not restarted while its upgrade is at a gate, which keeps the old instances; finish the upgrade, roll it back, or kill single instances"
             )));
         }
         // A new configuration makes all present instances outdated.
-        self.define(definition.app.clone(), Some(self.record.version))
+        self.add_version(definition.app.clone(), Some(self.deployment.version))
     }
 }

@@ -6,7 +6,7 @@ use super::draft::Draft;
 use crate::app::App;
 use crate::{Deployment, Error, PathId, RunAs, Service};
 
-impl<'a> Draft<'a> {
+impl Draft<'_> {
     /// Checks that the caller may run apps with this identity. `None` requires the rights of an administrator.
     pub(super) fn authorize(&self, app: Option<&RunAs>) -> Result<(), Error> {
         self.context.rights.authorize(app)?;
@@ -15,13 +15,13 @@ impl<'a> Draft<'a> {
     }
 
     /// Checks that the caller may stop the existing app with this id, and adds the id to the request's scope.
-    pub(super) fn claim(&mut self, id: &PathId) -> Result<(), Error> {
-        self.record.scope.insert(id.clone());
+    pub(super) fn authorize_and_add_to_scope(&mut self, id: &PathId) -> Result<(), Error> {
+        self.deployment.scope.insert(id.clone());
         let Some(service) = self.catalog.services.get(id) else {
             return Ok(());
         };
         // After a restore, another team's instances may have this id.
-        if service.hold_reason().is_some() || service.has_open_review() {
+        if service.hold_reason().is_some() || service.is_under_restore_review() {
             let mut active = service.instances().filter(|it| it.is_active());
             active.try_for_each(|it| self.authorize(Some(&it.run_as())))?;
         }
@@ -47,14 +47,19 @@ impl<'a> Draft<'a> {
             && app.autoscale.is_none()
             && before.is_some_and(|old| *app == suspended(&old.app));
         if !only_suspends {
-            // At a gate, a change may start instances of the old version.
             let serving = catalog
                 .service(&app.id)
                 .and_then(Service::published_version);
-            let old = serving.filter(|old| before.is_some_and(|it| it.version != old.version));
-            for version in before.into_iter().chain(old).map(|it| &it.app).chain([app]) {
-                self.authorize(Some(&version.run_as()))?;
+            if let Some(before) = before {
+                self.authorize(Some(&before.app.run_as()))?;
+                // While an upgrade is paused, as at its canary, a change may start instances of the old version.
+                if let Some(old) = serving
+                    && old.version != before.version
+                {
+                    self.authorize(Some(&old.app.run_as()))?;
+                }
             }
+            self.authorize(Some(&app.run_as()))?;
         }
         if let Some(role) = self.enforced_role(&app.id)
             && role != app.role
@@ -77,8 +82,12 @@ impl<'a> Draft<'a> {
                 .get(&top)
                 .is_some_and(|it| it.enforce_role)
         };
-        let is_enforced = self.enforced.get(&top).copied().unwrap_or_else(stored);
-        is_enforced.then(|| top.flat())
+        let is_enforced = self
+            .enforce_role_by_group
+            .get(&top)
+            .copied()
+            .unwrap_or_else(stored);
+        is_enforced.then(|| top.with_underscores())
     }
 
     /// Checks that the caller may stop all apps of a deployment, since its end concerns them all.

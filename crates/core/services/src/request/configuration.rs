@@ -7,14 +7,14 @@ use super::draft::Draft;
 use crate::app::App;
 use crate::{Service, Version};
 
-impl<'a> Draft<'a> {
+impl Draft<'_> {
     /// The configuration for a new version: an existing one that equals `app`, so that its instances stay, or else a
     /// new one.
     pub(super) fn choose_config(&self, app: &App) -> Version {
         let Some(service) = self.catalog.service(&app.id) else {
-            return self.record.version;
+            return self.deployment.version;
         };
-        if self.confirmed.contains(&app.id)
+        if self.apps_confirmed_after_restore.contains(&app.id)
             && let Some(config) = reported_config(service, app)
         {
             return config;
@@ -29,7 +29,7 @@ impl<'a> Draft<'a> {
             .versions()
             .filter(|earlier| !service.was_bad(earlier.version) && earlier.app.has_config_of(app))
             .find(|earlier| service.is_served_by(earlier));
-        still_serving.map_or(self.record.version, |earlier| earlier.config)
+        still_serving.map_or(self.deployment.version, |earlier| earlier.config)
     }
 }
 
@@ -37,8 +37,9 @@ impl<'a> Draft<'a> {
 fn reported_config(service: &Service, app: &App) -> Option<Version> {
     let digest = Some(app.config_digest());
     let instances = service.instances.values();
-    let equal = instances
-        .filter(|it| it.is_active() && it.labels.digest == digest && !service.has_deleted(it));
+    let equal = instances.filter(|it| {
+        it.is_active() && it.labels.digest == digest && !service.was_deleted_after_version_of(it)
+    });
     equal
         .max_by_key(|it| it.version())
         .map(|it| it.labels.config)

@@ -7,23 +7,23 @@
 use std::collections::BTreeMap;
 
 use super::Draft;
-use crate::dependencies::Graph;
+use crate::dependencies::DependencyGraph;
 use crate::{Action, Change, Error};
 
 /// The changes of a request, in steps. Deleted apps come first, which frees their resources.
 pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
     let catalog = draft.catalog;
-    let graph_before = Graph::from_catalog(catalog);
+    let graph_before = DependencyGraph::from_catalog(catalog);
     let deleted = draft.apps.iter().filter(|(_, it)| it.is_none());
     let depths_before = graph_before.depths(deleted.map(|(id, _)| id))?;
-    let graph = Graph {
+    let graph = DependencyGraph {
         catalog,
         apps: &draft.apps,
         groups: &draft.groups,
     };
     // This also refuses cycles. It is enough to start at what changed, since a new cycle passes through that.
     let changed = draft.apps.keys().chain(draft.groups.keys());
-    let depths = graph.depths(changed.flat_map(|path| graph.within(path)))?;
+    let depths = graph.depths(changed.flat_map(|path| graph.apps_within(path)))?;
 
     let mut steps: BTreeMap<isize, Vec<Change>> = BTreeMap::new();
     for (id, after) in &draft.apps {
@@ -45,7 +45,7 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
             // canary.
             before: catalog
                 .service(id)
-                .and_then(|it| it.version_behind_gate())
+                .and_then(|it| it.version_serving_during_gate())
                 .or(before.map(|it| it.version)),
             step: 0,
             successor: None,

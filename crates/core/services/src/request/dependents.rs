@@ -7,24 +7,25 @@
 //! its new version does not start until a user applies it again.
 
 use super::Draft;
-use crate::dependencies::Graph;
+use crate::dependencies::DependencyGraph;
 use crate::progress::Progress;
 use crate::{Definition, Error, PathId, progress};
 
 impl Draft<'_> {
     /// Makes each upgraded app wait if the request names a dependency of it that is at a gate. The wait is stored
     /// with the version, so that it outlasts scaling, further changes and its deployment.
-    pub(super) fn hold_dependents(&mut self) -> Result<(), Error> {
+    pub(super) fn make_dependents_wait(&mut self) -> Result<(), Error> {
         // A file may name an app at its gate without changing it.
-        let is_gated = |id: &PathId| {
+        let is_at_gate = |id: &PathId| {
             let stored = || self.catalog.definition(id).map(AsRef::as_ref);
             let definition = self.apps.get(id).map_or_else(stored, Option::as_ref);
-            self.record.scope.contains(id) && definition.is_some_and(|it| it.progress.is_gated())
+            self.deployment.scope.contains(id)
+                && definition.is_some_and(|it| it.progress.is_at_gate())
         };
-        if !self.record.scope.iter().any(is_gated) {
+        if !self.deployment.scope.iter().any(is_at_gate) {
             return Ok(());
         }
-        let graph = Graph {
+        let graph = DependencyGraph {
             catalog: self.catalog,
             apps: &self.apps,
             groups: &self.groups,
@@ -36,7 +37,7 @@ impl Draft<'_> {
             .flatten()
             .filter(|it| it.config == it.version)
             .map(|it| &it.app.id);
-        let awaited = graph.find_dependencies(upgraded.clone(), is_gated)?;
+        let awaited = graph.find_dependencies(upgraded.clone(), is_at_gate)?;
         let dependents: Vec<PathId> = upgraded
             .filter(|id| awaited[id].is_some())
             .cloned()
@@ -44,7 +45,7 @@ impl Draft<'_> {
         for id in dependents {
             if let Some(Some(definition)) = self.apps.get_mut(&id) {
                 let service = self.catalog.service(&id);
-                definition.progress.waiting_since = Some(self.context.now);
+                definition.progress.awaits_dependencies_since = Some(self.context.now);
                 definition.progress.fallback =
                     service.and_then(|it| progress::fallback(&definition.app, self.catalog, it));
             }
@@ -54,11 +55,11 @@ impl Draft<'_> {
 
     /// Rolls back or halts the apps that wait for a gate which this request gives up. Otherwise they would start
     /// without the migration that they wait for. Their new versions never ran, so going back restarts nothing.
-    pub(super) fn withdraw_dependents(&mut self) -> Result<(), Error> {
+    pub(super) fn roll_back_or_halt_dependents(&mut self) -> Result<(), Error> {
         let catalog = self.catalog;
         // A gate is given up if its app is deleted, or returns to an earlier configuration.
         let is_given_up = |id: &PathId| {
-            let gated = catalog.definition(id).filter(|it| it.progress.is_gated());
+            let gated = catalog.definition(id).filter(|it| it.progress.is_at_gate());
             match (gated, self.apps.get(id)) {
                 (Some(_), Some(None)) => true,
                 (Some(before), Some(Some(after))) => after.config < before.config,
@@ -69,14 +70,14 @@ impl Draft<'_> {
             return Ok(());
         }
         let is_waiting = |id: &&PathId| {
-            !self.record.scope.contains(*id)
+            !self.deployment.scope.contains(*id)
                 && catalog
                     .definition(id)
-                    .is_some_and(|it| it.progress.waiting_since.is_some())
+                    .is_some_and(|it| it.progress.awaits_dependencies_since.is_some())
         };
         let waiting: Vec<&PathId> = catalog.blocked_apps.iter().filter(is_waiting).collect();
-        let awaited =
-            Graph::from_catalog(catalog).find_dependencies(waiting.iter().copied(), is_given_up)?;
+        let awaited = DependencyGraph::from_catalog(catalog)
+            .find_dependencies(waiting.iter().copied(), is_given_up)?;
         let rights = self.context.rights;
         let may_run =
             |version: &Definition| rights.is_allowed_to(rights.principal(), &version.app.run_as());
@@ -90,12 +91,12 @@ impl Draft<'_> {
                 .fallback()
                 .filter(|old| !is_removed && may_run(old) && may_run(newest))
             {
-                self.restore(&old)?;
+                self.return_to_version(&old)?;
                 continue;
             }
             let event = if is_removed { "removed" } else { "rolled back" };
             let progress = Progress {
-                halt: Some(format!(
+                halt_reason: Some(format!(
                     "its dependency {:.100} was {event} at a gate",
                     dependency.as_str()
                 )),

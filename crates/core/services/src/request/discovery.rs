@@ -21,7 +21,7 @@ impl Draft<'_> {
         let service = self
             .catalog
             .service(&app.id)
-            .filter(|_| !self.relabelled.contains(&app.id));
+            .filter(|_| !self.apps_with_given_labels.contains(&app.id));
         if let Some(before) = service
             .and_then(|it| it.definition())
             .filter(|it| it.app.has_config_of(app))

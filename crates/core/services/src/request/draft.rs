@@ -17,29 +17,27 @@ pub(super) struct Draft<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) context: Context<'a>,
     /// The deployment that records the request. `seal` adds its changes, in the order of their dependencies.
-    pub(super) record: Deployment,
+    pub(super) deployment: Deployment,
     /// The apps that change, each with its new definition, or `None` if it is deleted.
     pub(super) apps: BTreeMap<PathId, Option<Definition>>,
     /// The groups that change, likewise.
     pub(super) groups: BTreeMap<PathId, Option<Group>>,
     /// The `enforceRole` settings of the request, known before its groups are complete.
-    pub(super) enforced: BTreeMap<PathId, bool>,
+    pub(super) enforce_role_by_group: BTreeMap<PathId, bool>,
     /// Deployments that are given up, and why.
-    pub(super) ended: BTreeMap<&'a str, (&'a Deployment, String)>,
+    pub(super) abandoned_deployments: BTreeMap<&'a str, (&'a Deployment, String)>,
     /// Deployments from which the request takes apps over, as they will be stored.
     pub(super) predecessors: Vec<Deployment>,
-    /// Whether it undoes a running deployment.
+    /// Whether the request undoes a running deployment.
     pub(super) is_rollback: bool,
-    /// Whether it names the apps that it deletes, so that their volumes go too.
+    /// Whether the request names the apps that it deletes, so that their volumes go too.
     pub(super) destroys_volumes: bool,
-    /// Apps that it defines whole, and that are under review or run as orphans.
-    pub(super) confirmed: BTreeSet<PathId>,
-    /// Apps whose labels the request gives.
-    pub(super) relabelled: BTreeSet<PathId>,
-    /// Apps whose `beforeDeploy` the request gives.
-    pub(super) with_before_deploy: BTreeSet<PathId>,
+    /// Apps whose stored definition is in doubt or missing after a restore, and that the request defines completely.
+    pub(super) apps_confirmed_after_restore: BTreeSet<PathId>,
+    pub(super) apps_with_given_labels: BTreeSet<PathId>,
+    pub(super) apps_with_given_before_deploy: BTreeSet<PathId>,
     /// Apps whose `dependencies` the request gives, or that it replaces whole.
-    pub(super) with_dependencies: BTreeSet<PathId>,
+    pub(super) apps_with_given_dependencies: BTreeSet<PathId>,
     /// The writes that end a canary or halt a dependent, without a new version.
     pub(super) progress_writes: Vec<DocumentWrite>,
     /// The host names and routes that apps have claimed, with those of this request.
@@ -47,7 +45,7 @@ pub(super) struct Draft<'a> {
     /// Groups of other principals to which the caller was found to be allowed to add apps.
     pub(super) shared_groups: BTreeSet<PathId>,
     /// Set if the request is an automatic rollback.
-    pub(super) rollback_reason: Option<&'a str>,
+    pub(super) auto_rollback_reason: Option<&'a str>,
     /// Whether at least one authorization check has passed.
     pub(super) is_authorized: Cell<bool>,
     /// The memory that the regular expressions of its constraints have taken.
@@ -61,14 +59,17 @@ pub(super) struct Draft<'a> {
 impl<'a> Draft<'a> {
     /// An empty draft, with a version later than all known ones. `digest` is that of the request.
     pub(super) fn new(catalog: &'a Catalog, context: Context<'a>, digest: u128) -> Self {
-        let version = catalog.head.max(catalog.newest_launched).next(context.wall);
-        let record = Deployment {
+        let version = catalog
+            .last_written_version
+            .max(catalog.newest_launched)
+            .next(context.wall);
+        let deployment = Deployment {
             id: derived_uuid(digest, version.0.0),
             version,
             began: context.now,
             author: context.rights.principal().map(str::to_owned),
-            listed: true,
-            request: format!("{digest:032x}"),
+            is_exposed_to_clients: true,
+            request_digest: format!("{digest:032x}"),
             request_id: context.request_id.map(str::to_owned),
             term: catalog.term,
             ..Deployment::default()
@@ -76,22 +77,22 @@ impl<'a> Draft<'a> {
         Self {
             catalog,
             context,
-            record,
+            deployment,
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
-            enforced: BTreeMap::new(),
-            ended: BTreeMap::new(),
+            enforce_role_by_group: BTreeMap::new(),
+            abandoned_deployments: BTreeMap::new(),
             predecessors: Vec::new(),
             is_rollback: false,
             destroys_volumes: false,
-            confirmed: BTreeSet::new(),
-            relabelled: BTreeSet::new(),
-            with_before_deploy: BTreeSet::new(),
-            with_dependencies: BTreeSet::new(),
+            apps_confirmed_after_restore: BTreeSet::new(),
+            apps_with_given_labels: BTreeSet::new(),
+            apps_with_given_before_deploy: BTreeSet::new(),
+            apps_with_given_dependencies: BTreeSet::new(),
             progress_writes: Vec::new(),
             names: catalog.names.clone(),
             shared_groups: BTreeSet::new(),
-            rollback_reason: None,
+            auto_rollback_reason: None,
             is_authorized: Cell::new(false),
             patterns: PatternBudget::default(),
             app_bytes: 0,

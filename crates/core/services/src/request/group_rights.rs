@@ -26,7 +26,9 @@ impl Draft<'_> {
             if author_may_remove_app {
                 continue;
             }
-            let mut members = catalog.within(&id).filter_map(|it| it.definition());
+            let mut members = catalog
+                .services_within(&id)
+                .filter_map(|it| it.definition());
             let has_own_app = members.any(|member| {
                 rights.is_allowed_to(rights.principal(), &member.app.run_as().for_stopping())
             });
@@ -45,26 +47,30 @@ impl Draft<'_> {
     /// Authorizes the effect that a change of a group has on one of its apps. The error says what is in the way.
     pub(super) fn authorize_member(&self, id: &PathId, run_as: &RunAs) -> Result<(), Error> {
         self.authorize(Some(run_as)).map_err(|denial| {
-            Error::Forbidden(match self.context.rights.may_view(Some(run_as)) {
-                true => format!("the change of the group concerns the app {id}: {denial}"),
-                false => "the group contains an app of another user; change your apps one by one, or ask an administrator to remove it".to_owned(),
-            })
+            let message = if self.context.rights.may_view(Some(run_as)) {
+                format!("the change of the group concerns the app {id}: {denial}")
+            } else {
+                "the group contains an app of another user; change your apps one by one, or ask an administrator to remove it".to_owned()
+            };
+            Error::Forbidden(message)
         })
     }
-}
 
-impl<'a> Draft<'a> {
     /// Sets the settings of a group, or removes its document. The caller must be allowed to change all apps in
     /// it. An empty group belongs to its author and to administrators.
     pub(super) fn set_group(&mut self, id: &PathId, group: Option<Group>) -> Result<(), Error> {
-        self.record.scope.insert(id.clone());
+        self.deployment.scope.insert(id.clone());
         let before = self.catalog.groups.get(id);
         let settings = |it: &Group| (it.dependencies.clone(), it.enforce_role);
         if before.map(settings) == group.as_ref().map(settings) {
             return Ok(());
         }
         let mut apps = BTreeMap::new();
-        for member in self.catalog.within(id).filter_map(|it| it.definition()) {
+        for member in self
+            .catalog
+            .services_within(id)
+            .filter_map(|it| it.definition())
+        {
             let run_as = match group {
                 Some(_) => member.app.run_as(),
                 None => member.app.run_as().for_stopping(),
@@ -74,15 +80,15 @@ impl<'a> Draft<'a> {
         apps.iter()
             .try_for_each(|(run_as, app)| self.authorize_member(app, run_as))?;
         let is_own = match before {
-            Some(group) => group.author == self.record.author,
+            Some(group) => group.author == self.deployment.author,
             None => self.apps.keys().any(|app| app.is_within(id)),
         };
         if apps.is_empty() && !is_own {
             self.authorize(None)?;
         }
         self.is_authorized.set(true);
-        self.record.groups.insert(id.clone(), before.cloned());
+        self.deployment.groups.insert(id.clone(), before.cloned());
         self.groups.insert(id.clone(), group);
-        self.check_count()
+        self.check_write_count()
     }
 }

@@ -11,14 +11,14 @@ use serde_json::Value;
 
 use super::apps::{id_in, member_id};
 use super::{Draft, UpdateMode};
-use crate::app::times;
+use crate::app::multiply_count;
 use crate::{Error, Group, PathId, PathIdError, Unrestricted, Version, view};
 
 /// The JSON body of a group. A list that is given replaces the group's; an absent one leaves it unchanged. Members are
 /// skipped here and read from the JSON itself; otherwise each level of a tree would copy all levels below it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Body {
+struct GroupBody {
     apps: Option<Vec<IgnoredAny>>,
     groups: Option<Vec<IgnoredAny>>,
     dependencies: Option<Vec<String>>,
@@ -32,9 +32,10 @@ struct Body {
 /// `../data` is `/shop/data`. So is `data`, since no group can depend on what it contains.
 fn dependency_of(group: &PathId, text: &str) -> Result<PathId, PathIdError> {
     let path = group.join(text)?;
-    match path.is_within(group) {
-        true => group.parent().join(text),
-        false => Ok(path),
+    if path.is_within(group) {
+        group.parent().join(text)
+    } else {
+        Ok(path)
     }
 }
 
@@ -63,7 +64,7 @@ fn updated_group_id(url_path: &PathId, body: &Value) -> Result<PathId, Error> {
 }
 
 /// Refuses the fields that the definition of the group `id` must not have.
-fn check_group_fields(id: &PathId, body: &Body) -> Result<(), Error> {
+fn check_group_fields(id: &PathId, body: &GroupBody) -> Result<(), Error> {
     if body.pods.as_ref().is_some_and(|pods| !pods.is_empty()) {
         return Err(Error::invalid("/pods", "pods are not supported"));
     }
@@ -99,7 +100,7 @@ impl Draft<'_> {
 
     pub(super) fn update_group(&mut self, url_path: &PathId, body: &Value) -> Result<(), Error> {
         let id = updated_group_id(url_path, body)?;
-        let fields: Body = deserialize_with_path(body)?;
+        let fields: GroupBody = deserialize_with_path(body)?;
         let is_definition =
             fields.apps.is_some() || fields.groups.is_some() || fields.dependencies.is_some();
         match (fields.scale_by, fields.version) {
@@ -112,13 +113,14 @@ impl Draft<'_> {
     pub(super) fn delete_group(&mut self, id: &PathId) -> Result<(), Error> {
         self.require_group(id)?;
         self.destroys_volumes = true;
-        self.prune(id, |_app| true, |_group| true)
+        self.delete_members(id, |_app| true, |_group| true)
     }
 
     fn require_group(&self, id: &PathId) -> Result<(), Error> {
-        match self.catalog.group_ids(self.context.rights).contains(id) {
-            true => Ok(()),
-            false => Err(Error::unknown("Group", id)),
+        if self.catalog.group_ids(self.context.rights).contains(id) {
+            Ok(())
+        } else {
+            Err(Error::unknown("Group", id))
         }
     }
 
@@ -130,14 +132,14 @@ impl Draft<'_> {
         json: &Value,
         defined_ids: &mut BTreeSet<PathId>,
     ) -> Result<(), Error> {
-        let body: Body = deserialize_with_path(json)?;
+        let body: GroupBody = deserialize_with_path(json)?;
         let members = |list: &str| json[list].as_array().into_iter().flatten();
         check_group_fields(id, &body)?;
         let before = self.catalog.groups.get(id);
         let enforce_role = body
             .enforce_role
             .unwrap_or(before.is_some_and(|it| it.enforce_role));
-        self.enforced.insert(id.clone(), enforce_role);
+        self.enforce_role_by_group.insert(id.clone(), enforce_role);
         for (n, app) in members("apps").enumerate() {
             member_id(app, id, defined_ids)
                 .and_then(|member| self.put_app(&member, id, app, UpdateMode::Replace))
@@ -166,7 +168,7 @@ impl Draft<'_> {
             }
         };
         let deletes_group = |group: &PathId| group != id && is_left_out(group);
-        self.prune(id, deletes_app, deletes_group)?;
+        self.delete_members(id, deletes_app, deletes_group)?;
         let resolve = |(n, text): (usize, &String)| {
             dependency_of(id, text)
                 .map_err(|reason| Error::invalid(format!("/dependencies({n})"), reason))
@@ -190,15 +192,15 @@ impl Draft<'_> {
     }
 
     /// Deletes some of the apps and groups at and below `id`.
-    fn prune(
+    fn delete_members(
         &mut self,
         id: &PathId,
         deletes_app: impl Fn(&PathId) -> bool,
         deletes_group: impl Fn(&PathId) -> bool,
     ) -> Result<(), Error> {
         let catalog = self.catalog;
-        self.record.scope.insert(id.clone());
-        let members = catalog.within(id).filter(|it| it.id != *id);
+        self.deployment.scope.insert(id.clone());
+        let members = catalog.services_within(id).filter(|it| it.id != *id);
         for service in members.filter(|it| deletes_app(&it.id)) {
             if let Some(definition) = service.definition() {
                 self.authorize_member(&service.id, &definition.app.run_as().for_stopping())?;
@@ -217,10 +219,14 @@ impl Draft<'_> {
                 format!("got {factor}, expected 0 or more"),
             ));
         }
-        for definition in self.catalog.within(id).filter_map(|it| it.definition()) {
+        for definition in self
+            .catalog
+            .services_within(id)
+            .filter_map(|it| it.definition())
+        {
             let app = &definition.app;
             self.authorize_member(&app.id, &app.run_as().for_stopping())?;
-            let instances = times(app.instances, factor).ceil();
+            let instances = multiply_count(app.instances, factor).ceil();
             if instances > f64::from(u32::MAX) {
                 return Err(Error::invalid(
                     "/scaleBy",
@@ -239,7 +245,7 @@ impl Draft<'_> {
         let earlier_apps = view::group::apps_at(self.catalog, id, version, self.context.rights)?;
         earlier_apps
             .values()
-            .try_for_each(|definition| self.restore(definition))?;
-        self.prune(id, |app| !earlier_apps.contains_key(app), |_group| false)
+            .try_for_each(|definition| self.return_to_version(definition))?;
+        self.delete_members(id, |app| !earlier_apps.contains_key(app), |_group| false)
     }
 }

@@ -10,8 +10,14 @@ use regency_workload::json::deserialize_with_path;
 use serde::Deserialize;
 
 use super::{Draft, KillMode, TaskSelection};
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::{Error, PathId, Service};
+
+/// The body of a request that names its tasks.
+#[derive(Deserialize)]
+struct Listed {
+    ids: Vec<TaskId>,
+}
 
 impl Draft<'_> {
     pub(super) fn kill(&mut self, tasks: &TaskSelection, mode: KillMode) -> Result<(), Error> {
@@ -20,22 +26,22 @@ impl Draft<'_> {
             let mut sets = service
                 .volumes
                 .values()
-                .filter(|it| it.instance == instance_of(&task));
+                .filter(|it| it.instance == instance_id_of_task(&task));
             if mode == KillMode::Wipe
-                && service.knows_volume(instance_of(&task))
-                && !sets.any(|it| service.owns(it))
+                && service.knows_volume(instance_id_of_task(&task))
+                && !sets.any(|it| service.owns_volumes(it))
             {
                 return Err(Error::Conflict(format!(
                     "the volume of {task} does not belong to app {app}; see 'regency volume list'"
                 )));
             }
-            self.record.kills.entry(app).or_default().insert(task);
+            self.deployment.kills.entry(app).or_default().insert(task);
         }
         // Clients see a kill as a deployment only if it scales the app.
-        self.record.listed = mode == KillMode::Scale;
-        self.record.wipe = mode == KillMode::Wipe;
-        for (id, tasks) in self.record.kills.clone() {
-            self.claim(&id)?;
+        self.deployment.is_exposed_to_clients = mode == KillMode::Scale;
+        self.deployment.wipes_volumes = mode == KillMode::Wipe;
+        for (id, tasks) in self.deployment.kills.clone() {
+            self.authorize_and_add_to_scope(&id)?;
             if mode == KillMode::Scale {
                 let (service, definition) = self.catalog.app(&id, self.context.rights)?;
                 let killed = service
@@ -48,77 +54,82 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// The selected tasks, each with its app. Wiping an app also selects its instances that have volumes and no task.
+    /// The selected tasks, each with its app.
     fn select(
         &self,
         tasks: &TaskSelection,
         mode: KillMode,
     ) -> Result<Vec<(PathId, TaskId)>, Error> {
-        #[derive(Deserialize)]
-        struct Listed {
-            ids: Vec<TaskId>,
-        }
-        let catalog = self.catalog;
-        let rights = self.context.rights;
-        let wipe = mode == KillMode::Wipe;
-        let existing_task = |service: &Service, task: &TaskId| {
-            let instance = service.instances.get(task);
-            let has_task = instance.is_some_and(|it| it.is_present() || it.is_active());
-            let has_idle_volume = || {
-                service
-                    .idle_volumes()
-                    .any(|set| set.instance == instance_of(task))
-            };
-            (has_task || has_idle_volume()).then(|| (service.id.clone(), task.clone()))
-        };
-        Ok(match tasks {
+        match tasks {
             TaskSelection::OfApp(id, host) => {
-                let (service, _) = catalog.app(id, rights)?;
-                let is_selected_host =
-                    |name: &str| host.as_ref().is_none_or(|it| it == "*" || it == name);
-                let running = service
-                    .instances()
-                    .filter(|it| is_selected_host(it.hostname()));
-                let idle = service
-                    .idle_volumes()
-                    .filter(|it| wipe && service.owns(it) && is_selected_host(&it.hostname));
-                let idle = idle.filter_map(|it| TaskId::new(it.task_id()).ok());
-                let tasks = running.map(|it| it.id().clone()).chain(idle);
-                tasks.map(|task| (id.clone(), task)).collect()
+                let (service, _) = self.catalog.app(id, self.context.rights)?;
+                Ok(tasks_on_host(service, host.as_deref(), mode))
             }
-            TaskSelection::One(id, task) => {
-                let (service, _) = catalog.app(id, rights)?;
-                let found = TaskId::new(task.as_str())
-                    .ok()
-                    .and_then(|it| existing_task(service, &it));
-                vec![found.ok_or_else(|| Error::unknown("Task", task))?]
+            TaskSelection::One(id, name) => {
+                let (service, _) = self.catalog.app(id, self.context.rights)?;
+                match TaskId::new(name.as_str()) {
+                    Ok(task) if can_be_killed(service, &task) => Ok(vec![(id.clone(), task)]),
+                    _ => Err(Error::unknown("Task", name)),
+                }
             }
             TaskSelection::Listed(body) => {
-                // An instance without a task is found by its volumes.
-                let volume_owners: BTreeMap<&str, _> = catalog
-                    .services
-                    .values()
-                    .flat_map(|service| {
-                        let sets = service.volumes.values();
-                        sets.map(move |set| (set.instance.as_str(), service))
-                    })
-                    .collect();
-                let found = deserialize_with_path::<Listed>(body)?
-                    .ids
-                    .into_iter()
-                    .filter_map(|task| match catalog.instances.get(&task) {
-                        Some(instance) => Some((instance.app().clone(), task)),
-                        None => {
-                            let owner = volume_owners
-                                .get(instance_of(&task))
-                                .filter(|it| it.volumes_of(&task).is_some())?;
-                            existing_task(owner, &task)
-                        }
-                    });
-                found
-                    .filter(|(app, _)| catalog.app(app, rights).is_ok())
-                    .collect()
+                let list: Listed = deserialize_with_path(body)?;
+                Ok(self.existing_tasks(list.ids))
             }
-        })
+        }
     }
+
+    /// The tasks among `ids` that exist and that the caller may see, each with its app.
+    fn existing_tasks(&self, ids: Vec<TaskId>) -> Vec<(PathId, TaskId)> {
+        let catalog = self.catalog;
+        // An instance without a task is found by its volumes.
+        let mut volume_owners = BTreeMap::new();
+        for service in catalog.services.values() {
+            for set in service.volumes.values() {
+                volume_owners.insert(set.instance.as_str(), service);
+            }
+        }
+        let mut tasks = Vec::new();
+        for task in ids {
+            if let Some(instance) = catalog.instances.get(&task) {
+                tasks.push((instance.app().clone(), task));
+            } else if let Some(owner) = volume_owners.get(instance_id_of_task(&task))
+                && owner.volumes_of(&task).is_some()
+                && can_be_killed(owner, &task)
+            {
+                tasks.push((owner.id.clone(), task));
+            }
+        }
+        tasks.retain(|(app, _)| catalog.app(app, self.context.rights).is_ok());
+        tasks
+    }
+}
+
+/// The tasks of an app on one host, or on all for `None` and `*`. A wipe also selects instances with volumes and no task.
+fn tasks_on_host(service: &Service, host: Option<&str>, mode: KillMode) -> Vec<(PathId, TaskId)> {
+    let is_selected_host = |name: &str| host.is_none_or(|it| it == "*" || it == name);
+    let running = service
+        .instances()
+        .filter(|it| is_selected_host(it.hostname()))
+        .map(|it| it.id().clone());
+    let idle = service
+        .idle_volumes()
+        .filter(|set| {
+            mode == KillMode::Wipe && service.owns_volumes(set) && is_selected_host(&set.hostname)
+        })
+        .filter_map(|set| TaskId::new(set.task_id()).ok());
+    running
+        .chain(idle)
+        .map(|task| (service.id.clone(), task))
+        .collect()
+}
+
+/// Whether an app has this task, or the idle volumes of its instance.
+fn can_be_killed(service: &Service, task: &TaskId) -> bool {
+    let instance = service.instances.get(task);
+    let has_task = instance.is_some_and(|it| it.is_live_and_reachable() || it.is_active());
+    has_task
+        || service
+            .idle_volumes()
+            .any(|set| set.instance == instance_id_of_task(task))
 }

@@ -17,6 +17,7 @@ mod draft;
 mod group_rights;
 mod groups;
 mod kills;
+mod lock_state;
 mod locks;
 mod new_version;
 mod path_conflicts;
@@ -35,7 +36,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use self::draft::Draft;
-use self::retry::is_repeated;
+use self::retry::is_retry_of;
 use crate::app::Defaults;
 use crate::{Catalog, Deployment, Error, PathId, Rights};
 
@@ -180,12 +181,12 @@ impl Request {
             serde_json::json!([self, context.rights.principal(), context.idempotency_key]);
         let digest = xxhash_rust::xxh3::xxh3_128(identity.to_string().as_bytes());
         let mut draft = Draft::new(catalog, context, digest);
-        draft.rollback_reason = rollback_reason;
+        draft.auto_rollback_reason = rollback_reason;
         let mut earlier = catalog
             .deployments
             .values()
-            .filter(|it| it.request == draft.record.request);
-        if let Some(first) = earlier.find(|it| is_repeated(it, &draft)) {
+            .filter(|it| it.request_digest == draft.deployment.request_digest);
+        if let Some(first) = earlier.find(|it| is_retry_of(it, &draft)) {
             return Ok(Plan {
                 deployment: Deployment::clone(first),
                 writes: Vec::new(),

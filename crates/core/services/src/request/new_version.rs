@@ -15,46 +15,44 @@ use crate::app::App;
 use crate::progress::NewVersion;
 use crate::{Definition, Error, PathId, Service, Version};
 
-impl<'a> Draft<'a> {
+impl Draft<'_> {
     /// Makes `app` the newest definition, unless nothing would change. If `config` is given, the instances of all
     /// other configurations are replaced. Otherwise `choose_config` decides.
-    pub(super) fn define(&mut self, mut app: App, config: Option<Version>) -> Result<(), Error> {
-        self.claim(&app.id)?;
+    pub(super) fn add_version(
+        &mut self,
+        mut app: App,
+        config: Option<Version>,
+    ) -> Result<(), Error> {
+        self.authorize_and_add_to_scope(&app.id)?;
         if app.every_agent {
             // The stored count is a placeholder, which the catalog replaces by the number of agents.
             app.instances = 1;
         }
         let catalog = self.catalog;
-        let version = self.record.version;
+        let version = self.deployment.version;
         let before = catalog.definition(&app.id);
         self.authorize_definition(&app)?;
         check_feature_level(&app, catalog.feature_level)?;
-        self.keep_count(&mut app)?;
+        self.keep_autoscaled_count(&mut app)?;
         app.assign_service_ports(&self.former_service_ports(&app.id), &mut self.service_ports)?;
         let service = catalog.services.get(&app.id);
         if let Some(service) = service {
             check_takeover(service, &app, catalog.feature_level)?;
         }
-        let is_confirmed = self.confirmed.contains(&app.id);
+        let is_confirmed = self.apps_confirmed_after_restore.contains(&app.id);
         let config = config.unwrap_or_else(|| self.choose_config(&app));
         let names = self.grant_names(&app, config);
         let new_version = NewVersion {
             app: &app,
             version,
             config,
-            gives_before_deploy: self.with_before_deploy.contains(&app.id),
-            gives_dependencies: self.with_dependencies.contains(&app.id),
+            gives_before_deploy: self.apps_with_given_before_deploy.contains(&app.id),
+            gives_dependencies: self.apps_with_given_dependencies.contains(&app.id),
             now: self.context.now,
         };
         let progress = new_version.progress(catalog);
         if let Some(before) = before {
-            // Volumes cannot be changed. The exception is a restored app that was created again after the backup: it
-            // may get the volumes that the agents report.
-            let mut sets = service.iter().flat_map(|it| it.volumes.values());
-            let fits_reported_volumes = is_confirmed && sets.all(|it| it.has_layout_of(&app));
-            if !fits_reported_volumes {
-                check_volumes_unchanged(&before.app, &app)?;
-            }
+            self.check_volumes(&before.app, &app)?;
             // With `everyAgent`, the catalog shows the number of agents, while the document has 1.
             let stored = if app.every_agent {
                 &before.with_instances(1)
@@ -63,47 +61,64 @@ impl<'a> Draft<'a> {
             };
             let is_unchanged = stored.app == app
                 && before.progress.before_deploy == progress.before_deploy
-                && before.progress.halt == progress.halt
+                && before.progress.halt_reason == progress.halt_reason
                 && before.config == config
                 && before.names.clone().unwrap_or_default() == names.clone().unwrap_or_default();
             // An unchanged app is stored again for another author, because launches are checked against the rights
             // of the author.
-            if is_unchanged && before.author == self.record.author && !is_confirmed {
+            if is_unchanged && before.author == self.deployment.author && !is_confirmed {
                 return Ok(());
             }
         }
         self.add_app_bytes(&app)?;
-        let created = before.map_or(version, |it| it.created);
-        let previous = service.zip(before.map(|it| it.version));
-        let previous_number =
-            previous.and_then(|(service, replaced)| service.version_number(replaced));
-        let previous_outcome =
-            previous.and_then(|(service, replaced)| self.final_outcome(service, replaced));
-        self.apps.insert(
-            app.id.clone(),
-            Some(Definition {
-                app,
-                version,
-                config,
-                created,
-                names,
-                progress,
-                number: Some(previous_number.unwrap_or(0) + 1),
-                previous_outcome,
-                confirmed: is_confirmed
-                    .then_some(version)
-                    .or(before.and_then(|it| it.confirmed)),
-                rollback_reason: self.rollback_reason.map(str::to_owned),
-                ..Definition::default()
-            }),
-        );
-        self.check_count()
+
+        let mut definition = Definition {
+            app,
+            version,
+            config,
+            created: version,
+            names,
+            progress,
+            number: Some(1),
+            rollback_reason: self.auto_rollback_reason.map(str::to_owned),
+            ..Definition::default()
+        };
+        if let Some(service) = service
+            && let Some(before) = before
+        {
+            definition.created = before.created;
+            definition.number = Some(service.version_number(before.version).unwrap_or(0) + 1);
+            definition.previous_outcome = self.final_outcome(service, before.version);
+            definition.confirmed_after_restore = before.confirmed_after_restore;
+        }
+        if is_confirmed {
+            definition.confirmed_after_restore = Some(version);
+        }
+        self.apps
+            .insert(definition.app.id.clone(), Some(definition));
+        self.check_write_count()
+    }
+
+    /// Refuses a change of the persistent volumes. The exception is a restored app that was created again after the backup:
+    /// it may get the volumes that the agents report.
+    fn check_volumes(&self, before: &App, after: &App) -> Result<(), Error> {
+        let mut reported = self
+            .catalog
+            .service(&after.id)
+            .into_iter()
+            .flat_map(|service| service.volumes.values());
+        if self.apps_confirmed_after_restore.contains(&after.id)
+            && reported.all(|set| set.has_layout_of(after))
+        {
+            return Ok(());
+        }
+        check_volumes_unchanged(before, after)
     }
 
     pub(super) fn scale(&mut self, app: &App, instances: u32) -> Result<(), Error> {
-        self.claim(&app.id)?;
+        self.authorize_and_add_to_scope(&app.id)?;
         refuse_manual_scaling(app)?;
-        self.define(
+        self.add_version(
             App {
                 instances,
                 ..app.clone()
@@ -116,7 +131,7 @@ impl<'a> Draft<'a> {
     /// that has failed.
     fn final_outcome(&self, service: &Service, replaced: Version) -> Option<VersionOutcome> {
         match service.outcome(replaced, self.context.wall) {
-            Some(VersionOutcome::Unfinished) if self.rollback_reason.is_some() => {
+            Some(VersionOutcome::Unfinished) if self.auto_rollback_reason.is_some() => {
                 Some(VersionOutcome::Failed)
             }
             other => other,
@@ -124,7 +139,7 @@ impl<'a> Draft<'a> {
     }
 
     /// With `autoscale`, `instances` is only the first count, and never lowers that of an app that exists.
-    fn keep_count(&self, app: &mut App) -> Result<(), Error> {
+    fn keep_autoscaled_count(&self, app: &mut App) -> Result<(), Error> {
         let Some(policy) = &app.autoscale else {
             return Ok(());
         };
@@ -133,16 +148,19 @@ impl<'a> Draft<'a> {
             FEATURE_LEVEL_AUTOSCALING,
             self.catalog.feature_level,
         )?;
-        app.instances = policy.bounded(match self.catalog.definition(&app.id).map(|it| &it.app) {
-            Some(before) if before.autoscale.is_some() => before.instances,
-            Some(before) => before.instances.max(app.instances),
-            None => app.instances,
-        });
-        if self.confirmed.contains(&app.id) {
+        app.instances =
+            policy.clamp_count(match self.catalog.definition(&app.id).map(|it| &it.app) {
+                Some(before) if before.autoscale.is_some() => before.instances,
+                Some(before) => before.instances.max(app.instances),
+                None => app.instances,
+            });
+        if self.apps_confirmed_after_restore.contains(&app.id) {
             let reported = self.catalog.services[&app.id]
                 .instances()
                 .filter(|it| it.is_active());
-            app.instances = app.instances.max(policy.bounded(reported.count() as u32));
+            app.instances = app
+                .instances
+                .max(policy.clamp_count(reported.count() as u32));
         }
         Ok(())
     }

@@ -43,7 +43,10 @@ impl Draft<'_> {
 
     /// Whether an app or a group that is stored within `path` is still there after the request.
     fn keeps_members(&self, path: &PathId) -> bool {
-        let mut services = self.catalog.within(path).filter(|it| it.id != *path);
+        let mut services = self
+            .catalog
+            .services_within(path)
+            .filter(|it| it.id != *path);
         let mut groups = self.catalog.groups_within(path);
         services.any(|service| self.will_be_app(&service.id))
             || groups.any(|group| self.will_be_group(group))

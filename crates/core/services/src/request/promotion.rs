@@ -10,7 +10,7 @@ use crate::{Error, PathId};
 impl Draft<'_> {
     pub(super) fn promote(&mut self, id: &PathId) -> Result<(), Error> {
         let (service, definition) = self.catalog.app(id, self.context.rights)?;
-        self.claim(id)?;
+        self.authorize_and_add_to_scope(id)?;
         self.authorize(Some(&definition.app.run_as()))?;
         let refuse =
             |reason: String| Err(Error::Conflict(format!("{id} is not promoted: {reason}")));
@@ -21,7 +21,7 @@ impl Draft<'_> {
             return refuse(reason);
         }
         // Its dependencies and its `beforeDeploy` come before the canary.
-        if definition.is_blocked()
+        if definition.awaits_dependencies_or_before_deploy()
             && let Some(reason) = service.gate_message()
         {
             return refuse(reason);
@@ -37,11 +37,11 @@ impl Draft<'_> {
         // The fallback stays only if no new instance serves yet. Otherwise it is dropped here, since the engine would
         // spend a round of this app on that.
         let is_unproven = phase == CanaryPhase::Starting && n_serving == 0;
-        progress.fallback = progress
-            .fallback
-            .filter(|fallback| is_unproven && fallback.has_served);
-        // Clients do not see a promotion as a deployment.
-        self.record.listed = false;
+        let has_old_version_served = progress.fallback.is_some_and(|it| it.has_served);
+        if !(is_unproven && has_old_version_served) {
+            progress.fallback = None;
+        }
+        self.deployment.is_exposed_to_clients = false;
         self.progress_writes
             .extend(service.progress_write(&self.catalog.state, progress));
         Ok(())

@@ -29,7 +29,7 @@ impl Draft<'_> {
             .filter(|it| it.definition().is_none());
         let orphan_run_as = undefined.and_then(|it| Some(it.orphans().next()?.run_as()));
         let held_run_as = || {
-            let held = undefined.filter(|it| it.contradiction().is_some())?;
+            let held = undefined.filter(|it| it.backup_contradiction().is_some())?;
             held.run_as()
         };
         let run_as = orphan_run_as
@@ -37,7 +37,7 @@ impl Draft<'_> {
             .filter(|it| rights.may_view(Some(it)))
             .ok_or(unknown)?;
         self.authorize(Some(&run_as.for_stopping()))?;
-        self.claim(id)?;
+        self.authorize_and_add_to_scope(id)?;
         self.apps.insert(id.clone(), None);
         Ok(())
     }
@@ -51,7 +51,7 @@ impl Draft<'_> {
             .filter(|_| self.destroys_volumes);
         let owned = service
             .into_iter()
-            .flat_map(|it| it.volumes.values().filter(|set| it.owns(set)));
+            .flat_map(|it| it.volumes.values().filter(|set| it.owns_volumes(set)));
         Deletion {
             destroys: owned.map(|it| it.instance.clone()).collect(),
             keeps_data: !self.destroys_volumes,
@@ -89,24 +89,22 @@ impl Draft<'_> {
                 "an instance uses the volume {name}; {remedy}"
             )));
         }
-        // It is recorded as a kill with `wipe` of the volume's instance, which clients do not see as a deployment.
+        // It is recorded as a kill that wipes the instance of the volume.
         let task = TaskId::new(task_id(&found.volume.name, 1))
             .map_err(|error| Error::invalid("volume", error.to_string()))?;
-        self.record.scope.insert(app.clone());
-        self.record.kills.insert(app.clone(), [task].into());
-        self.record.wipe = true;
-        self.record.listed = false;
+        self.deployment.scope.insert(app.clone());
+        self.deployment.kills.insert(app.clone(), [task].into());
+        self.deployment.wipes_volumes = true;
+        self.deployment.is_exposed_to_clients = false;
         Ok(())
     }
-}
 
-impl<'a> Draft<'a> {
     pub(super) fn delete(&mut self, id: &PathId) -> Result<(), Error> {
         if self.catalog.definition(id).is_some() {
-            self.claim(id)?;
+            self.authorize_and_add_to_scope(id)?;
             self.names.remove(id.as_str());
             self.apps.insert(id.clone(), None);
         }
-        self.check_count()
+        self.check_write_count()
     }
 }

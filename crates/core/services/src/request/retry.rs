@@ -9,13 +9,13 @@ use crate::{Catalog, Deployment, PathId};
 
 /// Whether a request is a retry of an equal one. Equality is not enough, since a user may restart an app twice. A retry
 /// also has the same idempotency key or request id, or follows a leader that may have died before it answered.
-pub(super) fn is_repeated(first: &Deployment, draft: &Draft<'_>) -> bool {
+pub(super) fn is_retry_of(first: &Deployment, draft: &Draft<'_>) -> bool {
     let context = draft.context;
     if context.request_id.is_some() && first.request_id.as_deref() == context.request_id {
         return true;
     }
-    let may_be_unanswered =
-        first.term < draft.record.term && context.now.since(first.began) <= DEPLOYMENT_RETENTION;
+    let may_be_unanswered = first.term < draft.deployment.term
+        && context.now.since(first.began) <= DEPLOYMENT_RETENTION;
     // Applying the same file again is how a failed `beforeDeploy` is retried.
     let has_failed = |change: &crate::Change| {
         draft
@@ -36,14 +36,18 @@ fn is_still_current(first: &Deployment, catalog: &Catalog, context: Context<'_>)
         end.failure.is_none() && context.now.since(end.at) <= DEPLOYMENT_RETENTION
     });
     let is_untouched = |path: &PathId| {
-        let mut newest_revisions = catalog.within(path).filter_map(|it| it.history.get_max());
+        let mut newest_revisions = catalog
+            .services_within(path)
+            .filter_map(|it| it.history.get_max());
         // Deployments are searched too: the versions of a deleted app may be removed before the record of its deletion is.
         let mut later = catalog
             .deployments
             .values()
             .filter(|it| it.version > first.version);
         // An app that the agents contradict after a restore may have been changed after the backup.
-        let agrees_with_agents = catalog.within(path).all(|it| it.contradiction().is_none());
+        let agrees_with_agents = catalog
+            .services_within(path)
+            .all(|it| it.backup_contradiction().is_none());
         agrees_with_agents
             && newest_revisions.all(|(version, _)| *version <= first.version)
             && !later.any(|deployment| changes_path(deployment, path))

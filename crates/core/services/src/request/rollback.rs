@@ -10,12 +10,12 @@ use crate::{Definition, Deployment, Error};
 
 impl<'a> Draft<'a> {
     pub(super) fn cancel(&mut self, id: &str) -> Result<(), Error> {
-        self.record.listed = false;
-        self.end(self.running(id)?, "canceled".to_owned())
+        self.deployment.is_exposed_to_clients = false;
+        self.abandon_deployment(self.running_deployment(id)?, "canceled".to_owned())
     }
 
     pub(super) fn roll_back(&mut self, id: &str) -> Result<(), Error> {
-        let deployment = self.running(id)?;
+        let deployment = self.running_deployment(id)?;
         self.is_rollback = true;
         if let Some(successor) = deployment.last_successor(self.catalog) {
             return Err(Error::Conflict(format!(
@@ -23,15 +23,15 @@ impl<'a> Draft<'a> {
                 deployment.id
             )));
         }
-        self.end(
+        self.abandon_deployment(
             deployment,
             format!(
                 "rolled back by deployment {}",
-                short_id::deployment(&self.record.id)
+                short_id::deployment(&self.deployment.id)
             ),
         )?;
         for change in deployment.own_changes() {
-            if change.confirms_app(self.catalog) {
+            if change.undo_would_return_to_backup(self.catalog) {
                 return Err(Error::Conflict(format!(
                     "undoing this deployment would return {} to the restored backup, which may be older than its data; \
                      remove an app, or change it with force, such as by 'regency service rollback APP --to VERSION --force'",
@@ -47,7 +47,7 @@ impl<'a> Draft<'a> {
                 .services
                 .get(&change.app)
                 .and_then(|it| it.version(version));
-            self.restore(before.ok_or_else(|| Error::unknown("Version", version))?)?;
+            self.return_to_version(before.ok_or_else(|| Error::unknown("Version", version))?)?;
         }
         for (id, before) in &deployment.groups {
             self.set_group(id, before.clone())?;
@@ -56,7 +56,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns to an earlier version, with the instances and volumes that are left of it.
-    pub(super) fn restore(&mut self, earlier: &Definition) -> Result<(), Error> {
+    pub(super) fn return_to_version(&mut self, earlier: &Definition) -> Result<(), Error> {
         let id = &earlier.app.id;
         let mut instances = self
             .catalog
@@ -64,24 +64,23 @@ impl<'a> Draft<'a> {
             .get(id)
             .into_iter()
             .flat_map(|it| it.instances());
-        let has_instances =
-            instances.any(|it| it.is_active() && it.labels.config == earlier.config);
+        let has_instances = instances.any(|it| it.is_active() && it.runs_config_of(earlier));
         // Instances of an equal definition need no restart.
         let equal = self
             .catalog
             .definition(id)
             .filter(|it| !has_instances && it.app.has_config_of(&earlier.app));
         let mut app = earlier.app.clone();
-        // If the app was scaled while at a gate, that count was meant for the old version, which served.
+        // If the app was scaled while its upgrade was paused, that count was meant for the old version, which served.
         if let Some(newest) = self.catalog.definition(id)
-            && newest.progress.is_gated()
+            && newest.progress.is_at_gate()
             && let Some(fallback) = newest.progress.fallback
             && fallback.version == earlier.version
             && !app.is_single_instance()
         {
             app.instances = fallback.instances;
         }
-        self.define(app, Some(equal.map_or(earlier.config, |it| it.config)))?;
+        self.add_version(app, Some(equal.map_or(earlier.config, |it| it.config)))?;
         // Undoing a deletion continues the earlier app, so that it owns its volumes again.
         if self.catalog.definition(id).is_none()
             && let Some(Some(restored)) = self.apps.get_mut(id)
@@ -93,14 +92,19 @@ impl<'a> Draft<'a> {
     }
 
     /// Gives up a deployment.
-    pub(super) fn end(&mut self, deployment: &'a Deployment, reason: String) -> Result<(), Error> {
+    pub(super) fn abandon_deployment(
+        &mut self,
+        deployment: &'a Deployment,
+        reason: String,
+    ) -> Result<(), Error> {
         self.authorize_ending(deployment)?;
-        let reason = self.rollback_reason.map_or(reason, str::to_owned);
-        self.ended.insert(&deployment.id, (deployment, reason));
-        self.check_count()
+        let reason = self.auto_rollback_reason.map_or(reason, str::to_owned);
+        self.abandoned_deployments
+            .insert(&deployment.id, (deployment, reason));
+        self.check_write_count()
     }
 
-    fn running(&self, id: &str) -> Result<&'a Deployment, Error> {
+    fn running_deployment(&self, id: &str) -> Result<&'a Deployment, Error> {
         let deployment = self.catalog.deployment(id, self.context.rights)?;
         match deployment.end {
             None => Ok(deployment),

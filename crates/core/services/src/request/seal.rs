@@ -10,25 +10,23 @@ use regency_state::{DocumentWrite, FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_ORP
 use regency_workload::store::has_free_slot;
 
 use super::{Draft, Plan, dependencies};
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::{Definition, Deployment, DeploymentEnd, Error, Group};
 
 impl Draft<'_> {
     /// Completes and checks the draft, and returns the writes that store it.
     pub(super) fn seal(mut self) -> Result<Plan, Error> {
         self.check_paths()?;
-        // An app that depends on a changed one may have to roll back with it, or to wait for it.
-        self.withdraw_dependents()?;
-        self.hold_dependents()?;
-        self.record.changes = dependencies::changes(&self)?;
-        // From this feature level on, an app waits only for its own dependencies, and not for all earlier steps.
-        self.record.follows_dependencies =
-            self.record.n_steps() > 1 && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;
+        self.roll_back_or_halt_dependents()?;
+        self.make_dependents_wait()?;
+        self.deployment.changes = dependencies::changes(&self)?;
+        self.deployment.apps_await_only_own_dependencies = self.deployment.n_steps() > 1
+            && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;
         self.take_locks()?;
         if !self.is_authorized.get() {
             // The request named nothing, so no right was checked. A caller without rights must not cause a write.
             return Ok(Plan {
-                deployment: self.record,
+                deployment: self.deployment,
                 writes: Vec::new(),
             });
         }
@@ -39,7 +37,7 @@ impl Draft<'_> {
         writes.extend(self.progress_writes.clone());
         self.check_size(&writes)?;
         Ok(Plan {
-            deployment: self.record,
+            deployment: self.deployment,
             writes,
         })
     }
@@ -55,9 +53,9 @@ impl Draft<'_> {
         };
         let changes_nothing = self.apps.is_empty()
             && self.groups.is_empty()
-            && self.ended.is_empty()
+            && self.abandoned_deployments.is_empty()
             && self.progress_writes.is_empty()
-            && self.record.kills.is_empty();
+            && self.deployment.kills.is_empty();
         if changes_nothing {
             return false;
         }
@@ -69,12 +67,16 @@ impl Draft<'_> {
     /// Enforces `--max-running-deployments`. A deployment that has handed its apps over to later ones takes no slot.
     fn check_deployment_slot(&self) -> Result<(), Error> {
         let mut by_author = BTreeMap::new();
-        for deployment in self.catalog.running().filter(|it| !it.is_handed_over()) {
+        for deployment in self
+            .catalog
+            .running_deployments()
+            .filter(|it| !it.is_handed_over())
+        {
             *by_author.entry(deployment.author.as_deref()).or_default() += 1;
         }
         let max = self.context.deployments_max;
-        let replaces_one =
-            !self.ended.is_empty() || self.predecessors.iter().any(Deployment::is_handed_over);
+        let replaces_one = !self.abandoned_deployments.is_empty()
+            || self.predecessors.iter().any(Deployment::is_handed_over);
         let corrects_one = self.context.force && !self.predecessors.is_empty();
         if replaces_one
             || corrects_one
@@ -89,17 +91,21 @@ impl Draft<'_> {
         )))
     }
 
-    /// The writes of the head document, the record, the apps, the groups and the other deployments that change.
+    /// The writes of the head document, the new deployment, the apps, the groups and the other deployments that change.
     fn writes(&self) -> Vec<DocumentWrite> {
         let state = &self.catalog.state;
-        let version = self.record.version;
+        let version = self.deployment.version;
         let author = self.context.rights.principal();
         let mut writes = vec![
-            Key::Head.put(state, &version, author),
-            Key::Deployment(self.record.id.clone()).put(state, &self.record, author),
+            DocumentKey::Head.put(state, &version, author),
+            DocumentKey::Deployment(self.deployment.id.clone()).put(
+                state,
+                &self.deployment,
+                author,
+            ),
         ];
         for (id, definition) in &self.apps {
-            let key = Key::App(id.clone(), version);
+            let key = DocumentKey::App(id.clone(), version);
             writes.push(match definition {
                 // A deletion lists the volumes that it destroys. Below this feature level it is stored as null.
                 None if self.catalog.feature_level >= FEATURE_LEVEL_ORPHANS => {
@@ -109,7 +115,7 @@ impl Draft<'_> {
             });
         }
         for (id, group) in &self.groups {
-            let key = Key::Group(id.clone());
+            let key = DocumentKey::Group(id.clone());
             // A group keeps its first author, whose rights decide who may add apps to it.
             let stored = self.catalog.groups.get(id);
             let author = stored.and_then(|it| it.author.as_deref()).or(author);
@@ -118,7 +124,7 @@ impl Draft<'_> {
                 None => key.remove(state),
             });
         }
-        for (deployment, reason) in self.ended.values() {
+        for (deployment, reason) in self.abandoned_deployments.values() {
             let end = Some(DeploymentEnd {
                 at: self.context.now,
                 failure: Some(reason.clone()),
@@ -127,11 +133,11 @@ impl Draft<'_> {
                 end,
                 ..Deployment::clone(deployment)
             };
-            let key = Key::Deployment(ended.id.clone());
+            let key = DocumentKey::Deployment(ended.id.clone());
             writes.push(key.put(state, &ended, ended.author.as_deref()));
         }
         for predecessor in &self.predecessors {
-            let key = Key::Deployment(predecessor.id.clone());
+            let key = DocumentKey::Deployment(predecessor.id.clone());
             writes.push(key.put(state, predecessor, predecessor.author.as_deref()));
         }
         writes

@@ -5,18 +5,17 @@
 
 use regency_state::DocumentWrite;
 use regency_state::bounds::DocumentLimits;
-use regency_workload::document;
-use regency_workload::document::{ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
+use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
 use regency_workload::store::{Owner, StoreSize};
 
 use super::Draft;
 use crate::app::App;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::{Definition, Error, PathId};
 
 /// Bytes that a request leaves free in a document, because the end of a deployment or the progress of a rollout is
 /// added later.
-const END_BYTES: usize = 1024;
+const RESERVED_BYTES: usize = 1024;
 
 const ENTRY_ADVICE: &str = "split the request, or raise --max-proposal-bytes on all masters";
 
@@ -30,23 +29,32 @@ impl Draft<'_> {
         let limits = self.limits();
         for write in writes {
             let is_rewrite = write.expected.is_some();
-            let (max, advice) = match Key::parse(&write.key) {
-                // The end of a deployment goes into the `END_BYTES` that its own request left free.
-                Some(Key::Deployment(id)) if self.ended.contains_key(id.as_str()) => continue,
-                Some(Key::Deployment(_)) => {
+            let (max, advice) = match DocumentKey::parse(&write.key) {
+                // The end of a deployment goes into the `RESERVED_BYTES` that its own request left free.
+                Some(DocumentKey::Deployment(id))
+                    if self.abandoned_deployments.contains_key(id.as_str()) =>
+                {
+                    continue;
+                }
+                Some(DocumentKey::Deployment(_)) => {
                     (limits.document_bytes, self.advice("split the request"))
                 }
                 // The deletion of an app grows with the number of its instances that have volumes.
-                Some(Key::App(id, _)) if matches!(self.apps.get(&id), Some(None)) => {
+                Some(DocumentKey::App(id, _)) if matches!(self.apps.get(&id), Some(None)) => {
                     (limits.document_bytes, "wipe some of its instances first")
                 }
                 _ if is_rewrite => continue,
-                // The progress that this version inherits may already fill a part of `END_BYTES`.
-                Some(Key::App(id, _)) if self.continues_rollout(&id) => continue,
+                // The progress that this version inherits may already fill a part of `RESERVED_BYTES`.
+                Some(DocumentKey::App(id, _)) if self.continues_rollout(&id) => continue,
                 _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
             };
-            if document::size(write) > max - END_BYTES {
-                return too_large(&write.key, document::size(write), max - END_BYTES, advice);
+            if document::size(write) > max - RESERVED_BYTES {
+                return too_large(
+                    &write.key,
+                    document::size(write),
+                    max - RESERVED_BYTES,
+                    advice,
+                );
             }
         }
         let bytes: usize = writes.iter().map(document::size).sum();
@@ -58,12 +66,12 @@ impl Draft<'_> {
             let advice = self.advice(ENTRY_ADVICE);
             return too_large("the change", bytes, entry_max, advice);
         }
-        self.check_room(StoreSize::new(writes.len(), bytes))
+        self.check_store_capacity(StoreSize::new(writes.len(), bytes))
     }
 
     /// Checks that the document store can grow by `growth`. Reductions and rollbacks may fill it up to its
     /// `removal_limit`.
-    fn check_room(&self, growth: StoreSize) -> Result<(), Error> {
+    fn check_store_capacity(&self, growth: StoreSize) -> Result<(), Error> {
         let capacity = self.catalog.store_capacity();
         // Requests may fill 30/32 of the store. The rest is for recording the ends of deployments.
         let limit = capacity.size.share(30, 32);
@@ -71,7 +79,8 @@ impl Draft<'_> {
         let before = self.catalog.store_usage();
         let mut after = before.clone();
         after.add(owner.clone(), growth);
-        let is_exempt = self.is_reduction() || self.is_rollback || self.rollback_reason.is_some();
+        let is_exempt =
+            self.is_reduction() || self.is_rollback || self.auto_rollback_reason.is_some();
         let fits_as_exempt = || is_exempt && !after.total().exceeds(capacity.removal_limit);
         if after.is_admitted(&owner, limit, capacity) || fits_as_exempt() {
             return Ok(());
@@ -86,11 +95,11 @@ impl Draft<'_> {
     }
 
     /// Checks that the number of writes fits in one entry.
-    pub(super) fn check_count(&self) -> Result<(), Error> {
-        // Three writes are set aside: the head document, which every request rewrites, the record, and the end of one
+    pub(super) fn check_write_count(&self) -> Result<(), Error> {
+        // Three writes are set aside: the head document, which every request rewrites, its deployment, and the end of one
         // other deployment. The request that rolls this deployment back needs the third.
         let max = self.limits().writes - 3;
-        let n_deployments = self.ended.len() + self.predecessors.len();
+        let n_deployments = self.abandoned_deployments.len() + self.predecessors.len();
         let n_further_deployments = n_deployments.saturating_sub(1);
         let n_writes = self.apps.len()
             + self.groups.len()
@@ -128,7 +137,7 @@ impl Draft<'_> {
             return false;
         };
         let keeps_config = |after: &Definition| after.config == before.config;
-        before.progress.is_open() && self.apps[id].as_ref().is_some_and(keeps_config)
+        before.progress.has_gate_or_fallback() && self.apps[id].as_ref().is_some_and(keeps_config)
     }
 
     fn limits(&self) -> DocumentLimits {
@@ -137,9 +146,10 @@ impl Draft<'_> {
 
     /// The advice for an exceeded limit: to upgrade if a later feature level raises the limits, or else `otherwise`.
     fn advice(&self, otherwise: &'static str) -> &'static str {
-        match self.limits() == DocumentLimits::FIRST {
-            true => "split the request, or upgrade all masters",
-            false => otherwise,
+        if self.limits() == DocumentLimits::FIRST {
+            "split the request, or upgrade all masters"
+        } else {
+            otherwise
         }
     }
 }

@@ -51,11 +51,7 @@ impl Draft<'_> {
         }
         let service = self.catalog.service(&definition.app.id)?;
         let version = service.versions().find(|it| it.config == definition.config);
-        let instance = || {
-            service
-                .instances()
-                .find(|it| it.labels.config == definition.config)
-        };
+        let instance = || service.instances().find(|it| it.runs_config_of(definition));
         version
             .map(|it| &it.upstreams)
             .or_else(|| Some(&instance()?.labels.upstreams))

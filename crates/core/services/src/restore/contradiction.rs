@@ -39,28 +39,35 @@ impl RestoreReview {
         awaits_agents: bool,
     ) -> Option<Contradiction> {
         let Some(app) = service.definition().map(|it| &it.app) else {
-            let has_leftovers = service.deleted().is_some() && !awaits_agents;
-            return self
-                .contradiction
-                .or(has_leftovers.then_some(Contradiction::NotRemoved));
+            let has_leftovers = service.deletion_version().is_some() && !awaits_agents;
+            if self.contradiction.is_none() && has_leftovers {
+                return Some(Contradiction::NotRemoved);
+            }
+            return self.contradiction;
         };
-        let n_reported = self.n_reported(state, service);
-        let has_grown = self.has_grown(service, app, n_reported);
-        match (self.contradiction, self.other_version(service)) {
-            (Some(Contradiction::OtherVersion(_) | Contradiction::Unreadable), _) => {
-                self.contradiction
-            }
-            (_, Some(version)) => Some(Contradiction::OtherVersion(version)),
-            (Some(Contradiction::MoreInstances(count)), _) => {
-                Some(Contradiction::MoreInstances(count.max(n_reported)))
-            }
-            _ if has_grown => Some(Contradiction::MoreInstances(n_reported)),
-            (Some(Contradiction::AllEnded), _) if n_reported == 0 => self.contradiction,
-            _ if awaits_agents => None,
-            _ => self
-                .has_ended_unexplained(state, service, app.is_resident())
-                .then_some(Contradiction::AllEnded),
+        let earlier = self.contradiction;
+        if let Some(Contradiction::OtherVersion(_) | Contradiction::Unreadable) = earlier {
+            return earlier;
         }
+        if let Some(version) = self.other_version(service) {
+            return Some(Contradiction::OtherVersion(version));
+        }
+        let n_reported = self.n_reported(state, service);
+        if let Some(Contradiction::MoreInstances(count)) = earlier {
+            return Some(Contradiction::MoreInstances(count.max(n_reported)));
+        }
+        if self.has_grown(service, app, n_reported) {
+            return Some(Contradiction::MoreInstances(n_reported));
+        }
+        if earlier == Some(Contradiction::AllEnded) && n_reported == 0 {
+            return earlier;
+        }
+        if !awaits_agents
+            && self.has_ended_unexplained(state, service, app.has_persistent_volumes())
+        {
+            return Some(Contradiction::AllEnded);
+        }
+        None
     }
 
     /// Whether the app was scaled up after the backup: more instances are reported than the backup or the definition
@@ -81,13 +88,13 @@ impl RestoreReview {
         let has_same_boot =
             |agent: &AgentId, boot: &String| boot_of(state, agent).as_ref() == Some(boot);
         let is_unexplained = self
-            .boots
+            .agent_boot_ids
             .iter()
             .any(|(agent, boot)| has_volumes || has_same_boot(agent, boot));
         let is_unreported = |agent: &AgentId| state.agent(agent).is_some_and(|it| it.inventory_due);
         // With volumes, once one agent has reported, the instances on unreported agents count as ended. Otherwise an
         // absent agent would prevent the hold, and the backup's version would start on the data of the others.
-        let ignores_unreported = has_volumes && !self.boots.keys().all(is_unreported);
+        let ignores_unreported = has_volumes && !self.agent_boot_ids.keys().all(is_unreported);
         let have_ended = service.instances.values().all(|instance| {
             instance.task.is_terminal()
                 || (ignores_unreported && is_unreported(&instance.task.agent))
@@ -98,9 +105,9 @@ impl RestoreReview {
     /// The newest version after the backup that runs with another configuration, or that has written to a volume.
     fn other_version(&self, service: &Service) -> Option<Version> {
         let app = &service.definition()?.app;
-        let changed = self
-            .former_instances(service)
-            .filter(|it| it.labels.config != self.config && (it.is_active() || app.is_resident()));
+        let changed = self.former_instances(service).filter(|it| {
+            it.labels.config != self.config && (it.is_active() || app.has_persistent_volumes())
+        });
         let sets = service.volumes.values().filter(|it| it.role == app.role);
         let newest = changed
             .map(Instance::version)
@@ -120,7 +127,8 @@ impl RestoreReview {
     /// The instances that this cluster did not launch.
     fn former_instances<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Instance> {
         let instances = service.instances.values().map(|it| &**it);
-        instances.filter(|it| it.task.is_adopted() || it.task.generation.0 <= self.generation)
+        instances
+            .filter(|it| it.task.is_adopted() || it.task.generation.0 <= self.generation_at_restore)
     }
 
     pub(super) fn describe(&self, contradiction: Contradiction) -> String {

@@ -9,7 +9,7 @@ use regency_api::short_id;
 use regency_state::DocumentWrite;
 
 use super::Contradiction;
-use crate::document::Key;
+use crate::document::DocumentKey;
 use crate::{Catalog, Error, PathId, Service};
 
 /// The apps that the agents contradict.
@@ -18,7 +18,7 @@ pub fn held_apps(catalog: &Catalog) -> Vec<PathId> {
     let held = catalog
         .services
         .values()
-        .filter(|it| it.contradiction().is_some());
+        .filter(|it| it.backup_contradiction().is_some());
     held.map(|it| it.id.clone()).collect()
 }
 
@@ -33,7 +33,7 @@ pub fn release_writes(catalog: &Catalog, apps: &[PathId]) -> Result<Vec<Document
     let reviewed = catalog.services.values().filter(|it| it.review.is_some());
     let released = reviewed.filter(|it| apps.is_empty() || apps.contains(&it.id));
     Ok(released
-        .map(|it| Key::Review(it.id.clone()).remove(&catalog.state))
+        .map(|it| DocumentKey::Review(it.id.clone()).remove(&catalog.state))
         .collect())
 }
 
@@ -43,30 +43,32 @@ pub fn released_apps(catalog: &Catalog, writes: &[DocumentWrite]) -> Vec<PathId>
     let keys: BTreeSet<&str> = writes.iter().map(|it| it.key.as_str()).collect();
     let mut apps = held_apps(catalog);
     apps.retain(|id| {
-        let key = Key::Review(id.clone()).to_string();
+        let key = DocumentKey::Review(id.clone()).to_string();
         keys.contains(key.as_str())
     });
     apps
 }
 
 impl Service {
-    pub(crate) fn contradiction(&self) -> Option<Contradiction> {
+    pub(crate) fn backup_contradiction(&self) -> Option<Contradiction> {
         let review = self.review.as_ref()?;
         review.contradiction.filter(|_| !review.is_superseded(self))
     }
 
     /// Whether the engine must look at its review, even if it has the instances that it should have.
-    pub(crate) fn has_open_review(&self) -> bool {
+    pub(crate) fn is_under_restore_review(&self) -> bool {
         let review = self.review.as_ref();
         review.is_some_and(|review| {
-            let awaits_running_instance = !review.boots.is_empty();
+            let awaits_running_instance = !review.agent_boot_ids.is_empty();
             awaits_running_instance || review.contradiction.is_some() || review.is_superseded(self)
         })
     }
 
     /// Why the engine leaves the app as it is, and what ends that.
     pub(crate) fn hold_reason(&self) -> Option<String> {
-        if let Some((review, contradiction)) = self.review.as_ref().zip(self.contradiction()) {
+        if let Some(review) = &self.review
+            && let Some(contradiction) = self.backup_contradiction()
+        {
             return Some(format!(
                 "held after a restore: {}; apply its current file, remove it, or return to the backup with 'regency snapshot release {}'",
                 review.describe(contradiction),

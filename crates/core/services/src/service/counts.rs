@@ -56,10 +56,10 @@ impl Counts {
         adjust(&mut self.healthy, runs && instance.healthy == Some(true));
         adjust(&mut self.unhealthy, runs && instance.healthy == Some(false));
         adjust(&mut self.serving, instance.is_serving());
-        adjust(&mut self.present, instance.is_present());
+        adjust(&mut self.present, instance.is_live_and_reachable());
         adjust(
             &mut self.displaced,
-            instance.is_displaced && instance.is_active(),
+            instance.is_on_draining_agent && instance.is_active(),
         );
     }
 }
@@ -75,13 +75,15 @@ pub(crate) struct InstanceMap {
 impl InstanceMap {
     pub(crate) fn insert(&mut self, id: TaskId, instance: Arc<Instance>) -> Option<Arc<Instance>> {
         self.adjust(&instance, 1);
-        self.by_task
-            .insert(id, instance)
-            .inspect(|old| self.adjust(old, -1))
+        let replaced = self.by_task.insert(id, instance)?;
+        self.adjust(&replaced, -1);
+        Some(replaced)
     }
 
     pub(crate) fn remove(&mut self, id: &TaskId) -> Option<Arc<Instance>> {
-        self.by_task.remove(id).inspect(|old| self.adjust(old, -1))
+        let removed = self.by_task.remove(id)?;
+        self.adjust(&removed, -1);
+        Some(removed)
     }
 
     fn adjust(&mut self, instance: &Instance, delta: isize) {

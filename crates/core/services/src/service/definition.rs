@@ -28,7 +28,7 @@ pub struct Definition {
     pub config: Version,
     /// The version that created the app.
     pub created: Version,
-    /// See [`Service::version_number`]. Earlier releases lack and ignore this field and the next two.
+    /// See [`crate::Service::version_number`]. Earlier releases lack and ignore this field and the next two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) number: Option<u32>,
     /// The outcome of the version that it replaced.
@@ -37,9 +37,9 @@ pub struct Definition {
     /// Set if an automatic rollback wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_reason: Option<String>,
-    /// The last version that was given whole while the app was held or ran as an orphan.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) confirmed: Option<Version>,
+    /// The last version in which a user gave the whole app after a restore, and so confirmed it as current.
+    #[serde(rename = "confirmed", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) confirmed_after_restore: Option<Version>,
     /// Its upstreams with their stable ports. Versions of one configuration have the same.
     #[serde(default, skip_serializing_if = "BoundUpstreams::is_empty")]
     pub upstreams: BoundUpstreams,
@@ -47,7 +47,7 @@ pub struct Definition {
     /// in versions of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) names: Option<NameGrant>,
-    /// The gates that it has yet to pass.
+    /// The steps that its rollout has yet to pass, such as `beforeDeploy` or a canary.
     #[serde(default, skip_serializing_if = "Progress::is_default")]
     pub(crate) progress: Progress,
     /// The principal that wrote it.

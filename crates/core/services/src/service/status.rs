@@ -81,7 +81,7 @@ impl Service {
         if self.counts().up_to_date >= definition.app.instances as usize {
             return None;
         }
-        if let Some(unreachable) = self.instances().find(|it| !it.is_present()) {
+        if let Some(unreachable) = self.instances().find(|it| !it.is_live_and_reachable()) {
             let host = unreachable.hostname();
             return Some(format!(
                 "waits for the unreachable agent {host}; if that is lost, run 'regency agents gone {host}'"
@@ -111,12 +111,14 @@ impl Service {
     }
 
     /// Whether it has the instances that it should have and no others, and neither a gate nor a fallback is left.
-    pub(crate) fn is_steady(&self) -> bool {
+    pub(crate) fn has_converged(&self) -> bool {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
         self.instances.len() == wanted
             && self.counts().up_to_date == wanted
             && self.counts().displaced == 0
-            && self.definition().is_none_or(|it| !it.progress.is_open())
+            && self
+                .definition()
+                .is_none_or(|it| !it.progress.has_gate_or_fallback())
             && (!self.is_on_every_agent() || self.covers_its_agents())
     }
 
@@ -126,8 +128,8 @@ impl Service {
             let app = &definition.app;
             let running = self
                 .instances()
-                .filter(|it| it.labels.config == definition.config && it.passes_checks());
-            !definition.progress.is_gated()
+                .filter(|it| it.runs_config_of(definition) && it.passes_checks());
+            !definition.progress.is_at_gate()
                 && app.health_checks.is_empty()
                 && app.readiness_checks.is_empty()
                 && app.min_uptime_seconds().is_none()

@@ -8,13 +8,13 @@ use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::network_info::Protocol;
 use regency_wire::v1::{self, check_info, health_check};
 
-use super::Launch;
+use super::InstanceLaunch;
 use crate::app::{Check, HealthCheck, IpProtocol, ReadinessCheck};
 
 /// The longest wait for the first of Marathon's own checks (`DefaultFirstHealthCheckAfter` in its `HealthCheck.scala`).
 const FIRST_CHECK_SECONDS_MAX: u32 = 5;
 
-impl Launch<'_> {
+impl InstanceLaunch<'_> {
     /// The first health check. An agent applies one failure limit and one grace period to all health checks, so this
     /// one carries the greatest of each.
     pub(super) fn first_health_check(&self) -> Option<v1::HealthCheck> {
@@ -94,12 +94,13 @@ impl Launch<'_> {
     fn health_check(&self, check: &HealthCheck) -> v1::HealthCheck {
         let port = self.checked_port(check);
         let protocol = (check.ip_protocol == IpProtocol::IPv6).then_some(Protocol::IPv6 as i32);
-        let delay_seconds = match check.is_external() {
-            true => check
+        let delay_seconds = if check.is_external() {
+            check
                 .delay_seconds
                 .min(check.interval_seconds)
-                .min(FIRST_CHECK_SECONDS_MAX),
-            false => check.delay_seconds,
+                .min(FIRST_CHECK_SECONDS_MAX)
+        } else {
+            check.delay_seconds
         };
         let mut info = v1::HealthCheck {
             delay_seconds: Some(delay_seconds.into()),

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use regency_wire::v1::CommandInfo;
 use regency_workload::template::{Environment, upstream_variables};
 
-use super::{Launch, comma_separated};
+use super::{InstanceLaunch, comma_separated};
 use crate::app::NetworkMode;
 
 /// Longer labels, such as templates for a load balancer, do not become variables.
 const LABEL_BYTES_MAX: usize = 512;
 
-impl Launch<'_> {
+impl InstanceLaunch<'_> {
     pub(super) fn command(&self) -> CommandInfo {
         self.definition
             .app

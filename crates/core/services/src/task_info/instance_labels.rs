@@ -3,7 +3,7 @@
 use regency_wire::upstreams::{self, BoundUpstreams};
 use regency_wire::v1::TaskInfo;
 
-use super::{Launch, comma_separated};
+use super::{InstanceLaunch, comma_separated};
 use crate::{PathId, Version};
 
 /// The prefix of the names of these labels.
@@ -36,7 +36,7 @@ pub(crate) struct InstanceLabels {
 }
 
 impl InstanceLabels {
-    pub(super) fn labels(launch: &Launch<'_>) -> impl Iterator<Item = (String, String)> {
+    pub(super) fn labels(launch: &InstanceLaunch<'_>) -> impl Iterator<Item = (String, String)> {
         let definition = launch.definition;
         let checks = definition.app.readiness_checks.iter();
         let app = &definition.app;

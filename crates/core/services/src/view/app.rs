@@ -217,9 +217,7 @@ fn stats(service: &Service, newest: &Definition, now: WallTime) -> Value {
     add("startedAfterLastScaling", &|it| {
         it.version() == newest.version
     });
-    add("withLatestConfig", &|it| it.labels.config == newest.config);
-    add("withOutdatedConfig", &|it| {
-        it.labels.config != newest.config
-    });
+    add("withLatestConfig", &|it| it.runs_config_of(newest));
+    add("withOutdatedConfig", &|it| !it.runs_config_of(newest));
     json
 }

@@ -15,10 +15,12 @@ impl Service {
     #[must_use]
     pub fn gate(&self) -> Option<RolloutGate> {
         let progress = &self.definition()?.progress;
-        if progress.halt.is_some() {
+        if progress.halt_reason.is_some() {
             return Some(RolloutGate::Halted);
         }
-        if progress.waiting_since.is_some() && progress.failure().is_none() {
+        if progress.awaits_dependencies_since.is_some()
+            && progress.before_deploy_failure().is_none()
+        {
             return Some(RolloutGate::Dependencies);
         }
         Some(match &progress.before_deploy {
@@ -66,7 +68,7 @@ pub(super) fn condition<'a>(
         gate: service.gate(),
         awaited_app: newest
             .progress
-            .waiting_since
+            .awaits_dependencies_since
             .and_then(|_| awaited_dependency(catalog, &service.id))
             .map(ToString::to_string),
         before_deploy_job: newest

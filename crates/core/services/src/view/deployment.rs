@@ -38,7 +38,7 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
     let waiting = deployment.waiting_apps(catalog);
     // An app of a later step is under way too, if none of its own dependencies holds it up.
     let is_ahead = |change: &Change| {
-        deployment.follows_dependencies
+        deployment.apps_await_only_own_dependencies
             && !waiting.contains_key(&change.app)
             && !change.is_done(catalog)
     };
@@ -97,9 +97,10 @@ fn action(change: &Change) -> DeploymentAction<'_> {
 /// does not grow with the cluster. The steps of a large deployment are left out for the same reason.
 pub(crate) fn plan(deployment: &Deployment) -> Value {
     let root = json!({"id": "/", "apps": [], "groups": [], "dependencies": []});
-    let steps = match deployment.changes.len() <= PLAN_CHANGES_MAX {
-        true => steps(deployment),
-        false => Vec::new(),
+    let steps = if deployment.changes.len() <= PLAN_CHANGES_MAX {
+        steps(deployment)
+    } else {
+        Vec::new()
     };
     json!({"id": deployment.id, "version": deployment.version, "steps": steps, "original": root, "target": root})
 }

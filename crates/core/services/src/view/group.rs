@@ -22,11 +22,10 @@ pub fn status(
     if !groups.contains(id) {
         return Err(Error::unknown("Group", id));
     }
-    // A group without versions of its own shows `head`, the version that the last request wrote.
     let version = versions(catalog, id, rights)?
         .first()
         .copied()
-        .unwrap_or(catalog.head);
+        .unwrap_or(catalog.last_written_version);
     let apps = catalog.apps(rights).filter(|(it, _)| it.id.is_within(id));
     let apps = apps.map(|(service, it)| (it, app::status(catalog, service, it, embed)));
     Ok(tree(catalog, id, version, groups, apps))
@@ -64,7 +63,7 @@ pub fn versions(
     rights: &dyn Rights,
 ) -> Result<Vec<Version>, Error> {
     let services = catalog
-        .within(id)
+        .services_within(id)
         .filter(|it| it.id != *id && rights.may_view(it.run_as().as_ref()));
     let mut all: BTreeSet<Version> = services.flat_map(|it| it.history.keys().copied()).collect();
     if all.is_empty() && !catalog.group_ids(rights).contains(id) {
@@ -86,7 +85,7 @@ pub(crate) fn apps_at<'a>(
         return Err(not_kept());
     }
     let mut apps = BTreeMap::new();
-    for service in catalog.within(id) {
+    for service in catalog.services_within(id) {
         let mut kept = service.history.values().filter_map(|it| it.definition());
         // The app's last revision at or before `version`.
         match service.history.get_prev(&version) {
@@ -103,7 +102,7 @@ pub(crate) fn apps_at<'a>(
 
 /// The JSON of the direct members of one group, and the newest version among them.
 #[derive(Default)]
-struct Members {
+struct GroupMembers {
     apps: Vec<Value>,
     /// In descending order of their ids.
     groups: Vec<Value>,
@@ -118,7 +117,7 @@ fn tree<'a>(
     groups: BTreeSet<PathId>,
     apps: impl Iterator<Item = (&'a Definition, Value)>,
 ) -> Value {
-    let encode = |id: &PathId, members: Members| {
+    let encode = |id: &PathId, members: GroupMembers| {
         let stored = catalog.groups.get(id);
         let dependencies = stored.map_or(&[][..], |it| &it.dependencies);
         let enforce_role = stored.is_some_and(|it| it.enforce_role).then_some(true);
@@ -136,7 +135,7 @@ fn tree<'a>(
         json["groups"] = members.groups.into_iter().rev().collect();
         json
     };
-    let mut all: BTreeMap<PathId, Members> = BTreeMap::new();
+    let mut all: BTreeMap<PathId, GroupMembers> = BTreeMap::new();
     for (definition, json) in apps {
         let members = all.entry(definition.app.id.parent()).or_default();
         members.apps.push(json);
@@ -157,7 +156,7 @@ fn tree<'a>(
     }
     encode(
         top,
-        Members {
+        GroupMembers {
             version,
             ..all.remove(top).unwrap_or_default()
         },

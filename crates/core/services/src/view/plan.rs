@@ -102,14 +102,14 @@ pub fn changes(
             let n_owned = service
                 .volumes
                 .values()
-                .filter(|it| service.owns(it))
+                .filter(|it| service.owns_volumes(it))
                 .count();
             let n_volumes = plan.volumes.adopted.len() + n_owned;
             rollout.obstacle(&mut trial, n_volumes, &may_see, check_launch)
         };
         all.push(plan);
     }
-    if deployment.wipe {
+    if deployment.wipes_volumes {
         all.extend(wipe_plans(after, deployment, &wiped, rights));
     }
     all
@@ -161,12 +161,14 @@ fn gates(definition: &Definition) -> Vec<String> {
             definition.app.n_canaries()
         )
     });
-    let wait = progress.waiting_since.map(|_| match &progress.halt {
-        Some(cause) => format!("starts nothing new, because {cause}"),
-        None => "waits for the gates of its dependencies".to_owned(),
-    });
-    wait.into_iter()
-        .chain(before_deploy.map(str::to_owned))
-        .chain(canary)
+    let wait = progress
+        .awaits_dependencies_since
+        .map(|_| match &progress.halt_reason {
+            Some(cause) => format!("starts nothing new, because {cause}"),
+            None => "waits for the gates of its dependencies".to_owned(),
+        });
+    [wait, before_deploy.map(str::to_owned), canary]
+        .into_iter()
+        .flatten()
         .collect()
 }

@@ -119,7 +119,7 @@ impl<'a> QueueView<'a> {
         let funnel = REASONS.map(|reason| {
             let declined = misses
                 .iter()
-                .filter(|(miss, ..)| name(miss) == reason)
+                .filter(|(miss, ..)| reason_name(miss) == reason)
                 .count();
             let processed = n_remaining;
             n_remaining -= declined;
@@ -134,7 +134,7 @@ impl<'a> QueueView<'a> {
             .take(UNUSED_OFFERS_MAX)
             .map(|(miss, node, room)| {
                 let offer = offer(node, room, &demand.definition.app.role);
-                json!({"offer": offer, "reason": [name(miss)], "timestamp": timestamp(self.wall)})
+                json!({"offer": offer, "reason": [reason_name(miss)], "timestamp": timestamp(self.wall)})
             });
         json!(QueueItem {
             app: app::definition(&demand.definition),
@@ -172,6 +172,6 @@ fn offer(node: &Node<'_>, room: &Resources, role: &str) -> Value {
     json!({"id": id, "agentId": id, "hostname": node.host.name, "resources": resources.collect::<Value>(), "attributes": []})
 }
 
-fn name(miss: &Mismatch) -> &'static str {
+fn reason_name(miss: &Mismatch) -> &'static str {
     REASONS[miss.stage()]
 }

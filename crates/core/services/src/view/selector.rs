@@ -28,7 +28,7 @@ struct Term {
     label: String,
     values: Vec<String>,
     /// Whether the label must have one of the values, or none of them. A bare label has `false` and no values.
-    among: bool,
+    must_be_among: bool,
 }
 
 impl LabelSelector {
@@ -36,7 +36,7 @@ impl LabelSelector {
         self.0.iter().all(|term| {
             labels
                 .get(&term.label)
-                .is_some_and(|value| term.values.contains(value) == term.among)
+                .is_some_and(|value| term.values.contains(value) == term.must_be_among)
         })
     }
 }
@@ -58,7 +58,7 @@ impl FromStr for LabelSelector {
             terms.push(Term {
                 label: unescaped(&found[1]),
                 values: values.map(|it| unescaped(it.as_str())).collect(),
-                among: matches!(operator, "==" | "in"),
+                must_be_among: matches!(operator, "==" | "in"),
             });
             rest = &rest[found[0].len()..];
         }

@@ -8,7 +8,7 @@ use regency_workload::json::timestamp;
 use serde_json::{Value, json};
 
 use super::bodies::{AppTask, HealthResult, IpAddress, LocalVolume, TaskFailure};
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::volume::VolumeSet;
 use crate::{Catalog, Definition, Deployment, Instance, PathId, Service};
 
@@ -36,7 +36,7 @@ pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     tasks.chain(
         service
             .idle_volumes()
-            .filter_map(move |it| suspended(service, it)),
+            .filter_map(move |it| idle_instance(service, it)),
     )
 }
 
@@ -50,16 +50,16 @@ pub fn killed(catalog: &Catalog, request: &Deployment) -> impl Iterator<Item = V
             Some(instance) => Some(task(&instance, definition)),
             None => {
                 let service = catalog.services.get(app)?;
-                suspended(service, service.volumes_of(id)?)
+                idle_instance(service, service.volumes_of(id)?)
             }
         }
     })
 }
 
 /// The JSON of an instance that has volumes and no task; `None` unless the app owns these volumes.
-fn suspended(service: &Service, set: &VolumeSet) -> Option<Value> {
+fn idle_instance(service: &Service, set: &VolumeSet) -> Option<Value> {
     let definition = service.definition()?;
-    service.owns(set).then(|| {
+    service.owns_volumes(set).then(|| {
         json!(AppTask {
             id: set.task_id().into(),
             app_id: set.app.as_str().into(),
@@ -97,14 +97,14 @@ fn check_result(instance: &Instance) -> Option<Value> {
 }
 
 fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
-    let reported = timestamp(instance.reported);
+    let reported = timestamp(instance.reported_at);
     // Agents report changes of health, and not each check.
     let health = instance.healthy.map(|alive| HealthResult {
         alive,
         consecutive_failures: u8::from(!alive),
         last_success: alive.then_some(reported.as_str().into()),
         last_failure: (!alive).then_some(reported.as_str().into()),
-        instance_id: instance_of(instance.id()).into(),
+        instance_id: instance_id_of_task(instance.id()).into(),
     });
     // An instance has one result, which is repeated for each of the app's checks.
     let n_checks = definition.map_or(0, |it| it.app.health_checks.len()).max(1);
@@ -177,7 +177,11 @@ pub fn endpoints(service: &Service, definition: &Definition) -> String {
             Some(format!("\t{}:{host_port}", instance.hostname()))
         });
         let backends: String = backends.collect();
-        format!("{}\t{}{backends}\n", service.id.flat(), port.service)
+        format!(
+            "{}\t{}{backends}\n",
+            service.id.with_underscores(),
+            port.service
+        )
     });
     lines.collect()
 }

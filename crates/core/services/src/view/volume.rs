@@ -1,8 +1,7 @@
 //! The list of all persistent volumes, and what a request does to those of an app.
 //!
-//! A *set* is all volumes of one instance, and is listed as one volume. It is *idle* if no task uses it, an *orphan* if
-//! no app owns it, and *lost* if it disappeared although no request destroyed it. The *ledger* of an app records those
-//! losses. `wiped` names the instances whose volumes a running request destroys.
+//! All volumes of one instance (a `VolumeSet`) are listed as one volume. A volume is *idle* if no task uses it, an
+//! *orphan* if no app owns it, and *lost* if it disappeared although no request destroyed it.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +58,7 @@ pub(crate) fn app_volumes<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<
                 state: match ownership {
                     Ownership::Owned => VolumeState::Owned,
                     Ownership::Adoptable | Ownership::Orphan => VolumeState::Orphan,
-                    Ownership::Obsolete => VolumeState::Destroying,
+                    Ownership::ToBeDestroyed => VolumeState::Destroying,
                 },
                 is_in_use: !idle.contains(&set.instance),
             };
@@ -129,7 +128,7 @@ pub(super) fn changes(
     let mut changes = VolumeChanges::default();
     for (set, ownership) in service.volume_ownership(wiped) {
         let list = match ownership {
-            Ownership::Obsolete => &mut changes.destroyed,
+            Ownership::ToBeDestroyed => &mut changes.destroyed,
             Ownership::Adoptable => &mut changes.adopted,
             Ownership::Orphan if rights.may_view(service.volume_run_as(set).as_ref()) => {
                 &mut changes.orphaned

@@ -7,7 +7,7 @@ use imbl::Vector;
 use regency_types::{TaskState, WallTime};
 
 use crate::Instance;
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 
 #[derive(Debug, Clone)]
 struct LastUse {
@@ -24,7 +24,7 @@ pub(crate) struct VolumeUse(Vector<LastUse>);
 impl VolumeUse {
     /// Records the end of a task, and forgets the instances that have no volumes.
     pub(crate) fn note_end(&mut self, ended: &Instance, has_volumes: impl Fn(&str) -> bool) {
-        let instance = instance_of(ended.id());
+        let instance = instance_id_of_task(ended.id());
         self.0
             .retain(|it| it.instance != instance && has_volumes(&it.instance));
         // An instance that is killed by scaling down may be slow to end. If another crashes during that time, the
@@ -33,13 +33,13 @@ impl VolumeUse {
             .reached(TaskState::Killing)
             .filter(|_| !ended.has_crashed());
         let crashed_during_kill = |other: &&LastUse| match (killing_since, other.crashed) {
-            (Some(since), Some(crashed)) => (since..=ended.ended()).contains(&crashed),
+            (Some(since), Some(crashed)) => (since..=ended.ended_at()).contains(&crashed),
             _ => false,
         };
         let n_later = self.0.iter().rev().take_while(crashed_during_kill).count();
         let last = LastUse {
             instance: instance.to_owned(),
-            crashed: ended.has_crashed().then(|| ended.ended()),
+            crashed: ended.has_crashed().then(|| ended.ended_at()),
         };
         self.0.insert(self.0.len() - n_later, last);
     }

@@ -82,7 +82,7 @@ impl VolumeLedger {
             }
         }
         self.volumes
-            .retain(|it| present[&it.instance] != Ownership::Obsolete);
+            .retain(|it| present[&it.instance] != Ownership::ToBeDestroyed);
         self.lost.retain(|it| !wiped.contains(it.instance.as_str()));
         self.lost.truncate(LOST_MAX);
     }

@@ -36,7 +36,7 @@ pub(crate) struct VolumeSet {
     /// The user of the app at that time. Releases before 0.4.0 did not label it.
     user: Option<String>,
     /// Whether somebody else reserved it and copied the labels. Regency's own reservations for apps have no principal.
-    is_foreign: bool,
+    is_reserved_by_other_principal: bool,
     pub(crate) agent: AgentId,
     pub(crate) hostname: String,
     pub(crate) role: String,
@@ -69,7 +69,7 @@ impl VolumeSet {
             created: label(CREATED)?.parse().ok()?,
             instance: label(INSTANCE)?.to_owned(),
             user: label(USER).map(str::to_owned),
-            is_foreign: reservation.principal.is_some(),
+            is_reserved_by_other_principal: reservation.principal.is_some(),
             agent: agent.id.clone(),
             hostname: agent.spec.hostname.clone(),
             role: reservation.role.clone(),

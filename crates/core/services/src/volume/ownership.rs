@@ -11,7 +11,7 @@ use std::ops::Bound;
 
 use super::VolumeSet;
 use crate::app::App;
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::revision::Revision;
 use crate::{Catalog, RunAs, Service, Version};
 
@@ -25,7 +25,7 @@ pub(crate) enum Ownership {
     /// No app owns it, and no request destroys it. It is left alone, and listed.
     Orphan,
     /// A deletion or a wipe names it, or only its reservation is left. It is destroyed.
-    Obsolete,
+    ToBeDestroyed,
 }
 
 /// The instances whose volumes are destroyed by the wipes in progress.
@@ -33,10 +33,10 @@ pub(crate) type WipedInstances<'a> = BTreeSet<&'a str>;
 
 impl Catalog {
     pub(crate) fn wiped_instances(&self) -> WipedInstances<'_> {
-        let wipes = self.running().filter(|it| it.wipe);
+        let wipes = self.running_deployments().filter(|it| it.wipes_volumes);
         wipes
             .flat_map(|it| it.kills.values().flatten())
-            .map(instance_of)
+            .map(instance_id_of_task)
             .collect()
     }
 }
@@ -59,7 +59,7 @@ impl Service {
         let is_newer_and_used = |set: &VolumeSet| {
             let mut active = self.instances.values().filter(|it| it.is_active());
             set.created > definition.created
-                && active.any(|it| instance_of(it.id()) == set.instance)
+                && active.any(|it| instance_id_of_task(it.id()) == set.instance)
         };
         for (set, ownership) in &mut all {
             if *ownership == Ownership::Orphan
@@ -78,7 +78,7 @@ impl Service {
             || self.deletion_of(set).is_some()
             || !set.has_data()
         {
-            return Ownership::Obsolete;
+            return Ownership::ToBeDestroyed;
         }
         let is_owned = self.definition().is_some_and(|definition| {
             let is_adopted = self.ledger.has_adopted(definition, set);
@@ -92,7 +92,7 @@ impl Service {
     }
 
     /// Whether a volume is the app's, also while it is being wiped.
-    pub(crate) fn owns(&self, set: &VolumeSet) -> bool {
+    pub(crate) fn owns_volumes(&self, set: &VolumeSet) -> bool {
         self.ownership(set, &WipedInstances::new()) == Ownership::Owned
     }
 
@@ -131,10 +131,10 @@ impl Service {
 
     /// The identity that last had a volume, if it is known.
     pub(crate) fn volume_run_as(&self, set: &VolumeSet) -> Option<RunAs> {
-        let owner = self.definition().filter(|_| self.owns(set));
+        let owner = self.definition().filter(|_| self.owns_volumes(set));
         let user_of_instance = || {
             let mut instances = self.instances.values();
-            let instance = instances.find(|it| instance_of(it.id()) == set.instance)?;
+            let instance = instances.find(|it| instance_id_of_task(it.id()) == set.instance)?;
             Some(instance.run_as().user)
         };
         let user_of_former_app = || {

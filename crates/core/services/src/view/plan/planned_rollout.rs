@@ -12,7 +12,7 @@ use regency_workload::fit::Requirements;
 
 use super::Surroundings;
 use crate::before_deploy::task_demand;
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::progress::BeforeDeployPhase;
 use crate::{Catalog, Definition, Instance, RunAs, Service, shape};
 
@@ -80,10 +80,11 @@ impl<'a> PlannedRollout<'a> {
 
         // Three things must fit while the old instances still run. `probe` tries tasks without leaving them in the
         // trial.
-        let first_instance_obstacle = self
-            .must_start_before_stopping(new)
-            .then(|| pending(1))
-            .and_then(|tasks| trial.probe(&tasks, may_see));
+        let first_instance_obstacle = if self.must_start_before_stopping(new) {
+            trial.probe(&pending(1), may_see)
+        } else {
+            None
+        };
         let before_deploy_obstacle = before_deploy_task(self.catalog, new, self.surroundings)
             .and_then(|tasks| trial.probe(&tasks, may_see))
             .map(|cause| format!("its beforeDeploy has no room: {cause}"));
@@ -117,7 +118,7 @@ impl<'a> PlannedRollout<'a> {
     fn must_start_before_stopping(&self, new: &Definition) -> bool {
         let replaces_instances = self.n_starts() > 0 && !self.stopped.is_empty();
         let n_active = self.kept.len() + self.stopped.len();
-        let has_no_spare = !new.app.every_agent && n_active <= new.app.capacity().healthy_min;
+        let has_no_spare = !new.app.every_agent && n_active <= new.app.upgrade_bounds().healthy_min;
         replaces_instances && has_no_spare && self.stopped.iter().all(|it| it.passes_checks())
     }
 
@@ -138,19 +139,26 @@ impl<'a> PlannedRollout<'a> {
         let default_roles = self.surroundings.default_roles;
         let region = self.surroundings.region;
         let all_stay = |_: &Instance| true;
-        let mut shape = shape::beside(self.catalog, new, default_roles, region, all_stay);
+        let mut shape = shape::beside_instances(self.catalog, new, default_roles, region, all_stay);
         if let Some(volumes) = &mut shape.volumes {
             volumes.n_new = self.n_wanted.saturating_sub(n_volumes);
-            let used: BTreeSet<&str> = self.kept.iter().map(|it| instance_of(it.id())).collect();
-            let owned = service.volumes.values().filter(|it| service.owns(it));
+            let used: BTreeSet<&str> = self
+                .kept
+                .iter()
+                .map(|it| instance_id_of_task(it.id()))
+                .collect();
+            let owned = service
+                .volumes
+                .values()
+                .filter(|it| service.owns_volumes(it));
             let idle = owned.filter(|it| !used.contains(it.instance.as_str()));
             volumes.idle = idle.map(|it| shape::idle_volume(it)).collect();
         }
         if new.app.every_agent {
-            let stays = |instance: &Instance| instance.labels.config == new.config;
+            let stays = |instance: &Instance| instance.runs_config_of(new);
             shape.slots = Some(shape::slots(service, &service.target_agents, stays));
         }
-        shape::pending(&service.id, shape, count)
+        shape::pending_tasks(&service.id, shape, count)
     }
 }
 
@@ -170,5 +178,5 @@ fn before_deploy_task<'a>(
     }
     let demand = task_demand(catalog, definition, surroundings.default_roles)?;
     let needs = Requirements::new(demand, std::iter::empty(), surroundings.region);
-    Some(shape::pending(&app.id, Shape::for_run(needs), 1))
+    Some(shape::pending_tasks(&app.id, Shape::for_run(needs), 1))
 }

@@ -24,7 +24,10 @@ pub fn versions(catalog: &Catalog, service: &Service, rights: &dyn Rights) -> Ve
         .filter(|it| rights.may_view(Some(&it.app.run_as())))
         .collect();
     // Instances count for the newest of the versions that share their configuration.
-    let position = |one: &Instance| all.iter().position(|it| it.config == one.labels.config);
+    let position = |instance: &Instance| {
+        all.iter()
+            .position(|it| it.config == instance.labels.config)
+    };
     let versions = all.iter().enumerate().map(|(n, definition)| AppVersion {
         version: definition.version.to_string(),
         number: service
@@ -35,11 +38,11 @@ pub fn versions(catalog: &Catalog, service: &Service, rights: &dyn Rights) -> Ve
         rollback_reason: definition.rollback_reason.clone(),
         serving: service
             .instances()
-            .filter(|one| one.is_serving() && position(one) == Some(n))
+            .filter(|instance| instance.is_serving() && position(instance) == Some(n))
             .count(),
         crashed: crashed
             .iter()
-            .filter(|one| position(one) == Some(n))
+            .filter(|instance| position(instance) == Some(n))
             .count(),
         fields: all.get(n + 1).map(|before| differences(before, definition)),
     });

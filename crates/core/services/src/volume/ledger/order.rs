@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use regency_types::TaskState;
 
 use super::{ENTRIES_MAX, LedgerEntry, VolumeLedger};
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::volume::VolumeSet;
 use crate::{Instance, Service};
 
@@ -29,7 +29,7 @@ impl Service {
     }
 
     /// Adds the volumes that the ledger lacks, and moves those in use to its front.
-    pub(super) fn enter_volumes(
+    pub(super) fn record_volumes(
         &self,
         ledger: &mut VolumeLedger,
         kept: &[&VolumeSet],
@@ -98,10 +98,10 @@ impl Service {
 }
 
 impl VolumeLedger {
-    /// Puts the volumes of running `users` first, then those of users that have ended. Those of unreachable users are
-    /// not moved: after a restore, a running instance may have replaced them.
+    /// Orders the volumes by the instances that use them (`users`): running instances first, then ended ones. The
+    /// volumes of unreachable instances are not moved: after a restore, a running instance may have replaced them.
     fn order_by_use(&mut self, users: &[&Instance], n_wanted: usize) {
-        let running = instance_ids(users, Instance::is_present);
+        let running = instance_ids(users, Instance::is_live_and_reachable);
         let reachable = instance_ids(users, |user| user.task.state != TaskState::Unreachable);
         // An instance first seen after its end, as after a restore, does not show whether its volume was used last.
         let never_seen_running = instance_ids(users, |user| {
@@ -141,5 +141,5 @@ fn instance_ids<'a>(
     is_selected: impl Fn(&Instance) -> bool,
 ) -> BTreeSet<&'a str> {
     let selected = instances.iter().copied().filter(|it| is_selected(it));
-    selected.map(|it| instance_of(it.id())).collect()
+    selected.map(|it| instance_id_of_task(it.id())).collect()
 }

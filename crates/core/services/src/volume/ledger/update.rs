@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ENTRIES_MAX, LOST_MAX, LedgerEntry, VolumeLedger};
-use crate::instance::instance_of;
+use crate::instance::instance_id_of_task;
 use crate::revision::Revision;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
 use crate::{Definition, Service};
 
 impl Service {
     /// The ledger that its volumes and instances call for, if that differs from the stored one.
-    pub(crate) fn ledger_update(&self, wiped: &WipedInstances<'_>) -> Option<VolumeLedger> {
+    pub(crate) fn changed_volume_ledger(&self, wiped: &WipedInstances<'_>) -> Option<VolumeLedger> {
         if self.volumes.is_empty() && self.ledger.is_empty() {
             return None;
         }
@@ -21,9 +21,9 @@ impl Service {
         let mut ledger = VolumeLedger::clone(&self.ledger);
         ledger.remove_absent(&sets, wiped);
         if let Some(definition) = self.definition() {
-            self.enter_defined_app(&mut ledger, definition, &sets);
+            self.record_defined_app(&mut ledger, definition, &sets);
         } else {
-            self.enter_orphans(&mut ledger, &sets);
+            self.record_orphans(&mut ledger, &sets);
             // Losses no longer matter once the app is deleted with its data.
             if let Some((_, Revision::Deleted(deletion))) = self.history.get_max()
                 && deletion.as_ref().is_none_or(|it| !it.keeps_data)
@@ -38,7 +38,7 @@ impl Service {
     }
 
     /// Records the volumes that an app owns or adopts, and the newer orphans that would fit it.
-    fn enter_defined_app(
+    fn record_defined_app(
         &self,
         ledger: &mut VolumeLedger,
         definition: &Definition,
@@ -58,7 +58,7 @@ impl Service {
         ledger
             .adopted
             .extend(origins.filter(|origin| *origin != definition.created));
-        self.enter_volumes(ledger, &kept, definition.app.instances as usize);
+        self.record_volumes(ledger, &kept, definition.app.instances as usize);
         let newer_orphans = sets.iter().filter(|(set, ownership)| {
             *ownership == Ownership::Orphan
                 && set.created > definition.created
@@ -72,19 +72,19 @@ impl Service {
 
     /// Records the orphans of an app that has no definition, so that the app which takes them over knows of their loss,
     /// and returns to those that were in use.
-    fn enter_orphans(&self, ledger: &mut VolumeLedger, sets: &[(&VolumeSet, Ownership)]) {
+    fn record_orphans(&self, ledger: &mut VolumeLedger, sets: &[(&VolumeSet, Ownership)]) {
         let running: BTreeSet<_> = self
             .instances
             .values()
-            .filter(|it| it.is_active() && it.is_present())
-            .map(|it| instance_of(it.id()))
+            .filter(|it| it.is_active() && it.is_live_and_reachable())
+            .map(|it| instance_id_of_task(it.id()))
             .collect();
         let listed: BTreeSet<_> = ledger.volumes.iter().map(|it| &it.instance).collect();
         let (in_use, idle): (Vec<_>, Vec<_>) = sets
             .iter()
             .filter(|(set, ownership)| {
                 *ownership == Ownership::Orphan
-                    && !set.is_foreign
+                    && !set.is_reserved_by_other_principal
                     && !listed.contains(&set.instance)
             })
             .map(|(set, _)| LedgerEntry::from(*set))
@@ -109,14 +109,14 @@ impl Service {
     ) -> Option<VolumeLedger> {
         if self.definition().is_none() {
             let mut ledger = VolumeLedger::clone(&self.ledger);
-            self.enter_orphans(&mut ledger, &self.volume_ownership(wiped));
+            self.record_orphans(&mut ledger, &self.volume_ownership(wiped));
             return (ledger != *self.ledger).then_some(ledger);
         }
         let listed: BTreeSet<_> = self.ledger.volumes.iter().map(|it| &it.instance).collect();
         let running = self.instances.values().filter(|it| it.is_active());
         let added: BTreeMap<_, _> = running
             .filter_map(|it| self.volumes_of(it.id()))
-            .filter(|set| !listed.contains(&set.instance) && self.owns(set))
+            .filter(|set| !listed.contains(&set.instance) && self.owns_volumes(set))
             .take(ENTRIES_MAX.saturating_sub(listed.len()))
             .map(|set| (set.instance.clone(), set.hostname.clone()))
             .collect();

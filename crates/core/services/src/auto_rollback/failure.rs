@@ -1,0 +1,80 @@
+//! The detection of a failed upgrade: its `beforeDeploy` failed, its instances keep crashing, or it missed its
+//! deadline.
+//!
+//! The `config` of a version is the version that introduced its settings: an upgrade has its own, and scaling keeps
+//! that of the version before. A *gate* is a step before the new version replaces the old one, such as a canary.
+
+use regency_api::short_id;
+use regency_types::{ClusterTime, DurationMs, WallTime};
+
+use crate::{Catalog, Change, Definition, Deployment, Service, Status};
+
+/// Longest detail in the reason of a rollback. The document of a deployment reserves little space for its end.
+const CAUSE_CHARS_MAX: usize = 120;
+
+/// The way in which the upgrade of one app has failed, if it has, and if the app asks for rollbacks. Its deadline counts
+/// from `start`.
+pub(super) fn failure_cause(
+    catalog: &Catalog,
+    deployment: &Deployment,
+    change: &Change,
+    start: ClusterTime,
+    now: ClusterTime,
+    wall: WallTime,
+) -> Option<String> {
+    let service = catalog.services.get(&change.app)?;
+    let newest = service.definition()?;
+    // A deployment that only scales this app, or took it over from another, answers for an unfinished upgrade of it.
+    let may_continue_upgrade = deployment.changes.len() == 1 || change.is_takeover;
+    // A rollback has an earlier configuration, so it is no upgrade, and is never rolled back itself.
+    let is_upgrade = newest.config == deployment.version
+        || (may_continue_upgrade && is_scaled_upgrade(service, newest));
+    if !is_upgrade {
+        return None;
+    }
+    let seconds = newest.app.rollback_after_seconds()?;
+    let deadline = DurationMs::from_secs(seconds.into());
+    // Pauses at gates do not count, and an upgrade that waits for a user's decision is never late.
+    let is_late = now.since(start + newest.progress.time_at_gates(now)) >= deadline
+        && !change.is_done(catalog)
+        && !newest.progress.awaits_user_decision();
+    let is_failing = service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
+    let last_failure = || {
+        let instance = service.failures()?.attempts.front()?;
+        Some(format!(
+            "{}: {}",
+            short_id::task(instance.id().as_str()),
+            instance.cause_of_end()
+        ))
+    };
+    let (mut cause, detail) = if let Some(failure) = newest.progress.before_deploy_failure() {
+        (
+            "failed in beforeDeploy".to_owned(),
+            Some(failure.to_owned()),
+        )
+    } else if let Some(halt) = &newest.progress.halt_reason {
+        ("was halted".to_owned(), Some(halt.clone()))
+    } else if is_failing {
+        ("kept failing".to_owned(), last_failure())
+    } else if is_late {
+        let detail = service.obstacle().or_else(last_failure);
+        (format!("was not deployed within {seconds} s"), detail)
+    } else {
+        return None;
+    };
+    if let Some(detail) = detail {
+        cause += &format!(": {detail:.CAUSE_CHARS_MAX$}");
+    }
+    Some(cause)
+}
+
+/// Whether the app was only scaled since an upgrade that has not replaced all instances.
+fn is_scaled_upgrade(service: &Service, newest: &Definition) -> bool {
+    let mut others = service
+        .versions()
+        .filter(|it| it.config != newest.config)
+        .peekable();
+    // After a rollback, the last version with another configuration is newer than `newest.config`.
+    let was_upgraded = others.peek().is_some_and(|it| it.version < newest.config);
+    was_upgraded && others.any(|it| service.is_served_by(it))
+}
