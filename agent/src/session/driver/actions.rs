@@ -80,6 +80,10 @@ impl<H: Host> Driver<H> {
 
     /// Starts the checks of a task, and passes on how long it has been running.
     fn start_checks(&mut self, id: &LaunchId) {
+        // Nothing would stop the checks of a task whose end came in the same batch as its start.
+        if !self.core.needs_checks(id) {
+            return;
+        }
         let Some((agent_id, launch, info)) = self.launch_details(id) else {
             return;
         };

@@ -59,6 +59,14 @@ pub(super) fn start_checks_and_time_limit(core: &mut Core, id: &LaunchId, cx: &m
     }
 }
 
+impl Core {
+    /// Whether an [`Action::Check`] is still due. A later input of the same step may have ended or killed the task.
+    #[must_use]
+    pub fn needs_checks(&self, id: &LaunchId) -> bool {
+        self.durable.tasks.get(id).is_some_and(is_subject_to_checks)
+    }
+}
+
 /// Whether checks apply: not to a task that is being killed, or whose framework is gone (`silent`).
 fn is_subject_to_checks(task: &Task) -> bool {
     task.is_started()

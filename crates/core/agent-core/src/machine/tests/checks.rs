@@ -64,6 +64,15 @@ const STARTING: (&str, Option<bool>, Option<u32>) = ("TASK_STARTING", None, None
 const RUNNING: (&str, Option<bool>, Option<u32>) = ("TASK_RUNNING", None, None);
 
 #[test]
+fn a_task_that_has_ended_needs_no_checks() {
+    let mut bench = Fixture::attached();
+    let id = bench.running_as("c", checked);
+    assert!(bench.core.needs_checks(&id));
+    bench.input(Input::Ended(id.clone(), crate::Exit::Exited(1), None));
+    assert!(!bench.core.needs_checks(&id));
+}
+
+#[test]
 fn checks_begin_with_the_command_and_only_where_there_are_some() {
     let mut bench = Fixture::attached();
     let id = bench.running_as("c", checked);
