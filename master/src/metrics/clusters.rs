@@ -36,22 +36,24 @@ pub(crate) fn text(links: &[LinkStats<'_>], jobs: &regency_jobs::Catalog) -> Str
     let mut text = Gauges::new(METRICS);
     text.write(
         SILENCE,
-        links.iter().map(|it| ([it.name], it.silent_seconds)),
+        links.iter().map(|link| ([link.name], link.silent_seconds)),
     );
     text.write(
         OPEN_REQUESTS,
-        links.iter().map(|it| ([it.name], it.n_requests as f64)),
+        links
+            .iter()
+            .map(|link| ([link.name], link.n_requests as f64)),
     );
     text.write(
         PLACED_RUNS,
         links
             .iter()
-            .map(|it| ([it.name], jobs.n_placed(it.name) as f64)),
+            .map(|link| ([link.name], jobs.n_placed(link.name) as f64)),
     );
     text.write(
         GUEST_RUNS,
         jobs.guest_counts()
-            .map(|(home, count)| ([home], count as f64)),
+            .map(|(home_cluster, count)| ([home_cluster], count as f64)),
     );
     text.into_text()
 }

@@ -6,7 +6,7 @@ use regency_types::WallTime;
 use regency_workload::store::StoreSize;
 
 use crate::metrics::RESULT;
-use crate::metrics::services::labelled;
+use crate::metrics::services::series_by_label;
 
 const STATE: &str = "state";
 const STATES: [&str; 4] = ["waiting", "held", "running", "stopping"];
@@ -60,10 +60,13 @@ pub(crate) fn text(
     let counts = catalog.counts();
     let used = catalog.store_usage().total();
     let mut text = Gauges::new(METRICS);
-    text.write(RUNS, labelled(STATES, counts.unfinished.map(|n| n as f64)));
+    text.write(
+        RUNS,
+        series_by_label(STATES, counts.unfinished.map(|n| n as f64)),
+    );
     text.write(
         RUNS_ENDED,
-        labelled(RESULTS, [counts.succeeded as f64, counts.failed as f64]),
+        series_by_label(RESULTS, [counts.succeeded as f64, counts.failed as f64]),
     );
     let waited_ms = counts
         .waiting_since

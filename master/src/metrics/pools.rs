@@ -9,7 +9,7 @@ use regency_telemetry::Gauges;
 use super::cluster::{RESOURCE, RESOURCE_NAMES, RESOURCES};
 
 const POOL: &str = "pool";
-/// Most pools with series of their own: those with an unmet guarantee, then by name.
+/// Maximum number of pools with their own series. Pools with an unmet guarantee are preferred.
 const POOLS_MAX: usize = 100;
 
 regency_telemetry::catalogue! {
@@ -35,7 +35,7 @@ regency_telemetry::catalogue! {
 
 /// The gauges, in Prometheus' text format.
 pub(crate) fn text(mut pools: Vec<Pool>) -> String {
-    pools.sort_by_key(|it| it.unmet.is_empty());
+    pools.sort_by_key(|pool| pool.unmet.is_empty());
     pools.truncate(POOLS_MAX);
     let mut text = Gauges::new(METRICS);
     let mut write_amounts = |name, amounts: fn(&Pool) -> &Amounts| {
@@ -47,12 +47,13 @@ pub(crate) fn text(mut pools: Vec<Pool>) -> String {
         });
         text.write(name, series);
     };
-    write_amounts(LENT, |it| &it.lent);
-    write_amounts(UNMET, |it| &it.unmet);
-    write_amounts(OVERHANG, |it| &it.overhang);
-    let per_pool = |value: fn(&Pool) -> f64| pools.iter().map(move |it| ([&*it.name], value(it)));
-    text.write(WAITING, per_pool(|it| it.waiting_runs as f64));
-    text.write(CLAIMS, per_pool(|it| it.claims.len() as f64));
+    write_amounts(LENT, |pool| &pool.lent);
+    write_amounts(UNMET, |pool| &pool.unmet);
+    write_amounts(OVERHANG, |pool| &pool.overhang);
+    let per_pool =
+        |value: fn(&Pool) -> f64| pools.iter().map(move |pool| ([&*pool.name], value(pool)));
+    text.write(WAITING, per_pool(|pool| pool.waiting_runs as f64));
+    text.write(CLAIMS, per_pool(|pool| pool.claims.len() as f64));
     text.write(
         PRICE,
         per_pool(|pool| pool.price.as_ref().map_or(0.0, |price| price.current)),

@@ -12,9 +12,9 @@ use regency_workload::stable_ports;
 use crate::metrics::REASON;
 
 const STATE: &str = "state";
-const HEALTH: [&str; 4] = ["ok", "degraded", "down", "suspended"];
-const CONDITIONS: [&str; 5] = ["wanted", "staged", "running", "serving", "unhealthy"];
-const WAITS: [&str; 4] = ["offers", "backoff", "dependency", "refused"];
+const APP_STATES: [&str; 4] = ["ok", "degraded", "down", "suspended"];
+const INSTANCE_STATES: [&str; 5] = ["wanted", "staged", "running", "serving", "unhealthy"];
+const WAIT_REASONS: [&str; 4] = ["offers", "backoff", "dependency", "refused"];
 
 regency_telemetry::catalogue! {
     /// The metrics of services.
@@ -22,9 +22,9 @@ regency_telemetry::catalogue! {
 
     /// Apps of which all wanted instances serve (`ok`), some (`degraded`) or none (`down`), and apps that are
     /// scaled to 0 (`suspended`).
-    APPS = "regency_cluster_services", Gauge, Cluster, [STATE => HEALTH];
+    APPS = "regency_cluster_services", Gauge, Cluster, [STATE => APP_STATES];
     /// Instances of all apps. `serving` ones pass their checks and have run for their minimum uptime; they and `unhealthy` are part of `running`.
-    INSTANCES = "regency_cluster_service_instances", Gauge, Cluster, [STATE => CONDITIONS];
+    INSTANCES = "regency_cluster_service_instances", Gauge, Cluster, [STATE => INSTANCE_STATES];
     /// Running deployments; see `--max-running-deployments`.
     DEPLOYMENTS = "regency_cluster_deployments", Gauge, Cluster;
     /// For how long the oldest deployment has been running; 0 without any.
@@ -36,7 +36,7 @@ regency_telemetry::catalogue! {
     /// How full the services' share of the document store is, by number or by size, whichever is more.
     DOCUMENTS_USED = "regency_cluster_documents_used_ratio", Gauge, Cluster;
     /// Instances that are not launched yet, by what they wait for; `/v2/queue` has the details.
-    WAITING = "regency_master_service_instances_waiting", Gauge, Leader, [REASON => WAITS];
+    WAITING = "regency_master_service_instances_waiting", Gauge, Leader, [REASON => WAIT_REASONS];
     /// Documents that the leader cannot read, and apps that the engine failed on; its `/v2/info?embed=setAside` names them.
     SET_ASIDE = "regency_master_services_set_aside", Gauge, Leader;
     /// Restarts of the service engine within a term.
@@ -78,62 +78,39 @@ pub(crate) struct ServicesSample<'a> {
 pub(crate) fn text(sample: &ServicesSample<'_>) -> String {
     let catalog = sample.catalog;
     let state = sample.state;
-    // Each array of counts is in the order of its label values: `HEALTH`, `CONDITIONS` or `WAITS`.
-    let mut apps = [0_u32; HEALTH.len()];
-    let mut instances = [0; CONDITIONS.len()];
-    for (service, definition) in catalog.apps(&Unrestricted) {
-        let target = definition.app.instances as usize;
-        let counts = service.counts();
-        let [ok, degraded, down, suspended] = &mut apps;
-        match counts.serving {
-            _ if target == 0 => *suspended += 1,
-            0 => *down += 1,
-            serving if serving < target => *degraded += 1,
-            _ => *ok += 1,
-        }
-        let app_instances = [
-            target,
-            counts.staged,
-            counts.running,
-            counts.serving,
-            counts.unhealthy,
-        ];
-        for (sum, count) in instances.iter_mut().zip(app_instances) {
-            *sum += count;
-        }
-    }
-    let mut waiting = [0; WAITS.len()];
-    for demand in sample.waiting.queue() {
-        let [offers, backoff, dependency, refused] = &mut waiting;
-        let count = match demand.hold {
-            None => offers,
-            Some(LaunchHold::Backoff { .. }) => backoff,
-            Some(LaunchHold::Dependency(_) | LaunchHold::BeforeDeploy) => dependency,
-            Some(LaunchHold::Refused(_)) => refused,
-        };
-        *count += demand.n_wanted();
-    }
-    let leader_only = |n: usize| if sample.is_leader { n as f64 } else { f64::NAN };
+
+    let (apps, instances) = count_apps_and_instances(catalog);
+    let waiting = count_waiting_instances(sample.waiting);
+    let nan_unless_leader = |n: usize| if sample.is_leader { n as f64 } else { f64::NAN };
     let deployments = catalog.deployments(&Unrestricted);
-    let age = deployments
+    let oldest_deployment_age = deployments
         .first()
         .map(|it| state.now().since(it.began).to_std());
     let n_documents = state.n_documents() as f64;
     let bytes = state.documents_bytes() as f64;
 
     let mut text = Gauges::new(METRICS);
-    text.write(APPS, labelled(HEALTH, apps.map(f64::from)));
-    text.write(INSTANCES, labelled(CONDITIONS, instances.map(|n| n as f64)));
-    text.write(WAITING, labelled(WAITS, waiting.map(leader_only)));
+    text.write(APPS, series_by_label(APP_STATES, apps.map(f64::from)));
+    text.write(
+        INSTANCES,
+        series_by_label(INSTANCE_STATES, instances.map(|n| n as f64)),
+    );
+    text.write(
+        WAITING,
+        series_by_label(WAIT_REASONS, waiting.map(nan_unless_leader)),
+    );
     for (name, value) in [
         (DEPLOYMENTS, deployments.len() as f64),
-        (DEPLOYMENT_AGE, age.unwrap_or_default().as_secs_f64()),
+        (
+            DEPLOYMENT_AGE,
+            oldest_deployment_age.unwrap_or_default().as_secs_f64(),
+        ),
         (DOCUMENTS, n_documents),
         (DOCUMENT_BYTES, bytes),
         (DOCUMENTS_USED, documents_used_ratio(catalog)),
         (
             SET_ASIDE,
-            leader_only(sample.n_set_aside + catalog.unreadable().count()),
+            nan_unless_leader(sample.n_set_aside + catalog.unreadable().count()),
         ),
         (STREAMS, sample.n_streams as f64),
         (EVENTS_KEPT, sample.events_kept_bytes as f64),
@@ -147,6 +124,51 @@ pub(crate) fn text(sample: &ServicesSample<'_>) -> String {
         text.write(name, [([], value)]);
     }
     text.into_text()
+}
+
+/// The numbers of apps, in the order of `APP_STATES`, and of their instances, in the order of `INSTANCE_STATES`.
+fn count_apps_and_instances(
+    catalog: &Catalog,
+) -> ([u32; APP_STATES.len()], [usize; INSTANCE_STATES.len()]) {
+    let mut apps = [0; APP_STATES.len()];
+    let mut instances = [0; INSTANCE_STATES.len()];
+    for (service, definition) in catalog.apps(&Unrestricted) {
+        let target = definition.app.instances as usize;
+        let counts = service.counts();
+        let [ok, degraded, down, suspended] = &mut apps;
+        if target == 0 {
+            *suspended += 1;
+        } else if counts.serving == 0 {
+            *down += 1;
+        } else if counts.serving < target {
+            *degraded += 1;
+        } else {
+            *ok += 1;
+        }
+        let [wanted, staged, running, serving, unhealthy] = &mut instances;
+        *wanted += target;
+        *staged += counts.staged;
+        *running += counts.running;
+        *serving += counts.serving;
+        *unhealthy += counts.unhealthy;
+    }
+    (apps, instances)
+}
+
+/// The numbers of instances that are not launched yet, in the order of `WAIT_REASONS`.
+fn count_waiting_instances(apps: &WaitingApps) -> [usize; WAIT_REASONS.len()] {
+    let mut waiting = [0; WAIT_REASONS.len()];
+    for demand in apps.queue() {
+        let [offers, backoff, dependency, refused] = &mut waiting;
+        let count = match demand.hold {
+            None => offers,
+            Some(LaunchHold::Backoff { .. }) => backoff,
+            Some(LaunchHold::Dependency(_) | LaunchHold::BeforeDeploy) => dependency,
+            Some(LaunchHold::Refused(_)) => refused,
+        };
+        *count += demand.n_wanted();
+    }
+    waiting
 }
 
 /// The fill level of the services' share of the document store.
@@ -171,7 +193,7 @@ pub(crate) fn status_counts(
 }
 
 /// The series of a gauge with one label: pairs each value of the label with the number at the same position.
-pub(super) fn labelled<const N: usize>(
+pub(super) fn series_by_label<const N: usize>(
     labels: [&str; N],
     values: [f64; N],
 ) -> impl Iterator<Item = ([&str; 1], f64)> {

@@ -9,7 +9,7 @@ use regency_stats::AgentState;
 
 use super::{Observations, problem, short_duration};
 
-const FILES_USED_MAX: f64 = 0.8;
+const OPEN_FILES_USED_RATIO_MAX: f64 = 0.8;
 
 pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -28,8 +28,8 @@ pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
             message,
         ));
     }
-    if observations.agent_files_used > FILES_USED_MAX {
-        let percent = observations.agent_files_used * 100.0;
+    if observations.agent_open_files_used_ratio > OPEN_FILES_USED_RATIO_MAX {
+        let percent = observations.agent_open_files_used_ratio * 100.0;
         let message =
             format!("agents use {percent:.0} % of the open files that the leader has for them");
         problems.push(problem(
@@ -59,50 +59,56 @@ fn add_agent_problems(observations: &Observations<'_>, agent: &Agent, problems: 
     let mut add = |runbook: &str, text: String| {
         problems.push(problem(ProblemArea::Agents, runbook, host, text))
     };
-    let since = |time| short_duration(observations.now.since(time).to_std());
-    match (&agent.phase, agent.suspect_since) {
-        (AgentPhase::Unreachable { since: time, .. }, _) => {
-            add(
-                "agent-unreachable",
-                format!("agent {host} has been unreachable for {}", since(*time)),
-            );
-        }
-        _ if !agent.is_registered() => {}
-        (_, Some(time)) => {
-            add(
-                "agent-unreachable",
-                format!("agent {host} has been disconnected for {}", since(time)),
-            );
-        }
-        (_, None) => {
-            for fault in agent.spec.faults() {
-                let runbook = if fault.starts_with("docker") {
-                    "docker-unreachable"
-                } else {
-                    "agent-disk-fault"
-                };
-                add(
-                    runbook,
-                    format!("agent {host} takes no new tasks because of {fault}"),
-                );
-            }
-            // An agent with a disk fault confirms nothing, and is listed above.
-            if let Some(age) = observations.stalled_outboxes.get(&agent.id)
-                && !agent.spec.faults().any(|it| it.starts_with("disk"))
-            {
-                let age = short_duration(*age);
-                let n_pending = agent.outbox.len();
-                add(
-                    "agent-outbox-stalled",
-                    format!(
-                        "agent {host} has confirmed no command for {age} ({n_pending} pending); check its link and its disk"
-                    ),
-                );
-            }
-            let notices = observations.agent_notices.get(&agent.id);
-            for (kind, text) in notices.into_iter().flatten() {
-                add(kind, format!("agent {host}: {text}"));
-            }
-        }
+    let time_since = |time| short_duration(observations.now.since(time).to_std());
+    if let AgentPhase::Unreachable { since, .. } = &agent.phase {
+        add(
+            "agent-unreachable",
+            format!(
+                "agent {host} has been unreachable for {}",
+                time_since(*since)
+            ),
+        );
+        return;
+    }
+    if !agent.is_registered() {
+        return;
+    }
+    if let Some(since) = agent.suspect_since {
+        add(
+            "agent-unreachable",
+            format!(
+                "agent {host} has been disconnected for {}",
+                time_since(since)
+            ),
+        );
+        return;
+    }
+    for fault in agent.spec.faults() {
+        let runbook = if fault.starts_with("docker") {
+            "docker-unreachable"
+        } else {
+            "agent-disk-fault"
+        };
+        add(
+            runbook,
+            format!("agent {host} takes no new tasks because of {fault}"),
+        );
+    }
+    // An agent with a disk fault confirms nothing, and is listed above.
+    if let Some(age) = observations.stalled_outboxes.get(&agent.id)
+        && !agent.spec.faults().any(|it| it.starts_with("disk"))
+    {
+        let age = short_duration(*age);
+        let n_pending = agent.outbox.len();
+        add(
+            "agent-outbox-stalled",
+            format!(
+                "agent {host} has confirmed no command for {age} ({n_pending} pending); check its link and its disk"
+            ),
+        );
+    }
+    let notices = observations.agent_notices.get(&agent.id);
+    for (kind, text) in notices.into_iter().flatten() {
+        add(kind, format!("agent {host}: {text}"));
     }
 }

@@ -12,23 +12,25 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// A peer whose polls fail.
 pub(super) struct SilentPeer {
     pub(super) name: String,
-    pub(super) time: Duration,
+    pub(super) silent_for: Duration,
     pub(super) error: String,
 }
 
 pub(super) fn problems(peers: &[SilentPeer]) -> impl Iterator<Item = Problem> {
     peers
         .iter()
-        .filter(|it| it.time >= SILENCE_MAX)
-        .map(|SilentPeer { name, time, error }| {
+        .filter(|peer| peer.silent_for >= SILENCE_MAX)
+        .map(|peer| {
             let message = format!(
-                "peer cluster {name} has been unreachable for {}: {error}",
-                short_duration(*time)
+                "peer cluster {} has been unreachable for {}: {}",
+                peer.name,
+                short_duration(peer.silent_for),
+                peer.error
             );
             problem(
                 ProblemArea::Masters,
                 "peer-cluster-unreachable",
-                name,
+                &peer.name,
                 message,
             )
         })

@@ -11,14 +11,14 @@ use regency_types::NodeId;
 use super::problem;
 use crate::flags::SharedFlags;
 
-const SHARED_FLAGS: &str = "shared-flags";
+const SHARED_FLAGS_NOTICE: &str = "shared-flags";
 
 /// Encodes the shared flags as an entry of a master's process report.
-pub(super) fn notice(flags: &SharedFlags) -> (&'static str, String) {
+pub(super) fn shared_flags_notice(flags: &SharedFlags) -> (&'static str, String) {
     let lines = flags
         .iter()
         .map(|(name, value)| format!("{name}={}", value.escape_debug()));
-    (SHARED_FLAGS, lines.collect::<Vec<_>>().join("\n"))
+    (SHARED_FLAGS_NOTICE, lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// A flag is compared among the masters that report it: other releases report other flags, or none.
@@ -27,7 +27,7 @@ pub(super) fn problems(reports: &BTreeMap<NodeId, ProcessReport>) -> Vec<Problem
     for (node, report) in reports {
         let lines = report
             .notices
-            .get(SHARED_FLAGS)
+            .get(SHARED_FLAGS_NOTICE)
             .map_or("", String::as_str)
             .lines();
         for (name, value) in lines.filter_map(|line| line.split_once('=')) {
@@ -68,7 +68,7 @@ mod tests {
         let flags = flags
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let (kind, text) = notice(&flags.collect());
+        let (kind, text) = shared_flags_notice(&flags.collect());
         ProcessReport {
             notices: [(kind.to_owned(), text)].into(),
             ..ProcessReport::default()

@@ -10,8 +10,7 @@ use super::problem;
 #[derive(Debug, Default)]
 pub(super) struct JobObservations {
     pub(super) problems: Vec<JobProblem>,
-    /// Jobs that the engine failed on.
-    pub(super) set_aside: Vec<JobId>,
+    pub(super) skipped_after_engine_failure: Vec<JobId>,
 }
 
 pub(super) fn problems(observations: &JobObservations) -> Vec<Problem> {
@@ -19,10 +18,14 @@ pub(super) fn problems(observations: &JobObservations) -> Vec<Problem> {
     let mut add = |runbook, subject: &str, text: String| {
         problems.push(problem(ProblemArea::Jobs, runbook, subject, text))
     };
-    for it in &observations.problems {
-        add(it.runbook, it.job.as_str(), it.message.clone());
+    for job_problem in &observations.problems {
+        add(
+            job_problem.runbook,
+            job_problem.job.as_str(),
+            job_problem.message.clone(),
+        );
     }
-    for job in &observations.set_aside {
+    for job in &observations.skipped_after_engine_failure {
         add(
             "job-set-aside",
             job.as_str(),

@@ -14,7 +14,7 @@ use regency_types::NodeId;
 use super::{NOTICE_KINDS, flags, peers, problem, short_duration};
 
 /// The kind of the notice that holds the digest of a master's ACLs.
-pub(super) const ACLS_DIGEST: &str = "acls-digest";
+pub(super) const ACLS_DIGEST_NOTICE: &str = "acls-digest";
 /// Maximum offset of a clock from the median of all clocks.
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(30);
 const LEADER_CHANGES_MAX: usize = 3;
@@ -29,12 +29,12 @@ pub(super) struct MasterObservations {
     pub(super) reachable_master: Option<NodeId>,
     pub(super) voters: usize,
     /// Number of further voters that may fail.
-    pub(super) tolerates: usize,
+    pub(super) failures_tolerated: usize,
     pub(super) reports: BTreeMap<NodeId, ProcessReport>,
     pub(super) versions: BTreeSet<String>,
 }
 
-pub(super) fn subject(node: NodeId) -> String {
+pub(super) fn master_subject(node: NodeId) -> String {
     format!("master {node}")
 }
 
@@ -43,7 +43,7 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
     let mut add = |runbook, message: String| {
         problems.push(problem(ProblemArea::Masters, runbook, "cluster", message))
     };
-    if masters.voters > 1 && masters.tolerates == 0 {
+    if masters.voters > 1 && masters.failures_tolerated == 0 {
         add(
             "no-failure-tolerated",
             "writes stop when one more master fails".to_owned(),
@@ -55,11 +55,7 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
             format!("agents reach master {node}, but none reaches the leader; check the firewall"),
         );
     }
-    let recent_changes = state
-        .leader_changes()
-        .filter(|it| state.wall().0.abs_diff(it.wall.0) < LEADER_CHANGES_WINDOW_MS);
-    // The first leader of a cluster has no predecessor, and does not count.
-    let n_changes = recent_changes.filter(|it| it.from.is_some()).count();
+    let n_changes = count_recent_leader_changes(state);
     if n_changes > LEADER_CHANGES_MAX {
         add(
             "leader-changes-often",
@@ -76,7 +72,7 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
     let digests: BTreeSet<_> = masters
         .reports
         .values()
-        .map(|it| it.notices.get(ACLS_DIGEST))
+        .map(|it| it.notices.get(ACLS_DIGEST_NOTICE))
         .collect();
     if digests.len() > 1 {
         add(
@@ -85,8 +81,11 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
         );
     }
     for (node, report) in &masters.reports {
-        // Foreign peers are masters of other clusters.
-        problems.extend(peers::reported(*node, report, peers::FOREIGN_PEERS));
+        problems.extend(peers::problem_from_notice(
+            *node,
+            report,
+            peers::FOREIGN_PEERS_NOTICE,
+        ));
         let notices = report
             .notices
             .iter()
@@ -95,7 +94,7 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
             problem(
                 ProblemArea::Masters,
                 kind,
-                subject(*node),
+                master_subject(*node),
                 format!("master {node}: {text}"),
             )
         }));
@@ -103,6 +102,16 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
     problems.extend(flags::problems(&masters.reports));
     problems.extend(clock_problems(&masters.reports));
     problems
+}
+
+fn count_recent_leader_changes(state: &State) -> usize {
+    let recent_changes = state
+        .leader_changes()
+        .filter(|change| state.wall().0.abs_diff(change.wall.0) < LEADER_CHANGES_WINDOW_MS);
+    // The first leader of a cluster has no predecessor, and does not count.
+    recent_changes
+        .filter(|change| change.from.is_some())
+        .count()
 }
 
 /// One problem for each master whose clock is too far from the median of all clocks.
@@ -120,18 +129,19 @@ fn clock_problems(reports: &BTreeMap<NodeId, ProcessReport>) -> impl Iterator<It
         } else {
             "behind"
         };
-        (offset > CLOCK_OFFSET_MAX).then(|| {
-            let message = format!(
-                "the clock of master {node} is {} {direction} the others; synchronize the clocks",
-                // Adding half a second rounds to the nearest second.
-                short_duration(offset + Duration::from_millis(500))
-            );
-            problem(
-                ProblemArea::Masters,
-                "clocks-differ",
-                subject(*node),
-                message,
-            )
-        })
+        if offset <= CLOCK_OFFSET_MAX {
+            return None;
+        }
+        let message = format!(
+            "the clock of master {node} is {} {direction} the others; synchronize the clocks",
+            // Adding half a second rounds to the nearest second.
+            short_duration(offset + Duration::from_millis(500))
+        );
+        Some(problem(
+            ProblemArea::Masters,
+            "clocks-differ",
+            master_subject(*node),
+            message,
+        ))
     })
 }

@@ -5,6 +5,7 @@
 //! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `restore`, `scaling`, `stores`, `backups`, `clusters` | pure: from observations to problems |
 //! | `flags`, `peers` | pure: the notices that masters exchange about these, and their problems |
 //! | `process_report` | reports the observations of this process to the other masters |
+//! | `replication` | reads the problems of Raft replication at the leader |
 //! | `observe` | collects the observations at the leader |
 //!
 //! A problem's *kind* is the name of its runbook, such as `agent-unreachable`. Its *subject* is what it is about, such
@@ -21,6 +22,7 @@ mod peers;
 mod pools;
 mod process_report;
 mod recovered_frameworks;
+mod replication;
 mod restore;
 mod scaling;
 mod stores;
@@ -43,15 +45,16 @@ use regency_types::{AgentId, ClusterTime};
 
 use self::jobs::JobObservations;
 use self::masters::MasterObservations;
-pub(crate) use self::observe::{current, replication_problems};
+pub(crate) use self::observe::current;
 pub(crate) use self::process_report::report_process;
+pub(crate) use self::replication::replication_problems;
 use crate::leader::{NOTICE_KINDS, Notices};
 
 /// Maximum number of problems listed of one kind; the others are only counted.
 const SUBJECTS_MAX: usize = 20;
 
 /// The kinds of problem with critical severity, whose alerts page an operator.
-const CRITICAL: [&str; 6] = [
+const CRITICAL_RUNBOOKS: [&str; 6] = [
     "write-outage",
     "no-leader",
     "states-differ",
@@ -68,9 +71,10 @@ fn problem(
     message: impl ToString,
 ) -> Problem {
     Problem {
-        severity: match CRITICAL.contains(&runbook) {
-            true => Severity::Critical,
-            false => Severity::Warning,
+        severity: if CRITICAL_RUNBOOKS.contains(&runbook) {
+            Severity::Critical
+        } else {
+            Severity::Warning
         },
         area,
         runbook: runbook.to_owned(),
@@ -90,10 +94,9 @@ struct Observations<'a> {
     /// The time for which each of these agents has confirmed no command.
     stalled_outboxes: BTreeMap<AgentId, Duration>,
     /// Attached agents, as a share of those that the leader's limit of open files allows.
-    agent_files_used: f64,
+    agent_open_files_used_ratio: f64,
     catalog: &'a Catalog,
-    /// Apps that the engine failed on.
-    set_aside: Vec<String>,
+    apps_skipped_after_engine_failure: Vec<String>,
     jobs: JobObservations,
     /// The problems of stable ports.
     port_problems: Vec<Problem>,
@@ -106,7 +109,7 @@ struct Observations<'a> {
     scaling_holds: Vec<(PathId, ScalingHold)>,
     groups: &'a GroupList,
     /// The fullest buffer of a framework's stream, as a share of its limit.
-    stream_buffer_used: f64,
+    stream_buffer_used_ratio: f64,
     /// The reader's rights, which determine the visible apps.
     rights: &'a dyn Rights,
     /// Whether the reader may see all frameworks and roles.
@@ -139,16 +142,19 @@ fn list(observations: &Observations<'_>) -> Vec<Problem> {
 /// Keeps the first `SUBJECTS_MAX` problems of each kind in a sorted list, and replaces the rest by one that counts them.
 fn limit_subjects(problems: &[Problem]) -> Vec<Problem> {
     let kinds = problems.chunk_by(|a, b| (a.area, &a.runbook) == (b.area, &b.runbook));
-    let bounded = kinds.flat_map(|kind| {
-        let (listed, others) = kind.split_at(kind.len().min(SUBJECTS_MAX));
-        let summary = others.first().map(|first| Problem {
-            subject: "others".to_owned(),
-            message: format!("and {} more of this kind", others.len()),
-            ..first.clone()
-        });
-        listed.iter().cloned().chain(summary)
-    });
-    bounded.collect()
+    let mut limited = Vec::new();
+    for same_kind in kinds {
+        let (listed, others) = same_kind.split_at(same_kind.len().min(SUBJECTS_MAX));
+        limited.extend_from_slice(listed);
+        if let Some(first) = others.first() {
+            limited.push(Problem {
+                subject: "others".to_owned(),
+                message: format!("and {} more of this kind", others.len()),
+                ..first.clone()
+            });
+        }
+    }
+    limited
 }
 
 /// Formats a duration in its two largest units.

@@ -1,25 +1,21 @@
 //! Collection of the leader's observations for the problem list.
 //!
 //! An *observation* is a fact that is read from the running master. The sibling modules turn observations into
-//! problems. Each problem names its runbook, such as `master-down`.
-//!
-//! An app or job is *set aside* if its engine has failed on it. `rights.may_view(None)` asks whether the reader may see
-//! all apps and jobs.
+//! problems.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
-use regency_api::problems::{Problem, ProblemArea};
-use regency_raft_store::members::MemberProblem;
+use regency_api::problems::Problem;
 use regency_services::Rights;
 use regency_state::State;
 use regency_workload::store::{Store, StoreUsage};
 
 use super::clusters::SilentPeer;
 use super::jobs::JobObservations;
-use super::masters::{MasterObservations, subject};
+use super::masters::MasterObservations;
 use super::stores::{StoreObservation, USED_RATIO_MAX};
-use super::{Observations, list, peers, problem};
+use super::{Observations, list, replication_problems};
 use crate::context::MasterContext;
 use crate::jobs::Jobs;
 use crate::leader::Leader;
@@ -36,15 +32,15 @@ pub(crate) fn current(
     let consensus = &cx.consensus;
     let applied = cx.consensus.state().get();
     let (members, health) = consensus.health();
-    let nodes = || members.members.iter().map(|it| it.node);
-    let round = cx.services.last_round.borrow().clone().unwrap_or_default();
+    let nodes = || members.members.iter().map(|member| member.node);
+    let last_service_round = cx.services.last_round.borrow().clone().unwrap_or_default();
     // A copy, because entries cannot be applied while the stats are locked.
     let stats = cx.stats.get().clone();
     let scaling_holds = cx
         .scaling
         .autoscaler()
         .apps()
-        .filter_map(|(id, it)| Some((id.clone(), it.hold.clone()?)))
+        .filter_map(|(id, app)| Some((id.clone(), app.hold.clone()?)))
         .collect();
     let refused_agents = leader.refused_agents().current(cx.clock.monotonic_ms());
     let reachable_master = *leader.reachable_master.borrow();
@@ -57,18 +53,18 @@ pub(crate) fn current(
             replication_problems: replication_problems(cx),
             reachable_master,
             voters: health.voters,
-            tolerates: health.tolerates,
+            failures_tolerated: health.tolerates,
             reports: nodes()
-                .filter_map(|it| Some((it, consensus.process_report(it)?)))
+                .filter_map(|node| Some((node, consensus.process_report(node)?)))
                 .collect(),
             versions: nodes()
-                .filter_map(|it| Some(consensus.build_version(it)?.version))
+                .filter_map(|node| Some(consensus.build_version(node)?.version))
                 .collect(),
         },
         refused_agents,
         agent_notices: leader.attachments.notices(),
         stalled_outboxes: leader.stalled_outboxes(),
-        agent_files_used: leader.attachments.n_attached() as f64
+        agent_open_files_used_ratio: leader.attachments.n_attached() as f64
             / FileBudget::current().agents as f64,
         catalog,
         silent_peers: silent_peers(cx),
@@ -78,12 +74,17 @@ pub(crate) fn current(
             cx.services.flags.stable_ports,
             rights,
         ),
-        set_aside: round.set_aside.iter().map(ToString::to_string).collect(),
+        apps_skipped_after_engine_failure: last_service_round
+            .set_aside
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         jobs: observe_jobs(&cx.jobs, rights),
         stores: observe_stores(cx, &applied.state),
-        unreadable_documents: match rights.may_view(None) {
-            true => unreadable_documents(cx),
-            false => BTreeMap::new(),
+        unreadable_documents: if may_view_all_workloads(rights) {
+            unreadable_documents(cx)
+        } else {
+            BTreeMap::new()
         },
         backup_age_max: cx.backup_age_max,
         pools: if sees_frameworks {
@@ -93,11 +94,15 @@ pub(crate) fn current(
         },
         scaling_holds,
         groups: &cx.scaling.group_report().status,
-        stream_buffer_used: leader.streams.unread_bytes_max() as f64
+        stream_buffer_used_ratio: leader.streams.unread_bytes_max() as f64
             / leader.config.stream_buffer_bytes_max as f64,
         rights,
         sees_frameworks,
     })
+}
+
+fn may_view_all_workloads(rights: &dyn Rights) -> bool {
+    rights.may_view(None)
 }
 
 /// The peer clusters whose polls fail.
@@ -106,10 +111,10 @@ fn silent_peers(cx: &MasterContext) -> Vec<SilentPeer> {
         .links()
         .iter()
         .filter_map(|link| {
-            let (time, error) = link.silence()?;
+            let (silent_for, error) = link.silence()?;
             Some(SilentPeer {
                 name: link.name().to_owned(),
-                time,
+                silent_for,
                 error,
             })
         })
@@ -166,8 +171,8 @@ fn observe_jobs(jobs: &Jobs, rights: &dyn Rights) -> JobObservations {
         problems: jobs.view(rights, None, |view| view.problems()),
         ..JobObservations::default()
     };
-    if rights.may_view(None) {
-        observations.set_aside = jobs
+    if may_view_all_workloads(rights) {
+        observations.skipped_after_engine_failure = jobs
             .last_round
             .borrow()
             .clone()
@@ -175,94 +180,4 @@ fn observe_jobs(jobs: &Jobs, rights: &dyn Rights) -> JobObservations {
             .set_aside;
     }
     observations
-}
-
-/// The problems of Raft replication that the leader sees; any of them makes the cluster unhealthy.
-pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
-    let consensus = &cx.consensus;
-    let mut problems = Vec::new();
-    let mut add = |runbook, subject: String, text: String| {
-        problems.push(problem(ProblemArea::Masters, runbook, subject, text))
-    };
-    let cluster = || "cluster".to_owned();
-    let (members, health) = consensus.health();
-    for text in &health.problems {
-        let mut member_healths = members.members.iter().zip(&health.members);
-        let Some((member, health)) =
-            member_healths.find(|(_, it)| it.problem.as_ref() == Some(text))
-        else {
-            // No member has this problem, so it is one of the whole cluster.
-            let has_quorum = health.voters_writing >= health.quorum;
-            let runbook = if has_quorum {
-                "member-unhealthy"
-            } else {
-                "no-leader"
-            };
-            add(runbook, cluster(), text.clone());
-            continue;
-        };
-        let node = member.node;
-        let (runbook, text) = match health.reason {
-            Some(MemberProblem::Unreachable) if consensus.is_link_one_way(node) => (
-                "one-way-link",
-                format!(
-                    "master {node} runs and reaches the leader, but the leader cannot reach its Raft port at {}; \
-                     check the firewall",
-                    member.raft
-                ),
-            ),
-            Some(MemberProblem::Unreachable) => ("master-down", text.clone()),
-            Some(MemberProblem::Behind(_)) => ("master-behind", text.clone()),
-            _ => ("member-unhealthy", text.clone()),
-        };
-        add(runbook, subject(node), text);
-    }
-    let leader_timing = consensus.timing();
-    for (node, member_setting) in consensus.timing_disagreements() {
-        let text = format!(
-            "node {node} runs with {member_setting}, the leader with {leader_timing}; all must be the same"
-        );
-        add("member-unhealthy", subject(node), text);
-    }
-    for (node, member_setting) in consensus.state_hash_disagreements() {
-        let text = format!(
-            "node {node} runs with --state-hash-every-entries {member_setting}, which is another one than that \
-             of the leader; their states are compared seldom or never"
-        );
-        add("member-unhealthy", subject(node), text);
-    }
-    for (node, text) in consensus.disk_alarms() {
-        add("disk-low", subject(node), text);
-    }
-    if let Some(dispute) = consensus.state_divergence() {
-        // `settled` means that no majority can agree on a state any more, not that the dispute is resolved.
-        let writes = if dispute.settled {
-            "; no writes are taken"
-        } else {
-            ""
-        };
-        let text = format!(
-            "{dispute}{writes}; find out which one is right, and replace the masters that differ from it"
-        );
-        add("states-differ", cluster(), text);
-    }
-    if let Some(episode) = cx
-        .leading()
-        .and_then(|it| it.overload())
-        .filter(|it| it.is_lasting())
-    {
-        add("overloaded", subject(consensus.node()), episode.to_string());
-    }
-    if let Some(reason) = consensus.write_outage() {
-        add(
-            "write-outage",
-            cluster(),
-            format!("nothing can be written: {reason}"),
-        );
-    }
-    problems.extend(members.members.iter().filter_map(|member| {
-        let report = consensus.process_report(member.node)?;
-        peers::reported(member.node, &report, peers::RELATIVE_PEERS)
-    }));
-    problems
 }

@@ -41,7 +41,10 @@ fn unmet_guarantee(pool: &Pool) -> Problem {
 /// The problem that the sum of the guarantees exceeds the agents' resources, whether or not any work waits.
 fn overcommitment(pools: &[Pool], state: &State) -> Option<Problem> {
     // If no role is configured as a pool, there are only quotas. Those may exceed the resources, as in Mesos.
-    state.role_configs().find(|it| it.pool.is_some())?;
+    let has_pools = state.role_configs().any(|config| config.pool.is_some());
+    if !has_pools {
+        return None;
+    }
     let mut guaranteed = Quantities::new();
     for pool in pools {
         guaranteed.add_all(&state.quota_of(&pool.name).guarantees);

@@ -10,7 +10,7 @@ use regency_raft_store::ProcessReport;
 use regency_types::ClusterId;
 use tokio::sync::watch;
 
-use super::masters::ACLS_DIGEST;
+use super::masters::ACLS_DIGEST_NOTICE;
 use super::{Notices, flags, peers};
 use crate::context::MasterContext;
 use crate::flags::SharedFlags;
@@ -35,7 +35,7 @@ pub(crate) async fn report_process(
         let access_notices = access
             .notice()
             .into_iter()
-            .chain(access.acls_digest.map(|it| (ACLS_DIGEST, it)));
+            .chain(access.acls_digest.map(|it| (ACLS_DIGEST_NOTICE, it)));
         let entries = cx
             .tls
             .status()
@@ -44,13 +44,14 @@ pub(crate) async fn report_process(
             .chain(access_notices)
             .chain(cx.clusters.notice())
             .chain([
-                flags::notice(&shared_flags),
+                flags::shared_flags_notice(&shared_flags),
                 peers::ancestors_notice(&ancestors(&cx)),
             ])
             .chain(peer_notices.borrow().clone())
             .chain(reachability.notices())
             .chain(cx.secret_keys.notice(&cx.consensus.state().get().state));
-        // Of two notices of one kind the later wins, which is the one about the master's own files.
+        // Of two notices of one kind the later wins. TLS notices about peer clusters therefore go first, so that a
+        // notice about the master's own TLS files replaces them.
         let entries = cx.clusters.tls_notices(wall.0).into_iter().chain(entries);
         let notices: Notices = entries
             .map(|(kind, text)| (kind.to_owned(), text))
@@ -76,7 +77,8 @@ async fn search_foreign_peers(
         };
         let foreign = cx.consensus.foreign_peers().await;
         let notices = peers::notices(own_cluster, &ancestors(&cx), &foreign);
-        if notice_sender.send_replace(notices.clone()) != notices {
+        let previous_notices = notice_sender.send_replace(notices.clone());
+        if previous_notices != notices {
             for (_, problem) in notices {
                 tracing::warn!(problem, "peer belongs to another cluster");
             }

@@ -7,11 +7,14 @@ use regency_workload::framework::is_reserved;
 use super::{Observations, problem, short_duration};
 
 pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
+    if !observations.sees_frameworks {
+        return Vec::new();
+    }
     let mut problems = Vec::new();
     for framework in observations.state.frameworks() {
-        if observations.sees_frameworks
-            && framework.is_recovered()
-            && !is_reserved(framework.id.as_str())
+        let is_builtin = is_reserved(framework.id.as_str());
+        if framework.is_recovered()
+            && !is_builtin
             && let FrameworkPhase::Disconnected { deadline, .. } = framework.phase
         {
             let message = format!(

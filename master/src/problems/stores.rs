@@ -12,7 +12,7 @@ use crate::documents::kind_of;
 
 pub(super) const USED_RATIO_MAX: f64 = 0.85;
 /// For how long pruning stays listed.
-const PRUNING_LISTED: DurationMs = DurationMs::from_secs(3600);
+const PRUNING_LISTED_FOR: DurationMs = DurationMs::from_secs(3600);
 
 /// The leader's observation of one store.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
         }
         let was_pruned_recently = observation
             .last_pruning
-            .is_some_and(|time| observations.now.since(time) < PRUNING_LISTED);
+            .is_some_and(|time| observations.now.since(time) < PRUNING_LISTED_FOR);
         if was_pruned_recently {
             let message = format!(
                 "the store of {content} has lost history for lack of room within the last hour; {users}"

@@ -21,17 +21,17 @@ fn problems_with(masters: MasterObservations) -> Vec<Problem> {
         refused_agents: Vec::new(),
         agent_notices: BTreeMap::new(),
         stalled_outboxes: BTreeMap::new(),
-        agent_files_used: 0.0,
+        agent_open_files_used_ratio: 0.0,
         catalog: &Catalog::from_state(state),
         port_problems: Vec::new(),
         silent_peers: Vec::new(),
-        set_aside: (0..25).map(|n| format!("/app{n}")).collect(),
+        apps_skipped_after_engine_failure: (0..25).map(|n| format!("/app{n}")).collect(),
         jobs: JobObservations::default(),
         backup_age_max: Duration::ZERO,
         pools: Vec::new(),
         scaling_holds: Vec::new(),
         groups: &Default::default(),
-        stream_buffer_used: 0.0,
+        stream_buffer_used_ratio: 0.0,
         rights: &Unrestricted,
         sees_frameworks: true,
     })
@@ -98,7 +98,7 @@ fn each_alert_has_its_kind_of_problem_with_the_same_severity() {
         include_str!("../../../crates/core/jobs/src/view/health.rs"),
         include_str!("../../../crates/core/services/src/problems.rs"),
         include_str!("../../../crates/core/scaling/src/problems.rs"),
-        include_str!("observe.rs"),
+        include_str!("replication.rs"),
         include_str!("../../../crates/core/services/src/discovery/mod.rs"),
         include_str!("../leader/notices.rs"),
     ]
@@ -112,7 +112,11 @@ fn each_alert_has_its_kind_of_problem_with_the_same_severity() {
         let (_, runbook) = before.rsplit_once('/').expect("a path");
         if sources.contains(&format!("\"{runbook}\"")) {
             let is_critical = before.contains("severity: critical");
-            assert_eq!(CRITICAL.contains(&runbook), is_critical, "{runbook}");
+            assert_eq!(
+                CRITICAL_RUNBOOKS.contains(&runbook),
+                is_critical,
+                "{runbook}"
+            );
         } else {
             missing.insert(runbook);
         }

@@ -23,11 +23,17 @@ pub(super) fn service_problems(observations: &Observations<'_>) -> Vec<Problem> 
         observations.state,
         observations.rights,
     ));
-    if observations.rights.may_view(None) {
-        problems.extend(observations.set_aside.iter().map(|app| {
+    let may_view_all_apps = observations.rights.may_view(None);
+    if may_view_all_apps {
+        for app in &observations.apps_skipped_after_engine_failure {
             let message = format!("the leader failed on app {app}, and skips it");
-            problem(ProblemArea::Services, "service-set-aside", app, message)
-        }));
+            problems.push(problem(
+                ProblemArea::Services,
+                "service-set-aside",
+                app,
+                message,
+            ));
+        }
     }
     problems
 }
@@ -46,7 +52,7 @@ pub(super) fn framework_problems(observations: &Observations<'_>) -> Vec<Problem
         );
         add("updates-unacknowledged", "cluster", message);
     }
-    if observations.stream_buffer_used > STREAM_BUFFER_USED_MAX {
+    if observations.stream_buffer_used_ratio > STREAM_BUFFER_USED_MAX {
         add(
             "framework-reads-slowly",
             "cluster",
@@ -54,15 +60,17 @@ pub(super) fn framework_problems(observations: &Observations<'_>) -> Vec<Problem
         );
     }
     if observations.sees_frameworks {
-        let mut waits = BTreeMap::new();
+        let mut longest_wait_by_role = BTreeMap::new();
         for waiting in stats
             .waiting(observations.now)
             .filter(|it| it.waited > ROLE_WAIT_MAX)
         {
-            let longest = waits.entry(waiting.role).or_insert(waiting.waited);
+            let longest = longest_wait_by_role
+                .entry(waiting.role)
+                .or_insert(waiting.waited);
             *longest = waiting.waited.max(*longest);
         }
-        for (role, waited) in waits {
+        for (role, waited) in longest_wait_by_role {
             let message = format!(
                 "role {role} has waited {} for an offer",
                 short_duration(waited.to_std())

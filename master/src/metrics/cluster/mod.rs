@@ -19,18 +19,20 @@ use text::{OFFERS_ENDED, STATE, TASKS_ENDED};
 #[derive(Debug)]
 pub(crate) struct StatsCache {
     stats: Mutex<ClusterStats>,
-    /// Resources that do not count for shares.
-    excluded: BTreeSet<String>,
-    /// Start time of this process.
-    started: WallTime,
+    resources_excluded_from_shares: BTreeSet<String>,
+    process_start: WallTime,
 }
 
 impl StatsCache {
-    pub(crate) fn new(state: &State, excluded: BTreeSet<String>, started: WallTime) -> Self {
+    pub(crate) fn new(
+        state: &State,
+        resources_excluded_from_shares: BTreeSet<String>,
+        process_start: WallTime,
+    ) -> Self {
         Self {
             stats: Mutex::new(ClusterStats::from_state(state)),
-            excluded,
-            started,
+            resources_excluded_from_shares,
+            process_start,
         }
     }
 
@@ -41,12 +43,12 @@ impl StatsCache {
     /// Updates the statistics with the state after the next entry.
     pub(crate) fn follow(&self, state: &State) {
         let ends = self.get().follow(state);
-        if state.wall() < self.started {
+        if state.wall() < self.process_start {
             // An entry that is replayed at start-up is not counted.
             return;
         }
-        for (state, n) in ends.tasks {
-            counter!(TASKS_ENDED, STATE => label(state)).increment(n);
+        for (task_state, n) in ends.tasks {
+            counter!(TASKS_ENDED, STATE => task_state_label(task_state)).increment(n);
         }
         for (end, n) in ends.offers {
             counter!(OFFERS_ENDED, "end" => end.name()).increment(n);
@@ -57,11 +59,15 @@ impl StatsCache {
     pub(crate) fn text(&self, age: Duration) -> String {
         let stats = self.get();
         let age = DurationMs(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        text::text(&stats, &self.excluded, stats.now() + age)
+        text::text(
+            &stats,
+            &self.resources_excluded_from_shares,
+            stats.now() + age,
+        )
     }
 }
 
 /// A task state as a label value: `running` for `TASK_RUNNING`.
-fn label(state: TaskState) -> String {
+fn task_state_label(state: TaskState) -> String {
     state.name().trim_start_matches("TASK_").to_lowercase()
 }

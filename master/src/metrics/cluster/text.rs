@@ -10,7 +10,7 @@ use regency_stats::{AgentState, ClusterStats, RoleStats};
 use regency_telemetry::Gauges;
 use regency_types::{ClusterTime, DurationMs, TaskState};
 
-use super::label;
+use super::task_state_label;
 
 /// Label: the state of an agent, task, framework or resource.
 pub(super) const STATE: &str = "state";
@@ -51,7 +51,7 @@ regency_telemetry::catalogue! {
     /// Tasks that have not ended, by the state of their agent.
     AGENT_TASKS = "regency_cluster_agent_tasks", Gauge, Cluster, [STATE => AGENT_STATES];
     /// For how long the agent is unreachable that has been so for the longest time; 0 if none is.
-    UNREACHABLE = "regency_master_agents_unreachable_seconds_max", Gauge, Cluster;
+    UNREACHABLE_SECONDS_MAX = "regency_master_agents_unreachable_seconds_max", Gauge, Cluster;
     /// Tasks that have not ended.
     TASKS = "regency_cluster_tasks", Gauge, Cluster,
         [STATE => ["staging", "starting", "running", "killing", "unreachable"]];
@@ -69,7 +69,7 @@ regency_telemetry::catalogue! {
     OFFERS_ENDED = "regency_cluster_offers_ended_total", Counter, Cluster,
         ["end" => ["accepted", "declined", "rescinded", "expired"]];
     /// Status updates that frameworks have not acknowledged.
-    UPDATES = "regency_cluster_updates_unacknowledged", Gauge, Cluster;
+    UPDATES_UNACKNOWLEDGED = "regency_cluster_updates_unacknowledged", Gauge, Cluster;
     /// Age of the oldest unacknowledged status update, counted from when this master applied it, or from its start;
     /// 0 if there is none.
     UPDATE_AGE = "regency_cluster_update_age_max_seconds", Gauge, Cluster;
@@ -95,24 +95,46 @@ regency_telemetry::catalogue! {
     /// again when its filters end.
     ROLE_WAITING = "regency_role_waiting_seconds", Gauge, Cluster, [ROLE];
     /// Frameworks that got offers for more than two minutes and declined them all while others waited.
-    DECLINING = "regency_master_frameworks_declining", Gauge, Cluster;
+    FRAMEWORKS_DECLINING = "regency_master_frameworks_declining", Gauge, Cluster;
 }
 
 /// All gauges at this time. `excluded` names the resources that do not count for the shares of roles.
 pub(super) fn text(stats: &ClusterStats, excluded: &BTreeSet<String>, now: ClusterTime) -> String {
     let mut text = Gauges::new(METRICS);
+    write_agents(&mut text, stats, now);
+    write_tasks(&mut text, stats);
+    write_frameworks(&mut text, stats, now);
+    write_resources(&mut text, stats);
+    text.write(
+        FRAMEWORKS_DECLINING,
+        [([], stats.declining(now).len() as f64)],
+    );
+    write_roles(&mut text, &stats.roles(ROLES_MAX, excluded, now));
+    text.into_text()
+}
+
+fn write_agents(text: &mut Gauges, stats: &ClusterStats, now: ClusterTime) {
     let agents = |count: fn(&ClusterStats, AgentState) -> u64| {
         AgentState::ALL.map(|state| ([state.name()], count(stats, state) as f64))
     };
     text.write(AGENTS, agents(ClusterStats::agents));
     text.write(AGENT_TASKS, agents(ClusterStats::agent_tasks));
-    text.write(UNREACHABLE, [([], seconds(stats.unreachable_max(now)))]);
-    let tasks = TaskState::ALL.map(|state| (state, label(state)));
+    text.write(
+        UNREACHABLE_SECONDS_MAX,
+        [([], seconds(stats.unreachable_max(now)))],
+    );
+}
+
+fn write_tasks(text: &mut Gauges, stats: &ClusterStats) {
+    let tasks = TaskState::ALL.map(|state| (state, task_state_label(state)));
     let active = tasks
         .iter()
         .filter(|(state, _)| !state.is_terminal() && *state != TaskState::Unknown)
         .map(|(state, label)| ([label.as_str()], stats.tasks(*state) as f64));
     text.write(TASKS, active);
+}
+
+fn write_frameworks(text: &mut Gauges, stats: &ClusterStats, now: ClusterTime) {
     let frameworks = stats.frameworks();
     let frameworks = [
         (["subscribed"], frameworks.subscribed as f64),
@@ -121,8 +143,14 @@ pub(super) fn text(stats: &ClusterStats, excluded: &BTreeSet<String>, now: Clust
     text.write(FRAMEWORKS, frameworks);
     text.write(OFFERS, [([], stats.offers() as f64)]);
     text.write(OFFER_AGE, [([], seconds(stats.offer_age_max(now)))]);
-    text.write(UPDATES, [([], stats.updates_unacknowledged() as f64)]);
+    text.write(
+        UPDATES_UNACKNOWLEDGED,
+        [([], stats.updates_unacknowledged() as f64)],
+    );
     text.write(UPDATE_AGE, [([], seconds(stats.update_age_max(now)))]);
+}
+
+fn write_resources(text: &mut Gauges, stats: &ClusterStats) {
     let resources = [
         ("total", stats.total()),
         ("used", stats.used()),
@@ -132,9 +160,6 @@ pub(super) fn text(stats: &ClusterStats, excluded: &BTreeSet<String>, now: Clust
         amounts(sum).map(move |(resource, amount)| ([resource, state], amount))
     });
     text.write(CLUSTER_RESOURCES, resources);
-    text.write(DECLINING, [([], stats.declining(now).len() as f64)]);
-    write_roles(&mut text, &stats.roles(ROLES_MAX, excluded, now));
-    text.into_text()
 }
 
 fn write_roles(text: &mut Gauges, roles: &[RoleStats]) {
@@ -155,9 +180,9 @@ fn write_roles(text: &mut Gauges, roles: &[RoleStats]) {
     let limits = roles.iter().flat_map(|role| {
         RESOURCES
             .into_iter()
-            .filter_map(move |(label, name, unit)| {
+            .filter_map(move |(label, name, unit_factor)| {
                 let limit = role.limits.get(name)?;
-                Some(([role.name(), label], limit.to_f64() * unit))
+                Some(([role.name(), label], limit.to_f64() * unit_factor))
             })
     });
     text.write(ROLE_LIMIT, limits);
@@ -176,7 +201,7 @@ fn write_roles(text: &mut Gauges, roles: &[RoleStats]) {
 fn amounts(sum: &Quantities) -> impl Iterator<Item = (&'static str, f64)> {
     RESOURCES
         .into_iter()
-        .map(move |(label, name, unit)| (label, sum.get(name).to_f64() * unit))
+        .map(move |(label, name, unit_factor)| (label, sum.get(name).to_f64() * unit_factor))
 }
 
 fn seconds(duration: DurationMs) -> f64 {

@@ -25,7 +25,7 @@ pub(crate) fn count_entry(before: &State, after: &State, events: &[OperatorEvent
                     && state.is_terminal()
                 {
                     count_terminal_task(state, &update.status);
-                    framework_counters(&task.key.framework, after).end_of_task(state);
+                    framework_counters(&task.key.framework, after).count_ended_task(state);
                 }
             }
         }
@@ -33,9 +33,10 @@ pub(crate) fn count_entry(before: &State, after: &State, events: &[OperatorEvent
 }
 
 fn count_added_agent(was_known: bool) {
-    count(match was_known {
-        true => Count::AgentReregistrations,
-        false => Count::AgentRegistrations,
+    count(if was_known {
+        Count::AgentReregistrations
+    } else {
+        Count::AgentRegistrations
     });
 }
 
@@ -64,7 +65,7 @@ fn count_agent_event(before: &State, after: &State, event: &Event) {
         count(if is_superseded {
             Count::AgentsSuperseded
         } else {
-            Count::AgentsLeft
+            Count::AgentsUnregistered
         });
     }
 }

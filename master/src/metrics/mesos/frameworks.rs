@@ -65,7 +65,7 @@ const OPERATIONS: [OperationType; 10] = [
 ];
 
 /// States of ended tasks that have a key.
-const TERMINAL: [TaskState; 8] = [
+const TERMINAL_TASK_STATES: [TaskState; 8] = [
     TaskState::Finished,
     TaskState::Failed,
     TaskState::Killed,
@@ -77,7 +77,7 @@ const TERMINAL: [TaskState; 8] = [
 ];
 
 /// States of other tasks that have a key.
-const ACTIVE: [TaskState; 6] = [
+const ACTIVE_TASK_STATES: [TaskState; 6] = [
     TaskState::Staging,
     TaskState::Starting,
     TaskState::Running,
@@ -99,7 +99,7 @@ pub(crate) enum OfferOutcome {
     Rescinded,
 }
 
-const OFFERS: [(&str, OfferOutcome); 4] = [
+const OFFER_OUTCOMES: [(&str, OfferOutcome); 4] = [
     ("sent", OfferOutcome::Sent),
     ("accepted", OfferOutcome::Accepted),
     ("declined", OfferOutcome::Declined),
@@ -112,8 +112,8 @@ pub(crate) struct FrameworkCounters {
     calls: [AtomicU64; CALLS.len()],
     events: [AtomicU64; EVENTS.len()],
     operations: [AtomicU64; OPERATIONS.len()],
-    terminal: [AtomicU64; TERMINAL.len()],
-    offers: [AtomicU64; OFFERS.len()],
+    terminal: [AtomicU64; TERMINAL_TASK_STATES.len()],
+    offers: [AtomicU64; OFFER_OUTCOMES.len()],
 }
 
 /// By cluster, because tests run the masters of several clusters in one process.
@@ -126,7 +126,7 @@ fn lock() -> MutexGuard<'static, CounterTable> {
     FRAMEWORKS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The counters of a framework; for one that is not in the state, counters that are not exported.
+/// The counters of a framework. An unknown framework gets throwaway counters, which are not exported.
 pub(crate) fn framework_counters(id: &FrameworkId, state: &State) -> Arc<FrameworkCounters> {
     let mut table = lock();
     let by_framework = table.entry(state.cluster()).or_default();
@@ -142,7 +142,7 @@ pub(crate) fn framework_counters(id: &FrameworkId, state: &State) -> Arc<Framewo
 }
 
 /// Adds `n` to the counter at the position that `kind` has in `kinds`.
-fn add<T: PartialEq>(counters: &[AtomicU64], kinds: &[T], kind: &T, n: u64) {
+fn add_to_counter<T: PartialEq>(counters: &[AtomicU64], kinds: &[T], kind: &T, n: u64) {
     if let Some(index) = kinds.iter().position(|other| other == kind) {
         counters[index].fetch_add(n, Ordering::Relaxed);
     }
@@ -151,28 +151,28 @@ fn add<T: PartialEq>(counters: &[AtomicU64], kinds: &[T], kind: &T, n: u64) {
 impl FrameworkCounters {
     /// Counts a call.
     pub(crate) fn call(&self, call: CallType) {
-        add(&self.calls, &CALLS, &call, 1);
+        add_to_counter(&self.calls, &CALLS, &call, 1);
     }
 
     /// Counts a sent event.
     pub(crate) fn event(&self, event: EventType) {
-        add(&self.events, &EVENTS, &event, 1);
+        add_to_counter(&self.events, &EVENTS, &event, 1);
     }
 
     /// Counts a requested operation.
     pub(crate) fn operation(&self, operation: OperationType) {
-        add(&self.operations, &OPERATIONS, &operation, 1);
+        add_to_counter(&self.operations, &OPERATIONS, &operation, 1);
     }
 
     /// Counts a task that ended in this state.
-    pub(crate) fn end_of_task(&self, state: TaskState) {
-        add(&self.terminal, &TERMINAL, &state, 1);
+    pub(crate) fn count_ended_task(&self, state: TaskState) {
+        add_to_counter(&self.terminal, &TERMINAL_TASK_STATES, &state, 1);
     }
 
     /// Counts `n` offers with this outcome.
     pub(crate) fn offers(&self, outcome: OfferOutcome, n: usize) {
-        let outcomes = OFFERS.map(|(_, outcome)| outcome);
-        add(&self.offers, &outcomes, &outcome, n as u64);
+        let outcomes = OFFER_OUTCOMES.map(|(_, outcome)| outcome);
+        add_to_counter(&self.offers, &outcomes, &outcome, n as u64);
     }
 
     fn write(&self, prefix: &str, keys: &mut BTreeMap<String, f64>) {
@@ -194,10 +194,14 @@ impl FrameworkCounters {
         );
         write_group(
             "tasks/terminal",
-            &TERMINAL.map(TaskState::name),
+            &TERMINAL_TASK_STATES.map(TaskState::name),
             &self.terminal,
         );
-        write_group("offers", &OFFERS.map(|(name, _)| name), &self.offers);
+        write_group(
+            "offers",
+            &OFFER_OUTCOMES.map(|(name, _)| name),
+            &self.offers,
+        );
         for (name, total) in [
             ("calls", calls),
             ("events", events),
@@ -222,7 +226,7 @@ pub(super) fn write(state: &State, keys: &mut BTreeMap<String, f64>) {
         counters.write(&prefix, keys);
         let mut set = |key: &str, n: f64| keys.insert(format!("{prefix}/{key}"), n);
         set("subscribed", f64::from(u8::from(framework.is_subscribed())));
-        for task_state in ACTIVE {
+        for task_state in ACTIVE_TASK_STATES {
             let tasks = state
                 .tasks_of(framework)
                 .filter(|task| task.state == task_state);

@@ -111,7 +111,7 @@ counts! {
     /// Agents in whose place another one registered.
     AgentsSuperseded = "master/slave_removals/reason_registered",
     /// Agents that unregistered, or were marked gone.
-    AgentsLeft = "master/slave_removals/reason_unregistered",
+    AgentsUnregistered = "master/slave_removals/reason_unregistered",
     /// Agents that were to be marked unreachable.
     UnreachableScheduled = "master/slave_unreachable_scheduled",
     /// Agents whose marking as unreachable has completed.
@@ -160,14 +160,16 @@ const ALWAYS_ZERO: [&str; 15] = [
     "master/slave_shutdowns_canceled",
 ];
 
-const N: usize = KEYS.len();
-static COUNTS: [AtomicU64; N] = [const { AtomicU64::new(0) }; N];
+const N_COUNTERS: usize = KEYS.len();
+static COUNTS: [AtomicU64; N_COUNTERS] = [const { AtomicU64::new(0) }; N_COUNTERS];
 
 /// Terminal tasks by `STATE/source_SOURCE/reason_REASON`. The three enums bound the number of keys.
-static REASONS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+static TERMINAL_TASKS_BY_REASON: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
 
-fn reasons() -> MutexGuard<'static, BTreeMap<String, u64>> {
-    REASONS.lock().unwrap_or_else(PoisonError::into_inner)
+fn terminal_tasks_by_reason() -> MutexGuard<'static, BTreeMap<String, u64>> {
+    TERMINAL_TASKS_BY_REASON
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Increments a counter.
@@ -209,19 +211,21 @@ pub(crate) fn count_terminal_task(state: TaskState, status: &TaskStatus) {
         let key = format!(
             "master/{}/{}/{}",
             state.name(),
-            source(status.source()),
-            reason(status.reason())
+            legacy_source_name(status.source()),
+            legacy_reason_name(status.reason())
         );
-        *reasons().entry(key.to_lowercase()).or_default() += 1;
+        *terminal_tasks_by_reason()
+            .entry(key.to_lowercase())
+            .or_default() += 1;
     }
 }
 
 /// The name of a source in Mesos' keys, which still use `SLAVE`.
-fn source(source: Source) -> String {
+fn legacy_source_name(source: Source) -> String {
     source.as_str_name().replace("AGENT", "SLAVE")
 }
 
-fn reason(reason: Reason) -> String {
+fn legacy_reason_name(reason: Reason) -> String {
     reason.as_str_name().replace("AGENT", "SLAVE")
 }
 
@@ -235,7 +239,7 @@ pub fn keys(state: &State, depths: &QueueDepths) -> BTreeMap<String, f64> {
     for (key, count) in KEYS.iter().zip(&COUNTS) {
         keys.insert((*key).to_owned(), count.load(Ordering::Relaxed) as f64);
     }
-    for (key, n) in reasons().iter() {
+    for (key, n) in terminal_tasks_by_reason().iter() {
         keys.insert(key.clone(), *n as f64);
     }
     timer::write_all(&mut keys);

@@ -34,9 +34,10 @@ impl OutcomeCounters {
     }
 
     fn count(&self, outcome: &OperationOutcome) {
-        let count = match outcome.finished {
-            true => &self.finished,
-            false => &self.error,
+        let count = if outcome.finished {
+            &self.finished
+        } else {
+            &self.error
         };
         count.fetch_add(1, Ordering::Relaxed);
     }
