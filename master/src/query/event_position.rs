@@ -3,6 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+/// The `part` of the position after the last event of an entry.
+const AFTER_ALL_PARTS: u32 = u32::MAX;
+
 /// A log index and the number of an event within that entry. It identifies the event, and the point after it.
 ///
 /// As text, `812.3` is after event 3 of entry 812, and `812` after the whole entry. Positions are the same on every
@@ -21,7 +24,7 @@ impl EventPosition {
     pub fn after_entry(index: u64) -> Self {
         Self {
             index,
-            part: u32::MAX,
+            part: AFTER_ALL_PARTS,
         }
     }
 }
@@ -29,7 +32,7 @@ impl EventPosition {
 impl fmt::Display for EventPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.part {
-            u32::MAX => write!(f, "{}", self.index),
+            AFTER_ALL_PARTS => write!(f, "{}", self.index),
             part => write!(f, "{}.{part}", self.index),
         }
     }
@@ -53,7 +56,7 @@ impl FromStr for EventPosition {
         Ok(Self {
             index: index.parse().map_err(|_| ParsePositionError)?,
             part: match part {
-                None => u32::MAX,
+                None => AFTER_ALL_PARTS,
                 Some(part) => part.parse().map_err(|_| ParsePositionError)?,
             },
         })

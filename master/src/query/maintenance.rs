@@ -13,7 +13,7 @@ use regency_wire::v1::{
 };
 
 use super::offer::url;
-use super::status::time;
+use super::status::time_info;
 
 /// A period of unavailability as a Mesos message.
 #[must_use]
@@ -30,10 +30,10 @@ pub fn unavailability(period: model::Unavailability) -> Unavailability {
 
 /// A machine's id as a Mesos message.
 #[must_use]
-pub fn machine(name: &MachineId) -> v1::MachineId {
+pub fn machine(machine_id: &MachineId) -> v1::MachineId {
     v1::MachineId {
-        hostname: name.hostname.clone(),
-        ip: name.ip.clone(),
+        hostname: machine_id.hostname.clone(),
+        ip: machine_id.ip.clone(),
     }
 }
 
@@ -54,7 +54,7 @@ pub fn schedule(state: &State) -> Schedule {
 pub fn status(state: &State) -> ClusterStatus {
     let mut answers: BTreeMap<&MachineId, Vec<InverseOfferStatus>> = BTreeMap::new();
     for agent in state.agents().filter(|agent| !agent.answers.is_empty()) {
-        let Some((name, _)) = state.machine_of(&agent.spec) else {
+        let Some((machine_id, _)) = state.machine_of(&agent.spec) else {
             continue;
         };
         let agent_answers = agent.answers.iter().map(|(framework, answer)| {
@@ -66,19 +66,19 @@ pub fn status(state: &State) -> ClusterStatus {
             InverseOfferStatus {
                 status: status as i32,
                 framework_id: framework.into(),
-                timestamp: time(answer.wall),
+                timestamp: time_info(answer.wall),
             }
         });
-        answers.entry(name).or_default().extend(agent_answers);
+        answers.entry(machine_id).or_default().extend(agent_answers);
     }
     let mut status = ClusterStatus::default();
-    for (name, state) in state.machines() {
-        if state.down {
-            status.down_machines.push(machine(name));
+    for (machine_id, scheduled) in state.machines() {
+        if scheduled.down {
+            status.down_machines.push(machine(machine_id));
         } else {
             status.draining_machines.push(DrainingMachine {
-                id: machine(name),
-                statuses: answers.remove(name).unwrap_or_default(),
+                id: machine(machine_id),
+                statuses: answers.remove(machine_id).unwrap_or_default(),
             });
         }
     }

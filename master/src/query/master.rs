@@ -20,7 +20,11 @@ pub(crate) const CAPABILITIES: [Type; 2] = [Type::AgentUpdate, Type::AgentDraini
 #[must_use]
 pub fn leader(view: &View<'_>) -> Option<v1::MasterInfo> {
     // This master does not know the fault domains of other masters.
-    let domain = view.identity.domain.as_ref().filter(|_| view.live.leader);
+    let domain = if view.live.leader {
+        view.identity.domain.as_ref()
+    } else {
+        None
+    };
     view.state.term().map(|term| info(&term.master, domain))
 }
 
@@ -32,7 +36,7 @@ pub fn info(master: &MasterInfo, domain: Option<&v1::DomainInfo>) -> v1::MasterI
     v1::MasterInfo {
         id: process_id(master),
         ip: match ip {
-            Some(IpAddr::V4(ip)) => packed(ip),
+            Some(IpAddr::V4(ip)) => ipv4_as_number(ip),
             // This field holds only IPv4, as in Mesos; `address` holds any address.
             Some(IpAddr::V6(_)) | None => 0,
         },
@@ -74,14 +78,14 @@ pub(crate) fn own_pid(identity: &MasterIdentity) -> String {
 }
 
 /// Returns the election time of the responding master; `None` if it is not the leader.
-pub(crate) fn elected(view: &View<'_>) -> Option<WallTime> {
+pub(crate) fn own_election_time(view: &View<'_>) -> Option<WallTime> {
     let term = view.state.term()?;
     view.live.leader.then_some(term.wall)
 }
 
 /// The four bytes of an address in network order, read as a little-endian number: what Mesos
 /// puts into a field that is a plain number.
-fn packed(ip: Ipv4Addr) -> u32 {
+fn ipv4_as_number(ip: Ipv4Addr) -> u32 {
     u32::from_le_bytes(ip.octets())
 }
 
@@ -92,6 +96,6 @@ mod tests {
     #[test]
     fn an_address_is_packed_as_mesos_packs_it() {
         // Of the golden capture of a master on the loopback address.
-        assert_eq!(packed(Ipv4Addr::LOCALHOST), 16_777_343);
+        assert_eq!(ipv4_as_number(Ipv4Addr::LOCALHOST), 16_777_343);
     }
 }

@@ -40,14 +40,14 @@ pub fn snapshot(view: &View<'_>) -> BTreeMap<String, f64> {
         view.state.offers().count() as f64,
     );
 
-    framework_keys(view, &mut keys);
-    usage_keys(view, &mut keys);
-    allocator(view, &mut keys);
+    add_framework_keys(view, &mut keys);
+    add_usage_keys(view, &mut keys);
+    add_allocator_keys(view, &mut keys);
     keys
 }
 
 /// Adds the numbers of frameworks. Here a framework is active exactly if it is connected.
-fn framework_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
+fn add_framework_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
     let mut n_connected = 0_u64;
     let mut n_disconnected = 0_u64;
     for framework in view.state.frameworks() {
@@ -68,7 +68,7 @@ fn framework_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
 }
 
 /// Adds the numbers of tasks and agents, and the resources that they use and have, in one pass over each.
-fn usage_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
+fn add_usage_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
     let mut set = |key: &str, value: f64| keys.insert(key.to_owned(), value);
     let mut tasks: BTreeMap<TaskState, u64> = BTreeMap::new();
     let mut used = ScalarTotals::default();
@@ -129,7 +129,7 @@ fn usage_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
 }
 
 /// Adds the keys of Mesos' allocator, derived from the state.
-fn allocator(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
+fn add_allocator_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
     let mut total = Quantities::new();
     let mut offered_or_allocated = Quantities::new();
     for agent in view.state.agents().filter(|agent| agent.is_registered()) {
@@ -157,7 +157,7 @@ fn allocator(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
             *filters.entry(&filter.role).or_default() += 1;
         }
     }
-    quotas_and_shares(view, &total, keys);
+    add_quota_and_share_keys(view, &total, keys);
     for (role, n) in filters {
         let key = format!("allocator/mesos/offer_filters/roles/{role}/active");
         keys.insert(key, n as f64);
@@ -166,9 +166,12 @@ fn allocator(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
 
 /// Adds each role's quota consumption and share of the cluster. Mesos reports the sum over all roles under an empty
 /// role name.
-fn quotas_and_shares(view: &View<'_>, total: &Quantities, keys: &mut BTreeMap<String, f64>) {
+fn add_quota_and_share_keys(view: &View<'_>, total: &Quantities, keys: &mut BTreeMap<String, f64>) {
     let roles = role::totals(view);
-    for (name, totals) in roles.iter().filter(|(_, t)| !t.frameworks.is_empty()) {
+    for (name, totals) in roles
+        .iter()
+        .filter(|(_, totals)| !totals.frameworks.is_empty())
+    {
         let mut held = totals.allocated.clone();
         held.add_all(&totals.offered);
         let share = dominant_share(&held, total, view.state.weight_of(name));
@@ -182,7 +185,7 @@ fn quotas_and_shares(view: &View<'_>, total: &Quantities, keys: &mut BTreeMap<St
     for (name, consumption) in view.state.consumed_quotas(&top_roles.collect()) {
         let consumed = consumption.without_offers();
         total_consumed.add_all(&consumed);
-        consumed_keys(name, &consumed, keys);
+        add_consumed_quota_keys(name, &consumed, keys);
         let quota = view.state.quota_of(name);
         let guarantees = &quota.guarantees;
         let key = |resource: &str, suffix: &str| {
@@ -205,10 +208,10 @@ fn quotas_and_shares(view: &View<'_>, total: &Quantities, keys: &mut BTreeMap<St
             );
         }
     }
-    consumed_keys("", &total_consumed, keys);
+    add_consumed_quota_keys("", &total_consumed, keys);
 }
 
-fn consumed_keys(role: &str, consumed: &Quantities, keys: &mut BTreeMap<String, f64>) {
+fn add_consumed_quota_keys(role: &str, consumed: &Quantities, keys: &mut BTreeMap<String, f64>) {
     for (resource, amount) in consumed.iter() {
         let key = format!("allocator/mesos/quota/roles/{role}/resources/{resource}/consumed");
         keys.insert(key, amount.to_f64());

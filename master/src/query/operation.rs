@@ -20,7 +20,7 @@ pub type ReconcileItem = (String, Option<String>);
 pub fn finished(operation: &FinishedOperation) -> OperationStatus {
     OperationStatus {
         uuid: Some(uuid(operation)),
-        ..reconciled(operation)
+        ..status_without_uuid(operation)
     }
 }
 
@@ -31,7 +31,7 @@ fn uuid(operation: &FinishedOperation) -> Uuid {
 }
 
 /// The status of a finished operation as a reconciliation returns it: without a uuid, so it is not acknowledged.
-fn reconciled(operation: &FinishedOperation) -> OperationStatus {
+fn status_without_uuid(operation: &FinishedOperation) -> OperationStatus {
     OperationStatus {
         operation_id: Some(id(operation.key.operation.as_str())),
         state: OperationState::OperationFinished as i32,
@@ -67,7 +67,9 @@ pub fn reconcile(
 ) -> Vec<OperationStatus> {
     if items.is_empty() {
         let operations = state.operations_of(framework);
-        return operations.map(|operation| reconciled(operation)).collect();
+        return operations
+            .map(|operation| status_without_uuid(operation))
+            .collect();
     }
     items
         .iter()
@@ -79,7 +81,7 @@ pub fn reconcile(
                     operation,
                 });
             match key.and_then(|key| state.operation(&key)) {
-                Some(operation) => reconciled(operation),
+                Some(operation) => status_without_uuid(operation),
                 None => unknown_operation_status(state, operation, agent.as_deref()),
             }
         })
@@ -96,10 +98,12 @@ fn unknown_operation_status(
     let record = agent_id.and_then(|agent| state.agent(&agent));
     let is_unreachable =
         record.is_some_and(|agent| matches!(agent.phase, AgentPhase::Unreachable { .. }));
-    let operation_state = match (is_unreachable, is_gone) {
-        (_, true) => OperationState::OperationGoneByOperator,
-        (true, false) => OperationState::OperationUnreachable,
-        (false, false) => OperationState::OperationUnknown,
+    let operation_state = if is_gone {
+        OperationState::OperationGoneByOperator
+    } else if is_unreachable {
+        OperationState::OperationUnreachable
+    } else {
+        OperationState::OperationUnknown
     };
     OperationStatus {
         operation_id: Some(id(operation)),

@@ -15,10 +15,10 @@ use regency_types::{AgentId, TaskId, TaskKey, TaskState, WallTime};
 use regency_wire::v1::task_status::Reason;
 use regency_wire::v1::{self, TaskStatus};
 
-use super::status::{reported_state, time};
+use super::status::{reported_state, time_info};
 use super::task::{forwarded_state, info, last_agent_status};
 
-const NEWEST: &str = "Reconciliation: the newest state of the task";
+const NEWEST_STATE_MESSAGE: &str = "Reconciliation: the newest state of the task";
 
 /// One item of an explicit reconciliation as the framework sent it: the task id, and the presumed agent. Neither needs
 /// to be valid.
@@ -54,7 +54,7 @@ pub fn explicit(
                     .or_else(|| completed.get(&key.task).copied())
             });
             match record {
-                Some(task) => known_task_status(framework, task, NEWEST, timestamp),
+                Some(task) => known_task_status(framework, task, NEWEST_STATE_MESSAGE, timestamp),
                 None => unknown_task_status(state, framework, task_id, agent.as_deref(), timestamp),
             }
         })
@@ -79,7 +79,10 @@ pub fn implicit<'a>(
         let task = state
             .task(&key)
             .filter(|task| task.state != TaskState::Unreachable)?;
-        Some((id, known_task_status(framework, task, NEWEST, timestamp)))
+        Some((
+            id,
+            known_task_status(framework, task, NEWEST_STATE_MESSAGE, timestamp),
+        ))
     })
 }
 
@@ -101,7 +104,7 @@ pub(crate) fn known_task_status(
         timestamp.as_secs_f64(),
     );
     if state == TaskState::Unreachable {
-        status.unreachable_time = task.unreachable.map(time);
+        status.unreachable_time = task.unreachable.map(time_info);
     }
     status.executor_id = info(task).executor.map(|executor| executor.executor_id);
     if let Some(agent_status) = last_agent_status(task) {
@@ -132,7 +135,7 @@ fn unknown_task_status(
             AgentPhase::Unreachable { wall, .. } => (
                 TaskState::Unreachable,
                 "Reconciliation: the agent is unreachable",
-                Some(time(*wall)),
+                Some(time_info(*wall)),
             ),
             AgentPhase::Down { .. } => (
                 TaskState::Gone,
@@ -145,8 +148,8 @@ fn unknown_task_status(
             "Reconciliation: the agent was marked gone",
             None,
         ),
-        // An agent is removed only when nothing of it runs any more.
-        None if agent_id.is_some_and(|id| was_registered(state, id)) => (
+        // An agent is removed only when none of its tasks runs any more.
+        None if agent_id.is_some_and(|id| was_issued_by_this_cluster(state, id)) => (
             TaskState::Gone,
             "Reconciliation: the agent was removed",
             None,
@@ -174,7 +177,7 @@ fn unknown_task_status(
 }
 
 /// Whether this cluster gave out the id, to an agent that may be gone by now.
-fn was_registered(state: &State, id: &AgentId) -> bool {
+fn was_issued_by_this_cluster(state: &State, id: &AgentId) -> bool {
     let Some(cluster) = state.cluster() else {
         return false;
     };

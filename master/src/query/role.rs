@@ -35,20 +35,20 @@ pub(crate) fn totals<'a>(view: &View<'a>) -> BTreeMap<&'a str, RoleTotals<'a>> {
     }
     for task in view.state.tasks().filter(|task| uses_resources(task)) {
         let role = roles.entry(&task.role).or_default();
-        add(&mut role.allocated, &task.resources);
+        add_amounts(&mut role.allocated, &task.resources);
         let unreserved = task.resources.filter(is_charged);
-        add(&mut role.allocated_unreserved, &unreserved);
+        add_amounts(&mut role.allocated_unreserved, &unreserved);
     }
     for agent in view.state.agents().filter(|agent| agent.is_registered()) {
         for executor in agent.executors.values() {
             let role = roles.entry(&executor.role).or_default();
-            add(&mut role.allocated, &executor.resources);
+            add_amounts(&mut role.allocated, &executor.resources);
             let unreserved = executor.resources.filter(is_charged);
-            add(&mut role.allocated_unreserved, &unreserved);
+            add_amounts(&mut role.allocated_unreserved, &unreserved);
         }
     }
     for offer in view.state.offers() {
-        add(
+        add_amounts(
             &mut roles.entry(&offer.role).or_default().offered,
             &offer.resources,
         );
@@ -57,7 +57,7 @@ pub(crate) fn totals<'a>(view: &View<'a>) -> BTreeMap<&'a str, RoleTotals<'a>> {
         for entry in agent.total.entries() {
             if let Some(name) = entry.key.reserved_role() {
                 let reservation = Resources::from(vec![entry.clone()]);
-                add(&mut roles.entry(name).or_default().reserved, &reservation);
+                add_amounts(&mut roles.entry(name).or_default().reserved, &reservation);
             }
         }
     }
@@ -95,7 +95,7 @@ fn add_to_ancestors<'a>(roles: &mut BTreeMap<&'a str, RoleTotals<'a>>) {
 }
 
 /// Adds amounts by name. Ranges and sets count with their number of elements.
-pub(crate) fn add(sum: &mut Quantities, resources: &Resources) {
+pub(crate) fn add_amounts(sum: &mut Quantities, resources: &Resources) {
     sum.add_resources(resources);
     for entry in resources.entries() {
         let count = match &entry.value {
@@ -118,8 +118,8 @@ mod tests {
     #[test]
     fn quantities_count_ports() {
         let mut sum = Quantities::new();
-        add(&mut sum, &resources("cpus:2;ports:[31000-31001]"));
-        add(&mut sum, &resources("ports:[31005-31005]"));
+        add_amounts(&mut sum, &resources("cpus:2;ports:[31000-31001]"));
+        add_amounts(&mut sum, &resources("ports:[31005-31005]"));
         assert_eq!(sum.get("cpus"), Milli::from_units(2));
         assert_eq!(sum.get("ports"), Milli::from_units(3));
     }

@@ -46,11 +46,11 @@ pub fn from_master_status(
         },
         status.agent.as_ref().map(Into::into),
         reported_state(status.state, capabilities),
-        reason_for(status.reason, capabilities),
+        reported_reason(status.reason, capabilities),
         status.message.clone(),
         timestamp.as_secs_f64(),
     );
-    wire.unreachable_time = status.unreachable.map(time);
+    wire.unreachable_time = status.unreachable.map(time_info);
     wire
 }
 
@@ -67,17 +67,17 @@ pub fn from_master_decision(
         StatusReason::AgentRemovedByOperator => format!("Agent {} was marked gone", task.agent),
         StatusReason::AgentReregistered => format!("Agent {} is back", task.agent),
         StatusReason::FrameworkRemoved => format!("Framework {} removed", task.key.framework),
-        other => reason(other).as_str_name().to_owned(),
+        other => wire_reason(other).as_str_name().to_owned(),
     });
     TaskStatus {
         task_id: (&task.key.task).into(),
         state: reported_state(task.state, capabilities).number(),
         message,
         source: Some(Source::Master as i32),
-        reason: cause.map(|cause| reason_for(cause, capabilities) as i32),
+        reason: cause.map(|cause| reported_reason(cause, capabilities) as i32),
         agent_id: Some((&task.agent).into()),
         timestamp: Some(timestamp.as_secs_f64()),
-        unreachable_time: task.unreachable.map(time),
+        unreachable_time: task.unreachable.map(time_info),
         ..TaskStatus::default()
     }
 }
@@ -90,25 +90,25 @@ pub fn reported_state(state: TaskState, capabilities: &Capabilities) -> TaskStat
 
 /// The reason as it is reported to a framework with these capabilities: one that is not partition-aware does not learn
 /// that an operator removed the agent.
-fn reason_for(cause: StatusReason, capabilities: &Capabilities) -> Reason {
+fn reported_reason(cause: StatusReason, capabilities: &Capabilities) -> Reason {
     match cause {
         StatusReason::AgentRemovedByOperator if !capabilities.partition_aware => {
             Reason::AgentRemoved
         }
-        cause => reason(cause),
+        cause => wire_reason(cause),
     }
 }
 
 /// A time as messages carry it.
 #[must_use]
-pub fn time(wall: WallTime) -> TimeInfo {
+pub fn time_info(wall: WallTime) -> TimeInfo {
     const NANOSECONDS_PER_MS: u64 = 1_000_000;
     TimeInfo {
         nanoseconds: i64::try_from(wall.0.saturating_mul(NANOSECONDS_PER_MS)).unwrap_or(i64::MAX),
     }
 }
 
-fn reason(reason: StatusReason) -> Reason {
+fn wire_reason(reason: StatusReason) -> Reason {
     match reason {
         StatusReason::InvalidOffers => Reason::InvalidOffers,
         StatusReason::TaskInvalid => Reason::TaskInvalid,

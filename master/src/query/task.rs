@@ -22,47 +22,40 @@ pub(crate) fn info(task: &Task) -> TaskInfo {
 /// the masters made has no container, and the launch is not a status.
 pub(crate) fn statuses(task: &Task, capabilities: &Capabilities) -> Vec<TaskStatus> {
     let newest = last_agent_status(task);
-    // The records are visited from the newest, and the first one with the same state takes the agent's full status.
+    // The records are visited from the newest, so the agent's full status goes to the newest record with its state.
     let mut full_status = newest.clone();
-    let mut statuses: Vec<TaskStatus> = task
-        .statuses
-        .iter()
-        .rev()
-        .filter(|record| record.state != TaskState::Staging)
-        .map(|record| {
-            let state = reported_state(record.state, capabilities).number();
-            if let Some(status) =
-                full_status.take_if(|status| status.state == record.state.number())
-            {
-                return TaskStatus {
-                    state,
-                    data: None,
-                    ..status
-                };
-            }
-            let status = TaskStatus {
-                task_id: (&task.key.task).into(),
+    let mut statuses = Vec::new();
+    for record in task.statuses.iter().rev() {
+        if record.state == TaskState::Staging {
+            continue;
+        }
+        let state = reported_state(record.state, capabilities).number();
+        let matching_status = full_status.take_if(|status| status.state == record.state.number());
+        if let Some(status) = matching_status {
+            statuses.push(TaskStatus {
                 state,
-                agent_id: Some((&task.agent).into()),
-                timestamp: Some(record.wall.as_secs_f64()),
-                ..TaskStatus::default()
-            };
-            match &newest {
-                _ if is_set_by_masters(task, record.state) => TaskStatus {
-                    source: Some(Source::Master as i32),
-                    ..status
-                },
-                // Earlier statuses are attributed to the executor: the agent itself makes only terminal ones.
-                Some(newest) => TaskStatus {
-                    source: Some(Source::Executor as i32),
-                    executor_id: newest.executor_id.clone(),
-                    container_status: newest.container_status.clone(),
-                    ..status
-                },
-                None => status,
-            }
-        })
-        .collect();
+                data: None,
+                ..status
+            });
+            continue;
+        }
+        let mut status = TaskStatus {
+            task_id: (&task.key.task).into(),
+            state,
+            agent_id: Some((&task.agent).into()),
+            timestamp: Some(record.wall.as_secs_f64()),
+            ..TaskStatus::default()
+        };
+        if is_set_by_masters(task, record.state) {
+            status.source = Some(Source::Master as i32);
+        } else if let Some(newest) = &newest {
+            // Earlier statuses are attributed to the executor: the agent itself makes only terminal statuses.
+            status.source = Some(Source::Executor as i32);
+            status.executor_id = newest.executor_id.clone();
+            status.container_status = newest.container_status.clone();
+        }
+        statuses.push(status);
+    }
     statuses.reverse();
     statuses
 }
@@ -100,17 +93,9 @@ pub(crate) fn launch_time(task: &Task) -> WallTime {
 /// While an update awaits its acknowledgement, newer ones queue at the agent, and reporting the newest state would
 /// overtake them. A state that the masters set themselves is reported immediately.
 pub(crate) fn forwarded_state(task: &Task) -> TaskState {
-    match (task.state, &task.unacked) {
-        (
-            TaskState::Unreachable
-            | TaskState::Lost
-            | TaskState::Gone
-            | TaskState::GoneByOperator
-            | TaskState::Unknown,
-            _,
-        )
-        | (_, None) => task.state,
-        (_, Some(update)) => update.state,
+    match &task.unacked {
+        Some(update) if !is_set_by_masters(task, task.state) => update.state,
+        _ => task.state,
     }
 }
 

@@ -47,8 +47,10 @@ impl<'a> ResourceUsage<'a> {
                 usage.add_task(task);
             }
         }
-        for executor in agent.executors.values().filter(|_| agent.is_registered()) {
-            usage.add_executor(executor);
+        if agent.is_registered() {
+            for executor in agent.executors.values() {
+                usage.add_executor(executor);
+            }
         }
         for offer in &agent.offers {
             if let Some(offer) = state.offer(*offer) {

@@ -7,14 +7,14 @@ use maud::{Markup, html};
 use regency_types::{AgentId, FrameworkId};
 use serde_json::{Value, json};
 
-use super::fragments::{clipped, count};
+use super::fragments::{clip_name, count_text};
 use super::page::Page;
 use super::page_context::PageContext;
-use super::tasks::{TaskRow, newest};
+use super::tasks::{TaskRow, newest_tasks_table};
 
 /// An action, with the ids of its object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum PageAction {
+pub(super) enum OperatorAction {
     Kill { framework: String, task: String },
     Teardown(String),
     Drain(String),
@@ -25,11 +25,10 @@ pub(super) enum PageAction {
 struct ActionEffect<'a> {
     target_name: &'a str,
     description: String,
-    /// The tasks that it kills.
-    victims: Vec<TaskRow<'a>>,
+    killed_tasks: Vec<TaskRow<'a>>,
 }
 
-impl PageAction {
+impl OperatorAction {
     /// The action of a path, which is that of a page followed by a verb.
     pub(super) fn from_path(path: &str) -> Option<Self> {
         let (page, verb) = path.rsplit_once('/')?;
@@ -52,7 +51,7 @@ impl PageAction {
         format!("{}/{verb}", self.page().path())
     }
 
-    /// The page of what it changes.
+    /// The page of the task, framework or agent that the action changes.
     pub(super) fn page(&self) -> Page {
         match self.clone() {
             Self::Kill { framework, task } => Page::Task { framework, task },
@@ -70,8 +69,7 @@ impl PageAction {
         }
     }
 
-    /// The operator call.
-    pub(super) fn call(&self) -> Value {
+    pub(super) fn operator_call(&self) -> Value {
         let (name, arguments) = match self {
             Self::Kill { framework, task } => (
                 "kill_task",
@@ -86,7 +84,7 @@ impl PageAction {
 
     /// The link to its confirmation; nothing on read-only pages.
     pub(super) fn button(&self, context: &PageContext) -> Markup {
-        html! { @if context.has_actions { a.button href=(self.path()) { (self.label()) "…" } } }
+        html! { @if context.allows_actions { a.button href=(self.path()) { (self.label()) "…" } } }
     }
 
     /// Renders the action's effect and the button that confirms it; `None` if its target is unknown.
@@ -94,10 +92,10 @@ impl PageAction {
         let ActionEffect {
             target_name,
             description,
-            victims,
+            killed_tasks,
         } = self.effect(context)?;
         Some(html! {
-            h1 { (self.label()) " " (clipped(target_name)) "?" }
+            h1 { (self.label()) " " (clip_name(target_name)) "?" }
             form.card method="post" action=(self.path()) {
                 p { (description) }
                 @if context.is_filtered && matches!(self, Self::Teardown(_) | Self::Drain(_)) {
@@ -109,10 +107,10 @@ impl PageAction {
                 }
                 details {
                     summary { "The same as an operator call" }
-                    p { code { "POST /api/v1 " (self.call()) } }
+                    p { code { "POST /api/v1 " (self.operator_call()) } }
                 }
             }
-            @if !victims.is_empty() { (newest("tasks that will be killed", victims, &self.page().path())) }
+            @if !killed_tasks.is_empty() { (newest_tasks_table("tasks that will be killed", killed_tasks, &self.page().path())) }
         })
     }
 
@@ -122,51 +120,56 @@ impl PageAction {
         Some(match self {
             Self::Kill { framework, task } => {
                 let row = TaskRow::find(state, framework, task)?;
-                let description = match is_active(&row) {
-                    true => {
-                        "This kills the task, after its grace period if it does not stop. Its framework is sent \
-                             TASK_KILLED and may launch a replacement."
-                    }
-                    false => "The task has ended already.",
+                let description = if is_active(&row) {
+                    "This kills the task, after its grace period if it does not stop. Its framework is sent \
+                     TASK_KILLED and may launch a replacement."
+                } else {
+                    "The task has ended already."
                 };
                 ActionEffect {
                     target_name: row.task.key.task.as_str(),
                     description: description.to_owned(),
-                    victims: Vec::from_iter(is_active(&row).then_some(row)),
+                    killed_tasks: if is_active(&row) {
+                        vec![row]
+                    } else {
+                        Vec::new()
+                    },
                 }
             }
             Self::Teardown(id) => {
                 let framework = state.framework(&FrameworkId::new(id).ok()?)?;
-                let victims: Vec<_> = TaskRow::for_framework(state, framework)
+                let killed_tasks: Vec<_> = TaskRow::for_framework(state, framework)
                     .filter(is_active)
                     .collect();
-                let agents: BTreeSet<_> = victims.iter().map(|row| &row.task.agent).collect();
+                let agents: BTreeSet<_> = killed_tasks.iter().map(|row| &row.task.agent).collect();
                 let description = format!(
                     "This kills {} on {} and removes the framework. It cannot be undone: the framework can never \
                      subscribe with this ID again.",
-                    count(victims.len(), "task"),
-                    count(agents.len(), "agent"),
+                    count_text(killed_tasks.len(), "task"),
+                    count_text(agents.len(), "agent"),
                 );
                 ActionEffect {
                     target_name: &framework.spec.name,
                     description,
-                    victims,
+                    killed_tasks,
                 }
             }
             Self::Drain(id) => {
                 let agent = state.agent(&AgentId::new(id).ok()?)?;
-                let victims: Vec<_> = TaskRow::for_agent(state, agent).filter(is_active).collect();
-                let frameworks: BTreeSet<_> = victims.iter().map(|row| &row.framework.id).collect();
+                let killed_tasks: Vec<_> =
+                    TaskRow::for_agent(state, agent).filter(is_active).collect();
+                let frameworks: BTreeSet<_> =
+                    killed_tasks.iter().map(|row| &row.framework.id).collect();
                 let description = format!(
                     "This kills {} of {}, each with its own grace period. Nothing is offered on the agent until it is \
                      reactivated. Its reservations and volumes stay.",
-                    count(victims.len(), "task"),
-                    count(frameworks.len(), "framework"),
+                    count_text(killed_tasks.len(), "task"),
+                    count_text(frameworks.len(), "framework"),
                 );
                 ActionEffect {
                     target_name: &agent.spec.hostname,
                     description,
-                    victims,
+                    killed_tasks,
                 }
             }
             Self::Reactivate(id) => {
@@ -175,7 +178,7 @@ impl PageAction {
                 ActionEffect {
                     target_name: &agent.spec.hostname,
                     description: description.to_owned(),
-                    victims: Vec::new(),
+                    killed_tasks: Vec::new(),
                 }
             }
         })

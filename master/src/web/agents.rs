@@ -12,16 +12,16 @@ use regency_wire::legacy::Attributes;
 use regency_wire::v1::AgentInfo;
 use serde_json::{Value, json};
 
-use super::action::PageAction;
+use super::action::OperatorAction;
 use super::bars;
 use super::column::Column;
 use super::fragments::{
-    agent_link, badge, definition_list, heading, paragraph, quantities, time_element,
+    agent_link, badge, clip_text, definition_list, heading, quantities, time_element,
 };
 use super::page::Page;
 use super::page_context::PageContext;
 use super::sandbox::SandboxPath;
-use super::table::{paginated, short_table};
+use super::table::{paginated_table, short_table};
 use super::table_query::TableQuery;
 use super::tasks::{self, TaskRow};
 use crate::query::legacy::reserved_by_role;
@@ -36,7 +36,7 @@ struct AgentRow<'a> {
 pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Markup {
     let rows = context.state().agents().map(|agent| AgentRow {
         agent,
-        state: state(context, agent),
+        state: state_label(context, agent),
         total: quantities(&agent.total),
         used: quantities(&agent.allocated),
     });
@@ -58,36 +58,41 @@ pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Mark
         }),
         Column::time("Re-Registered", |row: &AgentRow<'_>| row.agent.reregistered),
         Column::number("Tasks", |row: &AgentRow<'_>| row.agent.tasks.len() as f64),
-        Column::text("Attributes", |row: &AgentRow<'_>| attributes(row.agent)).optional(),
+        Column::text("Attributes", |row: &AgentRow<'_>| {
+            attributes_text(row.agent)
+        })
+        .hidden_if_empty(),
         Column::text("Version", |row: &AgentRow<'_>| {
             row.agent.spec.version.clone()
         }),
     ]);
     html! {
         div.heading { h1 { "Agents" } div.buttons { (Page::AgentGroups.button()) (Page::Volumes.button()) } }
-        (paginated("agents", &columns, rows.collect(), table_query))
+        (paginated_table("agents", &columns, rows.collect(), table_query))
     }
 }
 
 /// The state of an agent in one word.
-fn state(context: &PageContext, agent: &Agent) -> &'static str {
-    match (&agent.phase, agent.drain_progress()) {
-        (AgentPhase::Unreachable { .. }, _) => "unreachable",
-        (AgentPhase::Down { .. }, _) => "down",
-        (_, Some(DrainProgress::Draining)) => "draining",
-        (_, Some(DrainProgress::Drained)) => "drained",
-        _ if agent.deactivated => "deactivated",
-        _ if !context.view().is_attached(agent) => "disconnected",
-        _ if agent.spec.faults().next().is_some() => "faulty",
-        _ => "active",
+fn state_label(context: &PageContext, agent: &Agent) -> &'static str {
+    match agent.phase {
+        AgentPhase::Unreachable { .. } => "unreachable",
+        AgentPhase::Down { .. } => "down",
+        AgentPhase::Registered => match agent.drain_progress() {
+            Some(DrainProgress::Draining) => "draining",
+            Some(DrainProgress::Drained) => "drained",
+            None if agent.deactivated => "deactivated",
+            None if !context.view().is_attached(agent) => "disconnected",
+            None if agent.spec.faults().next().is_some() => "faulty",
+            None => "active",
+        },
     }
 }
 
-/// Each as `name:value`, which is what people search for.
-fn attributes(agent: &Agent) -> String {
+/// The agent's attributes, each as `name:value`, which is what people search for.
+fn attributes_text(agent: &Agent) -> String {
     let info = AgentInfo::decode(agent.spec.info.clone()).unwrap_or_default();
-    let all = json!(Attributes::new(info.attributes));
-    let all = all
+    let attributes = json!(Attributes::new(info.attributes));
+    let pairs = attributes
         .as_object()
         .into_iter()
         .flatten()
@@ -95,11 +100,13 @@ fn attributes(agent: &Agent) -> String {
             Value::String(text) => format!("{name}:{text}"),
             number => format!("{name}:{number}"),
         });
-    all.collect::<Vec<_>>().join(" ")
+    pairs.collect::<Vec<_>>().join(" ")
 }
 
 /// Renders the combined resources of these agents as bars.
-pub(super) fn resources<'a>(agents: impl IntoIterator<Item = &'a Arc<Agent>>) -> Markup {
+pub(super) fn combined_resource_cards<'a>(
+    agents: impl IntoIterator<Item = &'a Arc<Agent>>,
+) -> Markup {
     let mut total = Quantities::new();
     let mut used = Quantities::new();
     let mut offered = Quantities::new();
@@ -108,10 +115,10 @@ pub(super) fn resources<'a>(agents: impl IntoIterator<Item = &'a Arc<Agent>>) ->
         used.add_resources(&agent.allocated);
         offered.add_resources(&agent.offered);
     }
-    bars::resources(&total, &used, &offered)
+    bars::resource_cards(&total, &used, &offered)
 }
 
-fn reservations(agent: &Agent) -> Markup {
+fn reservation_table(agent: &Agent) -> Markup {
     let reserved = reserved_by_role(&agent.total).into_iter();
     let rows: Vec<_> = reserved
         .map(|(role, resources)| (role, quantities(&resources)))
@@ -133,19 +140,19 @@ pub(super) fn detail_page(
         agent: id.to_owned(),
         path: "/slave/log".to_owned(),
     };
-    let name = context.state().owner(&OwnedId::Agent(agent.id.clone()));
+    let certificate_name = context.state().owner(&OwnedId::Agent(agent.id.clone()));
     let buttons = html! {
-        a.button href=(log.viewer()) { "Log" }
-        @if agent.drain.is_none() { (PageAction::Drain(id.to_owned()).button(context)) }
-        @if agent.deactivated && !agent.is_draining() { (PageAction::Reactivate(id.to_owned()).button(context)) }
+        a.button href=(log.viewer_url()) { "Log" }
+        @if agent.drain.is_none() { (OperatorAction::Drain(id.to_owned()).button(context)) }
+        @if agent.deactivated && !agent.is_draining() { (OperatorAction::Reactivate(id.to_owned()).button(context)) }
     };
     Some(html! {
-        (heading("Agent", &agent.spec.hostname, &badge(state(context, agent)), &buttons))
-        @if let Some(usage) = &context.query_result { div #why { (usage) } }
+        (heading("Agent", &agent.spec.hostname, &badge(state_label(context, agent)), &buttons))
+        @if let Some(usage) = &context.leader_query_html { div #why { (usage) } }
         div.card {
             (definition_list(vec![
                 ("ID", html! { (agent.id) }),
-                ("Certificate name", html! { (name.unwrap_or_default()) }),
+                ("Certificate name", html! { (certificate_name.unwrap_or_default()) }),
                 ("Address", html! { (agent.spec.address) }),
                 ("Version", html! { (agent.spec.version) }),
                 ("Registered", time_element(agent.registered)),
@@ -154,11 +161,11 @@ pub(super) fn detail_page(
                 ("Drain started", html! {
                     @if let Some(drain) = &agent.drain { (time_element(drain.since)) @if drain.mark_gone { ", then marked gone" } }
                 }),
-                ("Attributes", html! { (paragraph(&attributes(agent))) }),
+                ("Attributes", html! { (clip_text(&attributes_text(agent))) }),
             ]))
         }
-        (resources([agent]))
-        (reservations(agent))
+        (combined_resource_cards([agent]))
+        (reservation_table(agent))
         h2 { "Tasks" }
         (tasks::table(TaskRow::for_agent(context.state(), agent).collect(), table_query))
     })

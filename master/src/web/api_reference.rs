@@ -14,14 +14,14 @@ use crate::api::openapi::{DOCUMENT, PATH};
 use crate::api::respond_on_read_pool;
 
 pub(super) async fn show(State(web_state): State<WebState>, visitor: Visitor) -> Response {
-    let context = PageContext::now(&web_state.cx, &visitor).await;
+    let context = PageContext::for_visitor(&web_state.cx, &visitor).await;
     respond_on_read_pool(move || {
         layout::static_page(&context, StatusCode::OK, "HTTP API", &reference(&DOCUMENT))
     })
     .await
 }
 
-fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+fn json_members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
 }
 
@@ -48,11 +48,11 @@ fn reference(document: &Value) -> Markup {
             h2 { (prose(&tag["name"])) }
             section.card.reference {
                 p { (prose(&tag["description"])) }
-                @for (path, methods) in members(&document["paths"]) {
-                    @for (method, it) in members(methods).filter(|(_, it)| it["tags"][0] == tag["name"]) {
+                @for (path, methods) in json_members(&document["paths"]) {
+                    @for (method, operation) in json_members(methods).filter(|(_, operation)| operation["tags"][0] == tag["name"]) {
                         details {
-                            summary { code { b { (method.to_uppercase()) } " " (path) } " " (prose(&it["summary"])) }
-                            (operation(it))
+                            summary { code { b { (method.to_uppercase()) } " " (path) } " " (prose(&operation["summary"])) }
+                            (operation_details(operation))
                         }
                     }
                 }
@@ -60,7 +60,7 @@ fn reference(document: &Value) -> Markup {
         }
         h2 { "Schemas" }
         section.card.reference {
-            @for (name, schema) in members(&document["components"]["schemas"]) {
+            @for (name, schema) in json_members(&document["components"]["schemas"]) {
                 h3 id=(name) { (name) }
                 p { (prose(&schema["description"])) }
                 (schema_type(schema))
@@ -70,28 +70,28 @@ fn reference(document: &Value) -> Markup {
 }
 
 /// The media types of a request or response, each with the type of its body.
-fn content(message: &Value) -> Markup {
+fn media_types(message: &Value) -> Markup {
     html! {
-        @for (media_type, body) in members(&message["content"]) {
+        @for (media_type, body) in json_members(&message["content"]) {
             " " (media_type) " " (schema_type(&body["schema"]))
         }
     }
 }
 
-fn operation(operation: &Value) -> Markup {
+fn operation_details(operation: &Value) -> Markup {
     html! {
         ul {
-            @for it in json_items(&operation["parameters"]).iter().filter(|it| it["in"] == "query") {
-                li { code { "?" (prose(&it["name"])) } " " (schema_type(&it["schema"])) ". " (prose(&it["description"])) }
+            @for parameter in json_items(&operation["parameters"]).iter().filter(|parameter| parameter["in"] == "query") {
+                li { code { "?" (prose(&parameter["name"])) } " " (schema_type(&parameter["schema"])) ". " (prose(&parameter["description"])) }
             }
-            @if let Some(body) = operation.get("requestBody") { li { "Body:" (content(body)) } }
-            @for (status, it) in members(&operation["responses"]).filter(|(status, _)| status.starts_with('2')) {
-                li { "Status " (status) (content(it)) }
+            @if let Some(body) = operation.get("requestBody") { li { "Body:" (media_types(body)) } }
+            @for (status, response) in json_members(&operation["responses"]).filter(|(status, _)| status.starts_with('2')) {
+                li { "Status " (status) (media_types(response)) }
             }
         }
-        @for it in json_items(&operation["x-codeSamples"]) { b { "Example" } pre { (it["source"].as_str().unwrap_or_default()) } }
-        @for (status, it) in members(&operation["responses"]) {
-            @if let Some(example) = it["content"]["application/json"].get("example") {
+        @for sample in json_items(&operation["x-codeSamples"]) { b { "Example" } pre { (sample["source"].as_str().unwrap_or_default()) } }
+        @for (status, response) in json_members(&operation["responses"]) {
+            @if let Some(example) = response["content"]["application/json"].get("example") {
                 b { "Its response, with status " (status) }
                 pre { (format!("{example:#}")) }
             }
@@ -100,7 +100,7 @@ fn operation(operation: &Value) -> Markup {
 }
 
 /// Renders the items of a JSON array, joined by "or".
-fn either(alternatives: &Value, render: fn(&Value) -> Markup) -> Markup {
+fn joined_by_or(alternatives: &Value, render: fn(&Value) -> Markup) -> Markup {
     html! {
         @for (n, alternative) in json_items(alternatives).iter().enumerate() {
             @if n > 0 { " or " }
@@ -115,26 +115,26 @@ fn schema_type(schema: &Value) -> Markup {
         @if let Some(name) = schema["$ref"].as_str().and_then(|it| it.rsplit('/').next()) {
             a href={ "#" (name) } { (name) }
         } @else if let Some(alternatives) = schema.get("anyOf").or(schema.get("oneOf")) {
-            (either(alternatives, schema_type))
+            (joined_by_or(alternatives, schema_type))
         } @else if let Some(alternatives) = schema.get("enum") {
-            (either(alternatives, |it| html! { code { (it) } }))
+            (joined_by_or(alternatives, |it| html! { code { (it) } }))
         } @else if let Some(item) = schema.get("items") {
             "list of " (schema_type(item))
         } @else if schema["additionalProperties"].is_object() {
             "map of " (schema_type(&schema["additionalProperties"]))
         } @else if let Some(fields) = schema.get("properties") {
             ul {
-                @for (name, it) in members(fields) {
+                @for (name, field) in json_members(fields) {
                     li {
-                        code { (name) } " " (schema_type(it))
-                        @if !json_items(&schema["required"]).iter().any(|it| it == name) { " (optional)" }
-                        ". " (prose(&it["description"]))
+                        code { (name) } " " (schema_type(field))
+                        @if !json_items(&schema["required"]).iter().any(|required| required == name) { " (optional)" }
+                        ". " (prose(&field["description"]))
                     }
                 }
             }
         } @else {
             // `type` is one name or a list of names, so only one of these renders anything.
-            (prose(&schema["type"])) (either(&schema["type"], prose))
+            (prose(&schema["type"])) (joined_by_or(&schema["type"], prose))
         }
     }
 }

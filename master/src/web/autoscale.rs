@@ -10,10 +10,10 @@ use maud::{Markup, html};
 use regency_api::scaling::{AutoscaleStatus, LoadSample, ScalingDecision};
 use regency_types::WallTime;
 
-use super::bars::swatch;
+use super::bars::{Colour, swatch};
 use super::column::Column;
-use super::fragments::{paragraph, time_element};
-use super::table::optional_table;
+use super::fragments::{clip_text, time_element};
+use super::table::table_unless_empty;
 
 /// Maximum number of intervals between the ticks of the vertical axis.
 const INTERVALS_MAX: u64 = 5;
@@ -33,10 +33,10 @@ pub(super) fn section(status: &AutoscaleStatus, bounds: &RangeInclusive<u32>) ->
     html! {
         section #autoscale .card {
             h2 { "Autoscaling" }
-            p { (paragraph(&status.policy)) }
-            @if let Some(reason) = &status.hold { p.note { (paragraph(reason)) } }
+            p { (clip_text(&status.policy)) }
+            @if let Some(reason) = &status.hold { p.note { (clip_text(reason)) } }
             (chart(status, bounds))
-            (optional_table("decisions", &columns, &decisions))
+            (table_unless_empty("decisions", &columns, &decisions))
         }
     }
 }
@@ -126,9 +126,9 @@ fn chart(status: &AutoscaleStatus, bounds: &RangeInclusive<u32>) -> Markup {
             div.axis.dim { (time_element(WallTime(first.at_ms))) (time_element(WallTime(last.at_ms))) }
         }
         ul.legend {
-            li { (swatch("used")) "instances: " (status.count) }
+            li { (swatch(Colour::Primary)) "instances: " (status.count) }
             li {
-                (swatch("offered")) "needed by the load: "
+                (swatch(Colour::Secondary)) "needed by the load: "
                 @if let Some(instances) = demand(last) { (format!("{instances:.1}")) } @else { "unknown" }
             }
         }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::column::Column;
 use super::fragments::{command_block, json_items, json_text};
-use super::table::optional_table;
+use super::table::table_unless_empty;
 
 struct CheckRow<'a> {
     kind: &'static str,
@@ -33,7 +33,7 @@ impl CheckRow<'_> {
         }
     }
 
-    fn seconds(&self, field: &str) -> String {
+    fn seconds_text(&self, field: &str) -> String {
         self.settings
             .get(field)
             .map(|seconds| format!("{seconds} s"))
@@ -73,13 +73,13 @@ pub(super) fn section(app: &App) -> Markup {
         Column::text("Kind", |row| row.kind.to_owned()),
         Column::text("Protocol", |row| row.protocol.to_owned()),
         Column::markup("Probe", CheckRow::probe),
-        Column::text("Interval", |row| row.seconds("intervalSeconds")),
-        Column::text("Timeout", |row| row.seconds("timeoutSeconds")),
+        Column::text("Interval", |row| row.seconds_text("intervalSeconds")),
+        Column::text("Timeout", |row| row.seconds_text("timeoutSeconds")),
         Column::text("Grace period", |row: &CheckRow<'_>| {
-            row.seconds("gracePeriodSeconds")
+            row.seconds_text("gracePeriodSeconds")
         })
-        .optional(),
-        Column::text("Kills", CheckRow::failure_limit).optional(),
+        .hidden_if_empty(),
+        Column::text("Kills", CheckRow::failure_limit).hidden_if_empty(),
     ];
-    optional_table("checks", &columns, &rows)
+    table_unless_empty("checks", &columns, &rows)
 }

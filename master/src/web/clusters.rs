@@ -1,4 +1,4 @@
-//! The web page of this cluster and its peers. It has only their JSON, and links to their own pages.
+//! The web page of this cluster and its peers. It shows each peer's summary, and links to the peer's own pages.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use regency_api::clusters::{ClusterEntry, ClusterList, ClusterSummary};
 use regency_resources::Milli;
 
-use super::fragments::{amount, badge, clipped, definition_list, paragraph, seconds};
+use super::fragments::{amount_text, badge, clip_name, clip_text, definition_list, duration_text};
 use super::page::Page;
 use super::page_context::PageContext;
 use crate::clusters::PeerClusters;
@@ -14,7 +14,7 @@ use crate::clusters::PeerClusters;
 pub(super) fn page(context: &PageContext) -> Markup {
     html! {
         h1 { "Clusters" }
-        @match &context.query_result {
+        @match &context.leader_query_html {
             Some(cards) => (cards),
             None => p.note { "You are not allowed to list the clusters." },
         }
@@ -26,7 +26,7 @@ pub(super) fn cards(list: &ClusterList) -> Markup {
     html! { @for cluster in &list.clusters { (card(cluster)) } }
 }
 
-/// From this master's own polls: the other clusters matter most while this one is down.
+/// The cards from this master's own polls of the peers, which matter most while this cluster is down.
 pub(super) fn cards_without_leader(peers: &PeerClusters, error: String) -> Markup {
     let home = ClusterEntry {
         name: peers.home.clone().unwrap_or_default(),
@@ -43,40 +43,41 @@ fn card(cluster: &ClusterEntry) -> Markup {
         name => name,
     };
     // The address of a peer is from `--peer-clusters`, not from its answer.
-    let url = match cluster.is_home {
-        true => Some(Page::Overview.path()),
-        false => cluster.url.clone(),
+    let url = if cluster.is_home {
+        Some(Page::Overview.path())
+    } else {
+        cluster.url.clone()
     };
     let has_error = cluster.error.is_some();
     html! {
         section.card.cluster id={ "cluster-" (name) } {
             div.buttons {
-                h2 { a href=[url] { (clipped(name)) } }
+                h2 { a href=[url] { (clip_name(name)) } }
                 (badge(if has_error { "unreachable" } else { "reachable" }))
                 @if cluster.is_home { span.dim { "this cluster" } }
             }
             @if let Some(error) = &cluster.error {
-                p.note.bad { (paragraph(error)) }
+                p.note.bad { (clip_text(error)) }
                 @if let Some(age_ms) = cluster.age_ms {
-                    p { "Its last answer, " (seconds(Duration::from_millis(age_ms))) " ago:" }
+                    p { "Its last answer, " (duration_text(Duration::from_millis(age_ms))) " ago:" }
                 } @else if !cluster.is_home {
                     p { "No answer is known." }
                 }
             }
-            @if let Some(it) = &cluster.summary { div.dim[has_error] { (summary(it)) } }
+            @if let Some(summary) = &cluster.summary { div.dim[has_error] { (summary_list(summary)) } }
         }
     }
 }
 
-fn summary(summary: &ClusterSummary) -> Markup {
+fn summary_list(summary: &ClusterSummary) -> Markup {
     let ClusterSummary { free, total, .. } = summary;
     let problems = html! {
         @if summary.problems.is_empty() { "none" }
-        @for (runbook, count) in &summary.problems { div.warn { (count) " " code { (clipped(runbook)) } } }
+        @for (runbook, count) in &summary.problems { div.warn { (count) " " code { (clip_name(runbook)) } } }
     };
     definition_list(vec![
-        ("Leader", html! { (clipped(&summary.leader)) }),
-        ("Version", html! { (clipped(&summary.version)) }),
+        ("Leader", html! { (clip_name(&summary.leader)) }),
+        ("Version", html! { (clip_name(&summary.version)) }),
         ("Feature level", html! { (summary.feature_level) }),
         ("Agents", html! { (summary.agents) }),
         ("Free CPUs", free_of_total("cpus", free.cpus, total.cpus)),
@@ -91,6 +92,6 @@ fn summary(summary: &ClusterSummary) -> Markup {
 
 fn free_of_total(resource: &str, free: f64, total: f64) -> Markup {
     let text =
-        |value| Milli::from_f64(value).map_or("unknown".to_owned(), |it| amount(resource, it));
+        |value| Milli::from_f64(value).map_or("unknown".to_owned(), |it| amount_text(resource, it));
     html! { (text(free)) span.dim { " of " (text(total)) } }
 }

@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use regency_resources::Quantities;
 use regency_types::WallTime;
 
-use super::bars::share;
-use super::fragments::{RESOURCES, amount, clipped, time_element};
+use super::bars::used_share_bar;
+use super::fragments::{RESOURCES, amount_text, clip_name, time_element};
 
 /// A column of rows `T`.
 pub(super) struct Column<T> {
@@ -13,8 +13,7 @@ pub(super) struct Column<T> {
     value: CellValue<T>,
     /// Replaces the default rendering of a cell. Search and sorting still use `value`.
     renderer: Option<fn(&T) -> Markup>,
-    /// Whether it is left out when no row has a value in it.
-    optional: bool,
+    hidden_if_empty: bool,
 }
 
 /// The kind of a column's values, with their accessor. Only text is searched.
@@ -36,7 +35,7 @@ impl<T> Column<T> {
             name,
             value,
             renderer: None,
-            optional: false,
+            hidden_if_empty: false,
         }
     }
 
@@ -53,21 +52,21 @@ impl<T> Column<T> {
     }
 
     pub(super) fn time(name: &'static str, time: fn(&T) -> Option<WallTime>) -> Self {
-        Self::new(name, CellValue::Time(time)).optional()
+        Self::new(name, CellValue::Time(time)).hidden_if_empty()
     }
 
-    /// One for each resource.
+    /// One column for each resource.
     pub(super) fn amounts(accessor: fn(&T) -> &Quantities) -> [Self; 4] {
         RESOURCES.map(|(name, title)| Self {
-            optional: name == "gpus",
+            hidden_if_empty: name == "gpus",
             ..Self::new(title, CellValue::Amount(name, accessor))
         })
     }
 
-    /// One for each resource, with what is used of the total.
+    /// One column for each resource, with the used amount and the total.
     pub(super) fn shares(accessor: fn(&T) -> [&Quantities; 2]) -> [Self; 4] {
         RESOURCES.map(|(name, title)| Self {
-            optional: name == "gpus",
+            hidden_if_empty: name == "gpus",
             ..Self::new(title, CellValue::Share(name, accessor))
         })
     }
@@ -77,28 +76,31 @@ impl<T> Column<T> {
         self
     }
 
-    pub(super) fn optional(mut self) -> Self {
-        self.optional = true;
+    pub(super) fn hidden_if_empty(mut self) -> Self {
+        self.hidden_if_empty = true;
         self
     }
 
-    pub(super) fn is_needed(&self, rows: &[T]) -> bool {
+    pub(super) fn is_displayed(&self, rows: &[T]) -> bool {
         let has_value = |row| match self.value {
             CellValue::Text(text) => !text(row).is_empty(),
             CellValue::Markup(render) => !render(row).0.is_empty(),
             CellValue::Number(_) => true,
             CellValue::Time(time) => time(row).is_some(),
             CellValue::Amount(name, accessor) => accessor(row).has(name),
-            CellValue::Share(name, accessor) => accessor(row)[1].has(name),
+            CellValue::Share(name, accessor) => {
+                let [_used, total] = accessor(row);
+                total.has(name)
+            }
         };
-        !self.optional || rows.iter().any(has_value)
+        !self.hidden_if_empty || rows.iter().any(has_value)
     }
 
     pub(super) fn is_numeric(&self) -> bool {
         matches!(self.value, CellValue::Number(_) | CellValue::Amount(..))
     }
 
-    /// Whether a row has a word in it, which is given in lower case.
+    /// Whether the row's cell in this column contains `word`, which must be in lower case.
     pub(super) fn contains(&self, row: &T, word: &str) -> bool {
         matches!(self.value, CellValue::Text(text) if text(row).to_lowercase().contains(word))
     }
@@ -106,7 +108,7 @@ impl<T> Column<T> {
     pub(super) fn sort(&self, rows: &mut [T]) {
         match self.value {
             CellValue::Text(text) => {
-                rows.sort_by_cached_key(|row| natural_sort_key(&clipped(&text(row))))
+                rows.sort_by_cached_key(|row| natural_sort_key(&clip_name(&text(row))))
             }
             CellValue::Markup(_) => {}
             CellValue::Number(number) => rows.sort_by(|a, b| number(a).total_cmp(&number(b))),
@@ -125,14 +127,16 @@ impl<T> Column<T> {
             return renderer(row);
         }
         match self.value {
-            CellValue::Text(text) => html! { (clipped(&text(row))) },
+            CellValue::Text(text) => html! { (clip_name(&text(row))) },
             CellValue::Markup(render) => render(row),
             CellValue::Number(number) => html! { (number(row)) },
             CellValue::Time(time) => time(row).map(time_element).unwrap_or_default(),
-            CellValue::Amount(name, accessor) => html! { (amount(name, accessor(row).get(name))) },
+            CellValue::Amount(name, accessor) => {
+                html! { (amount_text(name, accessor(row).get(name))) }
+            }
             CellValue::Share(name, accessor) => {
                 let [used, total] = accessor(row).map(|quantities| quantities.get(name));
-                share(name, used, total)
+                used_share_bar(name, used, total)
             }
         }
     }

@@ -13,7 +13,7 @@ use regency_workload::preview::text_diff;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::fragments::paragraph;
+use super::fragments::clip_text;
 use super::page_context::PageContext;
 
 /// Room for the 128 KiB of config files, also with the escapes of JSON or the indentation of YAML.
@@ -33,7 +33,7 @@ pub(super) enum DefinitionError {
 }
 
 /// The app as YAML, without its defaults.
-pub(super) fn text(context: &PageContext, app: &App) -> anyhow::Result<String> {
+pub(super) fn app_as_yaml(context: &PageContext, app: &App) -> anyhow::Result<String> {
     let may_omit_role = is_unreserved_by_default(context, &app.id);
     yaml::document(&short_form::app(json!(app), may_omit_role)?)
 }
@@ -46,12 +46,12 @@ fn is_unreserved_by_default(context: &PageContext, app: &PathId) -> bool {
         .trim_start_matches('/')
         .split_once('/')
         .and_then(|(name, _)| PathId::new(name).ok());
-    let leaves_role_open = |id: PathId| {
+    let enforces_no_role = |id: PathId| {
         view::group::status(&context.catalog, &id, &context.rights, Embed::default())
             .is_ok_and(|group| group["enforceRole"] != true)
     };
     default_role.is_some_and(|role| role == UNRESERVED_ROLE)
-        && top_group.is_none_or(leaves_role_open)
+        && top_group.is_none_or(enforces_no_role)
 }
 
 /// Converts the submitted text to the body of a request to `/v2/apps`.
@@ -73,7 +73,7 @@ pub(super) fn parse(text: &str) -> Result<Value, DefinitionError> {
         });
     }
     // `KEPT_FIELDS` are the fields that Marathon lacks; the API keeps them unless they are null. The editor shows them,
-    // so an absent one was deleted. That does not hold for pasted output of `/v2/apps`, which hides them.
+    // so the user has deleted any that is absent. Pasted output of `/v2/apps` is the exception, as it hides them.
     let is_api_output = app.get("versionInfo").is_some();
     if !is_api_output && let Some(fields) = app.as_object_mut() {
         for field in KEPT_FIELDS {
@@ -87,9 +87,9 @@ pub(super) fn change_list(changes: &[FieldChange]) -> Markup {
     html! {
         @for change in changes {
             @if let Some(lines) = text_diff(change) {
-                div { code { (paragraph(&change.path)) } pre { (lines.join("\n")) } }
+                div { code { (clip_text(&change.path)) } pre { (lines.join("\n")) } }
             } @else {
-                div { code { (paragraph(&format!("{}: {} → {}", change.path, change.before, change.after))) } }
+                div { code { (clip_text(&format!("{}: {} → {}", change.path, change.before, change.after))) } }
             }
         }
     }
@@ -110,7 +110,7 @@ impl DeploymentPreview {
                 @for gate in &change.gates { p.note { "It " (gate) "." } }
                 @for name in &change.volumes.adopted { p.note { "It takes over the volume " (name) ", with its data." } }
                 @for name in &change.volumes.orphaned { p.note { "The volume " (name) " stays an orphan." } }
-                @if let Some(reason) = &change.obstacle { p.note.bad { "It would wait: " (paragraph(reason)) } }
+                @if let Some(reason) = &change.obstacle { p.note.bad { "It would wait: " (clip_text(reason)) } }
             }
         }
     }

@@ -11,7 +11,7 @@ use regency_api::endpoints::{Endpoint, EndpointList, Vip};
 use regency_endpoints::Snapshot;
 use regency_services::{PathId, Rights as _};
 
-use super::fragments::{clipped, definition_list};
+use super::fragments::{clip_name, definition_list};
 use super::page_context::PageContext;
 
 /// Maximum number of addresses under one title.
@@ -40,7 +40,7 @@ pub(super) fn section(context: &PageContext, app: &PathId) -> Markup {
 
 fn address_list(addresses: &[String]) -> Markup {
     html! {
-        @for address in addresses.iter().take(ADDRESSES_MAX) { div { code { (clipped(address)) } } }
+        @for address in addresses.iter().take(ADDRESSES_MAX) { div { code { (clip_name(address)) } } }
         @if addresses.len() > ADDRESSES_MAX { (addresses.len() - ADDRESSES_MAX) " more" }
     }
 }
@@ -50,8 +50,13 @@ fn addresses_by_title(list: &EndpointList) -> BTreeMap<String, Vec<String>> {
     let mut add =
         |title: &str, address| addresses.entry(title.to_owned()).or_default().push(address);
     for endpoint in &list.endpoints {
-        if let Some(address) = endpoint.address.zip(endpoint.port) {
-            add(&port_title(endpoint), SocketAddr::from(address).to_string());
+        if let Some(ip) = endpoint.address
+            && let Some(port) = endpoint.port
+        {
+            add(
+                &port_title(endpoint),
+                SocketAddr::from((ip, port)).to_string(),
+            );
         }
     }
     for name in list.apps.iter().flat_map(|app| &app.dns_names) {

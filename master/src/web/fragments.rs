@@ -24,12 +24,12 @@ const PARAGRAPH_CHARS_MAX: usize = 4000;
 const WALL_MS_MAX: u64 = 253_402_300_799_000;
 
 /// A name from outside, cut if it is very long.
-pub(super) fn clipped(text: &str) -> Cow<'_, str> {
+pub(super) fn clip_name(text: &str) -> Cow<'_, str> {
     truncated(text, NAME_CHARS_MAX)
 }
 
 /// Truncates a longer external text if it is very long.
-pub(super) fn paragraph(text: &str) -> Cow<'_, str> {
+pub(super) fn clip_text(text: &str) -> Cow<'_, str> {
     truncated(text, PARAGRAPH_CHARS_MAX)
 }
 
@@ -43,9 +43,11 @@ pub(super) fn truncated(text: &str, chars_max: usize) -> Cow<'_, str> {
 /// An id without most of the cluster's uuid, which all have in common: of its 36 characters the last 4 remain. An id
 /// that is no longer than a uuid is shown whole.
 pub(super) fn short_id(id: &str) -> Markup {
+    const UUID_CHARS: usize = 36;
+    const KEPT_UUID_CHARS: usize = 4;
     html! {
         code title=(id) {
-            @match id.get(32..).filter(|rest| rest.len() > 4) {
+            @match id.get(UUID_CHARS - KEPT_UUID_CHARS..).filter(|rest| rest.len() > KEPT_UUID_CHARS) {
                 Some(rest) => { "…" (rest) }
                 None => (id),
             }
@@ -66,7 +68,7 @@ fn time_text(wall: WallTime) -> String {
 }
 
 /// Formats a duration or an age.
-pub(super) fn seconds(span: Duration) -> String {
+pub(super) fn duration_text(span: Duration) -> String {
     match span.as_secs() {
         0..=9 => format!("{:.1} s", span.as_secs_f64()),
         seconds @ 10..=119 => format!("{seconds} s"),
@@ -78,15 +80,15 @@ pub(super) fn seconds(span: Duration) -> String {
 }
 
 /// `1 agent`, `3 agents`.
-pub(super) fn count(n: usize, noun: &str) -> String {
+pub(super) fn count_text(n: usize, noun: &str) -> String {
     match n {
         1 => format!("1 {noun}"),
         n => format!("{n} {noun}s"),
     }
 }
 
-/// A size in the largest unit of which it has one.
-pub(super) fn bytes(mut n: f64) -> String {
+/// Formats a number of bytes in the largest unit that fits: `1.5 KB` for 1536.
+pub(super) fn bytes_text(mut n: f64) -> String {
     let mut unit = "B";
     for larger_unit in ["KB", "MB", "GB", "TB", "PB"] {
         if n >= 1024.0 {
@@ -97,9 +99,9 @@ pub(super) fn bytes(mut n: f64) -> String {
     format!("{} {unit}", (n * 10.0).round() / 10.0)
 }
 
-/// The same for a size in MiB.
-pub(super) fn mebibytes(n: f64) -> String {
-    bytes(n * 1024.0 * 1024.0)
+/// Formats a size that is given in MiB.
+pub(super) fn mebibytes_text(n: f64) -> String {
+    bytes_text(n * 1024.0 * 1024.0)
 }
 
 /// The elements of a JSON array; none for any other value.
@@ -118,42 +120,42 @@ pub(super) fn json_text(value: &Value) -> String {
         Value::Array(items) => Vec::from_iter(items.iter().map(json_text)).join(", "),
         Value::Object(_) => value.to_string(),
     };
-    paragraph(&text).into_owned()
+    clip_text(&text).into_owned()
 }
 
 /// A shell script with its line breaks or, without one, the arguments of a program.
 pub(super) fn command_block(script: Option<&str>, args: &[String]) -> Markup {
     let text = script.map_or_else(|| args.join(" "), str::to_owned);
-    html! { @if !text.is_empty() { code.command { (paragraph(text.trim_end())) } } }
+    html! { @if !text.is_empty() { code.command { (clip_text(text.trim_end())) } } }
 }
 
 /// An amount of a resource in the unit that people read it in.
-pub(super) fn amount(name: &str, amount: Milli) -> String {
+pub(super) fn amount_text(name: &str, amount: Milli) -> String {
     match name {
-        "mem" | "disk" if !amount.is_zero() => mebibytes(amount.to_f64()),
+        "mem" | "disk" if !amount.is_zero() => mebibytes_text(amount.to_f64()),
         _ => amount.to_string(),
     }
 }
 
 /// `2 cpus, 1.5 GB mem`.
-pub(super) fn amounts(all: &Quantities) -> String {
+pub(super) fn quantities_text(all: &Quantities) -> String {
     let mut all: Vec<_> = all.iter().collect();
     // The order is that of `RESOURCES`, followed by all other resources.
     all.sort_by_key(|(name, _)| {
         RESOURCES
             .iter()
-            .take_while(|(resource, _)| resource != name)
-            .count()
+            .position(|(resource, _)| resource == name)
+            .unwrap_or(RESOURCES.len())
     });
-    let all = all
+    let texts = all
         .into_iter()
-        .map(|(name, quantity)| format!("{} {name}", amount(name, quantity)));
-    all.collect::<Vec<_>>().join(", ")
+        .map(|(name, quantity)| format!("{} {name}", amount_text(name, quantity)));
+    texts.collect::<Vec<_>>().join(", ")
 }
 
 pub(super) fn quantities(resources: &Resources) -> Quantities {
     let mut sum = Quantities::new();
-    crate::query::role::add(&mut sum, resources);
+    crate::query::role::add_amounts(&mut sum, resources);
     sum
 }
 
@@ -163,7 +165,7 @@ pub(super) fn has_failed(state: TaskState) -> bool {
 }
 
 /// The state of a task, without `TASK_` as on Mesos' pages. The style adds a shape to the colour.
-pub(super) fn task_state(state: TaskState) -> Markup {
+pub(super) fn task_state_badge(state: TaskState) -> Markup {
     let class = match state {
         TaskState::Running => "good",
         _ if has_failed(state) => "bad",
@@ -173,7 +175,7 @@ pub(super) fn task_state(state: TaskState) -> Markup {
     html! { span class={ "badge " (class) } { (state.name().trim_start_matches("TASK_")) } }
 }
 
-/// The state of anything else; nothing for an empty word.
+/// A badge for a state such as `active`; nothing for an empty word.
 pub(super) fn badge(word: &str) -> Markup {
     html! { @if !word.is_empty() { span class={ "badge " (state_class(word)) } { (word) } } }
 }
@@ -194,12 +196,12 @@ pub(super) fn state_class(word: &str) -> &'static str {
 /// The top of the page of one object, such as an agent.
 pub(super) fn heading(kind: &str, name: &str, state: &Markup, buttons: &Markup) -> Markup {
     html! {
-        div.heading { h1 { span.dim { (kind) } " " (clipped(name)) } (state) div.buttons { (buttons) } }
+        div.heading { h1 { span.dim { (kind) } " " (clip_name(name)) } (state) div.buttons { (buttons) } }
     }
 }
 
 pub(super) fn page_link(page: &Page, text: &str) -> Markup {
-    html! { a href=(page.path()) { (clipped(text)) } }
+    html! { a href=(page.path()) { (clip_name(text)) } }
 }
 
 pub(super) fn job_link(id: &str) -> Markup {
@@ -227,7 +229,7 @@ pub(super) fn task_link(TaskKey { framework, task }: &TaskKey) -> Markup {
 }
 
 /// The text of a column of [`task_link`]s: a search finds either form of the id.
-pub(super) fn task_ids(key: &TaskKey) -> String {
+pub(super) fn searchable_task_ids(key: &TaskKey) -> String {
     format!(
         "{} {}",
         key.task,
@@ -236,7 +238,7 @@ pub(super) fn task_ids(key: &TaskKey) -> String {
 }
 
 fn link(page: &Page, id: &str, text: &str) -> Markup {
-    html! { a href=(page.path()) { @if text.trim().is_empty() { (short_id(id)) } @else { (clipped(text)) } } }
+    html! { a href=(page.path()) { @if text.trim().is_empty() { (short_id(id)) } @else { (clip_name(text)) } } }
 }
 
 /// A list of names and values, without the empty values.
@@ -253,11 +255,11 @@ mod tests {
 
     #[test]
     fn amounts_and_spans_are_short() {
-        assert_eq!(amount("mem", Milli::from_units(512)), "512 MB");
-        assert_eq!(amount("disk", Milli::from_units(1536)), "1.5 GB");
-        assert_eq!(amount("cpus", Milli(500)), "0.5");
+        assert_eq!(amount_text("mem", Milli::from_units(512)), "512 MB");
+        assert_eq!(amount_text("disk", Milli::from_units(1536)), "1.5 GB");
+        assert_eq!(amount_text("cpus", Milli(500)), "0.5");
         for (ms, text) in [(1_500, "1.5 s"), (61_000, "61 s"), (3_723_000, "1h 2m")] {
-            assert_eq!(seconds(Duration::from_millis(ms)), text);
+            assert_eq!(duration_text(Duration::from_millis(ms)), text);
         }
         assert_eq!(time_text(WallTime(0)), "1970-01-01T00:00:00Z");
         assert_eq!(time_text(WallTime(u64::MAX)), "9999-12-31T23:59:59Z");

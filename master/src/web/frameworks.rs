@@ -7,14 +7,14 @@ use regency_state::model::Framework;
 use regency_types::WallTime;
 use regency_wire::v1::FrameworkInfo;
 
-use super::action::PageAction;
+use super::action::OperatorAction;
 use super::column::Column;
 use super::fragments::{
-    amounts, badge, clipped, definition_list, framework_link, heading, paragraph, quantities,
-    short_id, time_element,
+    badge, clip_name, clip_text, definition_list, framework_link, heading, quantities,
+    quantities_text, short_id, time_element,
 };
 use super::page_context::PageContext;
-use super::table::paginated;
+use super::table::paginated_table;
 use super::table_query::TableQuery;
 use super::tasks::{self, TaskRow};
 use crate::query::usage::{ResourceUsage, total};
@@ -80,7 +80,7 @@ pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Mark
         Column::text("Host", |row: &FrameworkRow<'_>| {
             row.info().hostname.unwrap_or_default()
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::text("User", |row: &FrameworkRow<'_>| {
             row.framework.spec.user.clone()
         }),
@@ -94,7 +94,7 @@ pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Mark
         Column::text("Principal", |row: &FrameworkRow<'_>| {
             row.framework.spec.principal.clone().unwrap_or_default()
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::number("Active Tasks", |row: &FrameworkRow<'_>| {
             row.framework.tasks.len() as f64
         }),
@@ -113,7 +113,7 @@ pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Mark
     ]);
     html! {
         h1 { "Frameworks" }
-        (paginated("frameworks", &columns, rows(context, |_| true), table_query))
+        (paginated_table("frameworks", &columns, rows(context, |_| true), table_query))
     }
 }
 
@@ -130,27 +130,27 @@ pub(super) fn detail_page(
     let buttons = html! {
         // Other schemes, such as `javascript:`, would let a framework run code in this page.
         @if url.starts_with("http://") || url.starts_with("https://") {
-            a.button href=(paragraph(url)) rel="noreferrer" { "Web UI" }
+            a.button href=(clip_text(url)) rel="noreferrer" { "Web UI" }
         }
-        @if row.unregistered.is_none() { (PageAction::Teardown(id.to_owned()).button(context)) }
+        @if row.unregistered.is_none() { (OperatorAction::Teardown(id.to_owned()).button(context)) }
     };
     Some(html! {
         (heading("Framework", &spec.name, &badge(row.state), &buttons))
         div.card {
             (definition_list(vec![
                 ("ID", html! { (framework.id) }),
-                ("Host", html! { (clipped(info.hostname())) }),
-                ("User", html! { (clipped(&spec.user)) }),
-                ("Roles", html! { (paragraph(&row.roles())) }),
-                ("Principal", html! { (clipped(spec.principal.as_deref().unwrap_or_default())) }),
+                ("Host", html! { (clip_name(info.hostname())) }),
+                ("User", html! { (clip_name(&spec.user)) }),
+                ("Roles", html! { (clip_text(&row.roles())) }),
+                ("Principal", html! { (clip_name(spec.principal.as_deref().unwrap_or_default())) }),
                 ("Registered", time_element(framework.registered)),
                 ("Re-Registered", framework.reregistered.map(time_element).unwrap_or_default()),
                 ("Unregistered", row.unregistered.map(time_element).unwrap_or_default()),
-                ("Allocated", html! { (amounts(&row.used)) }),
-                ("Offered", html! { (amounts(&row.offered)) }),
+                ("Allocated", html! { (quantities_text(&row.used)) }),
+                ("Offered", html! { (quantities_text(&row.offered)) }),
             ]))
         }
-        @if let Some(explanation) = &context.query_result { section #why { h2 { "Does it get offers?" } (explanation) } }
+        @if let Some(explanation) = &context.leader_query_html { section #why { h2 { "Does it get offers?" } (explanation) } }
         h2 { "Tasks" }
         (tasks::table(TaskRow::for_framework(context.state(), framework).collect(), table_query))
     })

@@ -7,7 +7,7 @@ use axum::http::{Response, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect};
 use maud::{Markup, html};
 
-use super::action::PageAction;
+use super::action::OperatorAction;
 use super::editor::DeploymentPreview;
 use super::page::Page;
 use super::page_context::PageContext;
@@ -17,7 +17,7 @@ use super::workload_action::{ActionForm, WorkloadAction};
 use super::{WebState, layout, leader_query, logs};
 use crate::api::respond_on_read_pool;
 
-pub(super) const READ_ONLY: &str =
+pub(super) const READ_ONLY_MESSAGE: &str =
     "The pages of this master are read-only. Start it with --ui=full to allow actions.";
 
 /// Serves a page, or the confirmation of an action.
@@ -27,52 +27,62 @@ pub(super) async fn show(
     uri: Uri,
 ) -> Response<Body> {
     let cx = &web_state.cx;
-    let mut context = PageContext::now(cx, &visitor).await;
+    let mut context = PageContext::for_visitor(cx, &visitor).await;
     let Some(page) = Page::from_path(uri.path()) else {
-        return respond_on_read_pool(move || confirm(&context, &uri)).await;
+        return respond_on_read_pool(move || confirmation_page(&context, &uri)).await;
     };
-    // Some pages show an answer of the leader. A slow one is left to the page's first live update.
-    if let Some(query) = leader_query::query_for_page(&context, &page).filter(|it| !it.is_slow()) {
-        context.query_result = leader_query::render_result(&web_state, &visitor, &query).await;
+    // A slow query is left to the page's first live update.
+    if let Some(query) = leader_query::query_for_page(&context, &page)
+        && !query.is_slow()
+    {
+        context.leader_query_html = leader_query::render_result(&web_state, &visitor, &query).await;
     }
-    let output = logs::section(cx, &visitor, &context, &page)
+    let log_section = logs::section(cx, &visitor, &context, &page)
         .await
         .unwrap_or_default();
     let table_query = TableQuery {
         timeout: Some(cx.ui.ui_search_timeout),
         ..TableQuery::parse(uri.query())
     };
-    respond(context, page, table_query, output).await
+    respond(context, page, table_query, log_section).await
 }
 
 async fn respond(
     context: PageContext,
     page: Page,
     table_query: TableQuery,
-    output: Markup,
+    log_section: Markup,
 ) -> Response<Body> {
     // Only a page with the default view of its table gets live updates.
     respond_on_read_pool(move || match page.render(&context, &table_query) {
-        Some(main) => layout::full_page(&context, &page, table_query.is_default(), &main, &output),
-        None => layout::error(&context, StatusCode::NOT_FOUND, layout::UNKNOWN),
+        Some(main) => layout::full_page(
+            &context,
+            &page,
+            table_query.is_default(),
+            &main,
+            &log_section,
+        ),
+        None => layout::error(&context, StatusCode::NOT_FOUND, layout::NOT_FOUND_MESSAGE),
     })
     .await
 }
 
 /// An action that this master allows.
-enum Action {
-    Operator(PageAction),
+enum AllowedAction {
+    Operator(OperatorAction),
     Workload(WorkloadAction),
 }
 
-impl Action {
+impl AllowedAction {
     fn from_path(context: &PageContext, path: &str) -> Result<Self, ApiFailure> {
         let action = WorkloadAction::from_path(path)
             .map(Self::Workload)
-            .or_else(|| PageAction::from_path(path).map(Self::Operator));
+            .or_else(|| OperatorAction::from_path(path).map(Self::Operator));
         match action {
-            Some(action) if context.has_actions => Ok(action),
-            Some(Self::Operator(_)) => Err(ApiFailure::new(StatusCode::FORBIDDEN, READ_ONLY)),
+            Some(action) if context.allows_actions => Ok(action),
+            Some(Self::Operator(_)) => {
+                Err(ApiFailure::new(StatusCode::FORBIDDEN, READ_ONLY_MESSAGE))
+            }
             _ => Err(ApiFailure::new(
                 StatusCode::NOT_FOUND,
                 "There is no such page.",
@@ -95,20 +105,20 @@ impl Action {
     }
 }
 
-fn confirm(context: &PageContext, uri: &Uri) -> Response<Body> {
-    let action = match Action::from_path(context, uri.path()) {
+fn confirmation_page(context: &PageContext, uri: &Uri) -> Response<Body> {
+    let action = match AllowedAction::from_path(context, uri.path()) {
         Ok(action) => action,
         Err(failure) => return layout::error(context, failure.code, &failure.message),
     };
     let main = match &action {
-        Action::Operator(action) => action.confirmation(context),
-        Action::Workload(action) => {
+        AllowedAction::Operator(action) => action.confirmation(context),
+        AllowedAction::Workload(action) => {
             action.confirmation(context, &ActionForm::from_link(uri), &html! {})
         }
     };
     match main {
         Some(main) => layout::static_page(context, StatusCode::OK, action.label(), &main),
-        None => layout::error(context, StatusCode::NOT_FOUND, layout::UNKNOWN),
+        None => layout::error(context, StatusCode::NOT_FOUND, layout::NOT_FOUND_MESSAGE),
     }
 }
 
@@ -119,26 +129,26 @@ pub(super) async fn perform_action(
     uri: Uri,
     form: Result<Form<ActionForm>, FormRejection>,
 ) -> Response<Body> {
-    let context = PageContext::now(&web_state.cx, &visitor).await;
-    let action = match Action::from_path(&context, uri.path()) {
+    let context = PageContext::for_visitor(&web_state.cx, &visitor).await;
+    let action = match AllowedAction::from_path(&context, uri.path()) {
         Ok(action) => action,
         Err(failure) => return layout::error(&context, failure.code, &failure.message),
     };
     let bad_request = |message: String| layout::error(&context, StatusCode::BAD_REQUEST, &message);
     let request = match (&action, form) {
-        (Action::Operator(action), _) => ApiRequest::post("/api/v1", action.call()),
-        (Action::Workload(_), Err(rejection)) => return bad_request(rejection.body_text()),
-        (Action::Workload(action), Ok(form)) if action.has_editor() => {
+        (AllowedAction::Operator(action), _) => ApiRequest::post("/api/v1", action.operator_call()),
+        (AllowedAction::Workload(_), Err(rejection)) => return bad_request(rejection.body_text()),
+        (AllowedAction::Workload(action), Ok(form)) if action.has_editor() => {
             return submit_definition(&web_state, &visitor, &context, action, &form).await;
         }
-        (Action::Workload(action), Ok(form)) => match action.request(&context, &form) {
+        (AllowedAction::Workload(action), Ok(form)) => match action.request(&context, &form) {
             Ok(request) => request,
             Err(error) => return bad_request(error.to_string()),
         },
     };
     let label = action.label();
     let page = action.page().path();
-    if let Err(failure) = visitor.call(&web_state.operator, request).await {
+    if let Err(failure) = visitor.call(&web_state.operator_api, request).await {
         // After a failure of the leader the call may have been committed.
         let outcome = if failure.code.is_client_error() {
             "refused"
@@ -152,7 +162,7 @@ pub(super) async fn perform_action(
         };
         return layout::static_page(&context, failure.code, label, &main);
     }
-    show_changed(&web_state, &page).await
+    redirect_once_applied(&web_state, &page).await
 }
 
 /// After a preview or an error, the editor is shown again with its text.
@@ -164,12 +174,12 @@ async fn submit_definition(
     form: &ActionForm,
 ) -> Response<Body> {
     let response = match action.request(context, form) {
-        Ok(request) => visitor.call(&web_state.operator, request).await,
+        Ok(request) => visitor.call(&web_state.operator_api, request).await,
         Err(error) => Err(ApiFailure::new(StatusCode::BAD_REQUEST, error)),
     };
     let preview = match response {
-        Ok(response) if form.preview => visitor::json::<DeploymentPreview>(response).await,
-        Ok(_) => return show_changed(web_state, &action.page().path()).await,
+        Ok(response) if form.preview => visitor::read_json::<DeploymentPreview>(response).await,
+        Ok(_) => return redirect_once_applied(web_state, &action.page().path()).await,
         Err(failure) => Err(failure),
     };
     let (code, result) = match preview {
@@ -182,7 +192,7 @@ async fn submit_definition(
     layout::static_page(context, code, action.label(), &main)
 }
 
-async fn show_changed(web_state: &WebState, page: &str) -> Response<Body> {
+async fn redirect_once_applied(web_state: &WebState, page: &str) -> Response<Body> {
     // Wait until this master has applied the change. A browser without JavaScript gets no updates, and would keep
     // showing the old state.
     if let Err(error) = web_state.cx.consensus.read_barrier().await {

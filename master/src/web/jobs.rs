@@ -12,13 +12,13 @@ use serde_json::Value;
 
 use super::column::Column;
 use super::fragments::{
-    badge, clipped, command_block, definition_list, heading, job_link, json_items, json_text,
-    mebibytes, paragraph, seconds, time_element,
+    badge, clip_name, clip_text, command_block, definition_list, duration_text, heading, job_link,
+    json_items, json_text, mebibytes_text, time_element,
 };
 use super::page::Page;
 use super::page_context::PageContext;
 use super::runs;
-use super::table::{first_rows, optional_table, paginated};
+use super::table::{paginated_table, preview_table, table_unless_empty};
 use super::table_query::TableQuery;
 use super::workflow::{self, WorkflowNode};
 use super::workload_action::WorkloadVerb;
@@ -53,7 +53,8 @@ fn columns() -> [Column<JobSummary>; 9] {
             due_times.map(|due| WallTime(due.ms)).min()
         }),
         Column::time("Paused", |job| job.paused_ms.map(WallTime)),
-        Column::text("Depends on", |job: &JobSummary| job.dependencies.join(", ")).optional(),
+        Column::text("Depends on", |job: &JobSummary| job.dependencies.join(", "))
+            .hidden_if_empty(),
     ]
 }
 
@@ -62,7 +63,7 @@ pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Mark
     let is_empty = jobs.is_empty();
     html! {
         h1 { "Jobs" }
-        (paginated("jobs", &columns(), jobs, table_query))
+        (paginated_table("jobs", &columns(), jobs, table_query))
         @if is_empty { p.dim { code { "regency apply FILE" } " defines one." } }
     }
 }
@@ -73,7 +74,7 @@ pub(super) fn summary_table(mut jobs: Vec<JobSummary>) -> Markup {
         let has_failed = job.latest_state.is_some_and(runs::is_failure);
         Reverse((has_failed, job.unfinished_runs > 0, job.latest_created_ms))
     });
-    first_rows("jobs", &columns(), &jobs, &Page::Jobs.path())
+    preview_table("jobs", &columns(), &jobs, &Page::Jobs.path())
 }
 
 pub(super) fn job_page(
@@ -83,9 +84,9 @@ pub(super) fn job_page(
 ) -> Option<Markup> {
     let job_id = JobId::new(id).ok()?;
     let (status, history) = context.read_jobs(|view| {
-        view.job(&job_id)
-            .ok()
-            .zip(view.runs(&job_id, 0, RUNS_MAX).ok())
+        let status = view.job(&job_id).ok()?;
+        let history = view.runs(&job_id, 0, RUNS_MAX).ok()?;
+        Some((status, history))
     })?;
     let nodes = status.workflow.iter().map(|job| WorkflowNode {
         id: &job.id,
@@ -98,7 +99,7 @@ pub(super) fn job_page(
     let scheduled_job = status.scheduled_by.as_ref().unwrap_or(&status.summary);
     let spec = &status.definition["run"];
     let field = |name: &str| html! { (json_text(&spec[name])) };
-    let mem = mebibytes(spec["mem"].as_f64().unwrap_or_default());
+    let mem = mebibytes_text(spec["mem"].as_f64().unwrap_or_default());
     let timeout = spec["timeoutSeconds"]
         .as_f64()
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
@@ -115,13 +116,13 @@ pub(super) fn job_page(
     let n_older = history.total.saturating_sub(RUNS_MAX);
     Some(html! {
         (heading("Job", id, &badge(latest_state(&status.summary)), &buttons))
-        @if let Some(text) = status.definition["description"].as_str() { p { (paragraph(text)) } }
+        @if let Some(text) = status.definition["description"].as_str() { p { (clip_text(text)) } }
         div.card {
             (definition_list(vec![
                 ("Each attempt", html! { (field("cpus")) " cpus, " (mem) " mem" }),
                 ("Count", field("count")),
                 ("Priority", field("priority")),
-                ("Timeout", html! { @if let Some(timeout) = timeout { (seconds(timeout)) } }),
+                ("Timeout", html! { @if let Some(timeout) = timeout { (duration_text(timeout)) } }),
                 ("Role", field("role")),
                 ("Clusters", field("clusters")),
                 ("Pools", field("pools")),
@@ -135,17 +136,17 @@ pub(super) fn job_page(
             ]))
         }
         (workflow::diagram(&Vec::from_iter(nodes), id))
-        (schedules(&scheduled_job.schedules))
+        (schedule_table(&scheduled_job.schedules))
         h2 { "Runs" }
         (runs::table(history.runs, table_query))
         @if n_older > 0 { p.dim { code { "regency job history " (id) } " lists " (n_older) " older runs." } }
     })
 }
 
-fn schedules(schedules: &[ScheduleStatus]) -> Markup {
+fn schedule_table(schedules: &[ScheduleStatus]) -> Markup {
     let columns: [Column<ScheduleStatus>; 6] = [
         Column::text("ID", |row| row.id.clone()),
-        Column::markup("Cron", |row| html! { code { (clipped(&row.cron)) } }),
+        Column::markup("Cron", |row| html! { code { (clip_name(&row.cron)) } }),
         Column::text("Zone", |row| row.timezone.clone()),
         Column::text("Next due", |row| match row.next.first() {
             Some(due) => due.local.clone(),
@@ -159,7 +160,7 @@ fn schedules(schedules: &[ScheduleStatus]) -> Markup {
                 _ => String::new(),
             }
         })
-        .optional(),
+        .hidden_if_empty(),
     ];
-    optional_table("schedules", &columns, schedules)
+    table_unless_empty("schedules", &columns, schedules)
 }

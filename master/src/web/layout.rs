@@ -9,12 +9,12 @@ use axum::http::{HeaderValue, Response, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 
 use super::assets::{ICON, SCRIPT, STYLE, WORKER};
-use super::fragments::seconds;
+use super::fragments::duration_text;
 use super::page::Page;
 use super::page_context::{PageContext, StatusLine};
 
 /// The message both for an object that does not exist and for one that the visitor may not see.
-pub(super) const UNKNOWN: &str =
+pub(super) const NOT_FOUND_MESSAGE: &str =
     "It was removed, this master has not heard of it yet, or you are not allowed to see it.";
 
 /// A page. If it `is_live`, `main` is replaced when it changes; `static_part` below it stays as it is.
@@ -84,7 +84,7 @@ fn document(context: &PageContext, section: Option<&Page>, title: &str, main: &M
                     div.status-line {
                         (status_line(&context.status_line))
                         span #age data-ms=[age.map(|age| age.as_millis())] {
-                            @if let Some(age) = age { (seconds(age)) " old" } @else { "age unknown" }
+                            @if let Some(age) = age { (duration_text(age)) " old" } @else { "age unknown" }
                         }
                         button #pause hidden { "Pause" }
                     }
@@ -112,7 +112,7 @@ pub(super) fn status_line(status_line: &StatusLine) -> Markup {
         p #state role="status" {
             @match (&status_line.leader, &status_line.outage) {
                 (None, _) => strong.bad {
-                    @if let Some(leader) = status_line.cut_off_from { "Cut off from the leader, master " (leader) } @else { "No leader" }
+                    @if let Some(leader) = status_line.out_of_touch_leader { "Cut off from the leader, master " (leader) } @else { "No leader" }
                 },
                 (Some(_), Some(message)) => strong.bad { "No writes: " (message) },
                 (Some(leader), None) => { "Leader: " strong title=(leader.hostname) { "master " (leader.node) } }

@@ -12,7 +12,7 @@ use regency_api::routes;
 use regency_types::{FrameworkId, TaskKey, TaskState};
 use serde_json::Value;
 
-use super::fragments::{definition_list, json_items, paragraph};
+use super::fragments::{clip_text, definition_list, json_items};
 use super::page::{Page, percent_encoded};
 use super::page_context::PageContext;
 use super::services::AppRow;
@@ -45,7 +45,7 @@ pub(super) enum LeaderQuery {
 }
 
 impl LeaderQuery {
-    /// Whether the page is sent without it, and gets it with its first update.
+    /// Whether the page is sent without the result, which then comes with the first live update.
     pub(super) const fn is_slow(&self) -> bool {
         matches!(self, Self::Usage(..))
     }
@@ -55,6 +55,7 @@ impl LeaderQuery {
 pub(super) fn query_for_page(context: &PageContext, page: &Page) -> Option<LeaderQuery> {
     match page {
         Page::Framework(id) => {
+            // Only a framework that has not ended can be explained.
             context.state().framework(&FrameworkId::new(id).ok()?)?;
             Some(LeaderQuery::Explain(ExplainQuery::Framework(id.clone())))
         }
@@ -63,8 +64,8 @@ pub(super) fn query_for_page(context: &PageContext, page: &Page) -> Option<Leade
             if record.is_terminal() {
                 return None;
             }
-            let waits = record.state != TaskState::Running || record.kill.is_some();
-            if waits {
+            let needs_explanation = record.state != TaskState::Running || record.kill.is_some();
+            if needs_explanation {
                 return Some(LeaderQuery::Explain(ExplainQuery::Task {
                     id: task.clone(),
                     framework: Some(framework.clone()),
@@ -78,13 +79,12 @@ pub(super) fn query_for_page(context: &PageContext, page: &Page) -> Option<Leade
         Page::Agent(id) => context
             .state()
             .agent(&id.parse().ok()?)
-            .filter(|it| it.is_registered())
+            .filter(|agent| agent.is_registered())
             .map(|_| LeaderQuery::Usage(id.clone(), None)),
         Page::Clusters => Some(LeaderQuery::Clusters),
         Page::Overview => {
-            // `cut_off_from` names a leader that serves, but does not reach this master.
-            let has_leader =
-                context.status_line.leader.is_some() || context.status_line.cut_off_from.is_some();
+            let has_leader = context.status_line.leader.is_some()
+                || context.status_line.out_of_touch_leader.is_some();
             has_leader.then_some(LeaderQuery::Problems)
         }
         Page::AgentGroups => Some(LeaderQuery::AgentGroups),
@@ -95,7 +95,9 @@ pub(super) fn query_for_page(context: &PageContext, page: &Page) -> Option<Leade
                     app: id.clone(),
                     bounds: policy.min..=policy.max,
                 }),
-                None => app.may_wait().then(|| LeaderQuery::Queue(id.clone())),
+                None => app
+                    .may_have_queued_instances()
+                    .then(|| LeaderQuery::Queue(id.clone())),
             }
         }
         _ => None,
@@ -138,9 +140,9 @@ async fn fetch_and_render(
             let target = query.path(percent_encoded);
             let Explanation {
                 summary, details, ..
-            } = visitor.get(&web_state.operator, &target).await?;
+            } = visitor.get(&web_state.operator_api, &target).await?;
             html! {
-                @for sentence in summary.lines() { p.note { (paragraph(sentence)) } }
+                @for sentence in summary.lines() { p.note { (clip_text(sentence)) } }
                 @if !details.is_empty() {
                     details {
                         summary { "What the allocator sees" }
@@ -152,29 +154,32 @@ async fn fetch_and_render(
         LeaderQuery::Usage(agent, task) => {
             let usage = visitor
                 .get(
-                    &web_state.operator,
+                    &web_state.operator_api,
                     &format!("{}?agent={}", routes::USAGE, percent_encoded(agent)),
                 )
                 .await?;
-            super::bars::usage(&usage, task.as_ref())
+            super::bars::measured_usage(&usage, task.as_ref())
         }
-        LeaderQuery::Clusters => {
-            clusters::cards(&visitor.get(&web_state.operator, routes::CLUSTERS).await?)
-        }
+        LeaderQuery::Clusters => clusters::cards(
+            &visitor
+                .get(&web_state.operator_api, routes::CLUSTERS)
+                .await?,
+        ),
         LeaderQuery::Problems => {
-            let response: ProblemReport =
-                visitor.get(&web_state.operator, routes::PROBLEMS).await?;
-            overview::problems(&response.problems)
+            let response: ProblemReport = visitor
+                .get(&web_state.operator_api, routes::PROBLEMS)
+                .await?;
+            overview::problem_list(&response.problems)
         }
         LeaderQuery::AgentGroups => agent_groups::report(
             &visitor
-                .get(&web_state.operator, routes::AGENT_GROUPS)
+                .get(&web_state.operator_api, routes::AGENT_GROUPS)
                 .await?,
         ),
         LeaderQuery::Queue(app) => launch_queue(web_state, visitor, app).await?,
         LeaderQuery::Autoscale { app, bounds } => {
             let target = format!("{}/{}", routes::AUTOSCALE, percent_encoded(app));
-            let status = visitor.get(&web_state.operator, &target).await?;
+            let status = visitor.get(&web_state.operator_api, &target).await?;
             let queue = launch_queue(web_state, visitor, app).await?;
             html! { (queue) (autoscale::section(&status, bounds)) }
         }
@@ -188,11 +193,11 @@ async fn launch_queue(
     app: &str,
 ) -> Result<Markup, ApiFailure> {
     let target = format!("/v2/queue?id={}", percent_encoded(app));
-    let response: Value = visitor.get(&web_state.operator, &target).await?;
+    let response: Value = visitor.get(&web_state.operator_api, &target).await?;
     Ok(html! {
         @for item in json_items(&response["queue"]).iter().filter(|item| item["app"]["id"] == app) {
             @let reason = item["processedOffersSummary"]["reason"].as_str().unwrap_or_default();
-            p.note.warn { (item["count"]) " more to launch: " (paragraph(reason)) }
+            p.note.warn { (item["count"]) " more to launch: " (clip_text(reason)) }
         }
     })
 }

@@ -43,7 +43,7 @@ impl StreamGuard {
         Self { _permit: permit }
     }
 
-    fn send(&self, event: Bytes) -> Result<Bytes, Infallible> {
+    fn count_sent_bytes(&self, event: Bytes) -> Result<Bytes, Infallible> {
         ::metrics::counter!(web::SENT_BYTES).increment(event.len() as u64);
         Ok(event)
     }
@@ -82,7 +82,7 @@ pub(super) async fn live(
     let events = events
         // When credentials or ACLs change, the browser has to authenticate again.
         .take_until(visitor.caller.policy_changed())
-        .map(move |event| guard.send(event));
+        .map(move |event| guard.count_sent_bytes(event));
     let headers = [
         ("content-type", "text/event-stream"),
         ("cache-control", "no-store"),
@@ -91,10 +91,10 @@ pub(super) async fn live(
 }
 
 fn page_updates(web_state: &WebState, visitor: &Visitor, page: Page) -> BoxStream<'static, Bytes> {
-    let last_event = format!("event: still\ndata: {}\n\n", json!({"page": page.path()}));
-    let last_event = stream::once(ready(Bytes::from(last_event)));
+    let no_more_updates_event = format!("event: still\ndata: {}\n\n", json!({"page": page.path()}));
+    let no_more_updates_event = stream::once(ready(Bytes::from(no_more_updates_event)));
     let Some(mut updates) = live_pages::subscribe(web_state, visitor, page) else {
-        return last_event.boxed();
+        return no_more_updates_event.boxed();
     };
     updates.mark_changed();
     let events = stream::unfold(updates, |mut updates| async move {
@@ -104,7 +104,7 @@ fn page_updates(web_state: &WebState, visitor: &Visitor, page: Page) -> BoxStrea
     });
     events
         .filter(|event| ready(!event.is_empty()))
-        .chain(last_event)
+        .chain(no_more_updates_event)
         .boxed()
 }
 

@@ -31,8 +31,15 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct RenderingKey {
     page: Page,
-    /// Principal and revision of the ACLs; `None` for all who see everything.
-    restriction: Option<(Option<String>, u64)>,
+    /// `None` for viewers who see everything.
+    restriction: Option<ViewRestriction>,
+}
+
+/// The inputs that decide which objects the ACLs hide from a viewer.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct ViewRestriction {
+    principal: Option<String>,
+    acl_revision: u64,
 }
 
 #[derive(Debug)]
@@ -54,7 +61,7 @@ impl LivePages {
 
     /// Returns the visitor on whose behalf a page is rendered next. Removes the page, under the same lock, if it has no
     /// viewers or rendering `has_failed`.
-    fn next_visitor(&self, key: &RenderingKey, has_failed: bool) -> Option<Visitor> {
+    fn visitor_or_remove_page(&self, key: &RenderingKey, has_failed: bool) -> Option<Visitor> {
         let mut audiences = self.lock();
         let audience = audiences.get(key)?;
         if !has_failed && audience.updates.receiver_count() > 0 {
@@ -85,8 +92,14 @@ pub(super) fn subscribe(
     page: Page,
 ) -> Option<watch::Receiver<Bytes>> {
     let caller = &visitor.caller;
-    let restriction = (!sees_everything(caller))
-        .then(|| (caller.principal().map(str::to_owned), caller.revision()));
+    let restriction = if sees_everything(caller) {
+        None
+    } else {
+        Some(ViewRestriction {
+            principal: caller.principal().map(str::to_owned),
+            acl_revision: caller.revision(),
+        })
+    };
     let key = RenderingKey { page, restriction };
     let visitor = visitor.clone();
     let mut audiences = web_state.live_pages.lock();
@@ -108,26 +121,28 @@ pub(super) fn subscribe(
 /// Renders a page until it has no viewers.
 async fn render_loop(web_state: WebState, key: RenderingKey, updates: watch::Sender<Bytes>) {
     let mut states = web_state.cx.consensus.state();
-    let mut query_result = None;
-    let mut next_query_time = Some(Instant::now());
+    let mut leader_query_html = None;
+    let mut next_query_time = Instant::now();
+    let mut was_query_denied = false;
     let mut has_failed = false;
-    while let Some(visitor) = web_state.live_pages.next_visitor(&key, has_failed) {
-        let mut context = PageContext::now(&web_state.cx, &visitor).await;
+    while let Some(visitor) = web_state
+        .live_pages
+        .visitor_or_remove_page(&key, has_failed)
+    {
+        let mut context = PageContext::for_visitor(&web_state.cx, &visitor).await;
         match leader_query::query_for_page(&context, &key.page) {
-            None => query_result = None,
-            // The query is not due yet, or was denied (`None`): the last result stays.
-            Some(_) if next_query_time.is_none_or(|at| Instant::now() < at) => {}
+            None => leader_query_html = None,
+            // The last result stays. A denied query is never repeated, since each denial is logged.
+            Some(_) if was_query_denied || Instant::now() < next_query_time => {}
             Some(query) => {
-                query_result = leader_query::render_result(&web_state, &visitor, &query).await;
-                // The query is not repeated after a denial, since each one is logged.
-                next_query_time = query_result
-                    .is_some()
-                    .then(|| Instant::now() + QUERY_INTERVAL);
+                leader_query_html = leader_query::render_result(&web_state, &visitor, &query).await;
+                was_query_denied = leader_query_html.is_none();
+                next_query_time = Instant::now() + QUERY_INTERVAL;
             }
         }
-        context.query_result.clone_from(&query_result);
+        context.leader_query_html.clone_from(&leader_query_html);
         let page = key.page.clone();
-        match spawn_on_read_pool(move || event(&context, &page)).await {
+        match spawn_on_read_pool(move || render_update_event(&context, &page)).await {
             Ok(event) if event == *updates.borrow() => {}
             Ok(event) => drop(updates.send_replace(event)),
             Err(error) => {
@@ -136,18 +151,18 @@ async fn render_loop(web_state: WebState, key: RenderingKey, updates: watch::Sen
             }
         }
         sleep(RENDER_PAUSE).await;
-        has_failed |= matches!(
-            timeout(REFRESH_INTERVAL, states.changed()).await,
-            Ok(Err(_stopped))
-        );
+        let state_change = timeout(REFRESH_INTERVAL, states.changed()).await;
+        if let Ok(Err(_consensus_stopped)) = state_change {
+            has_failed = true;
+        }
     }
 }
 
 /// Renders a page as a server-sent event. `state` and `news` are the ids of the HTML elements that it updates.
-fn event(context: &PageContext, page: &Page) -> Bytes {
+fn render_update_event(context: &PageContext, page: &Page) -> Bytes {
     ::metrics::counter!(web::RENDERINGS).increment(1);
     let main = page.render(context, &TableQuery::default());
-    let main = main.unwrap_or_else(|| layout::notice(&page.title(), layout::UNKNOWN));
+    let main = main.unwrap_or_else(|| layout::notice(&page.title(), layout::NOT_FOUND_MESSAGE));
     let state = layout::status_line(&context.status_line);
     let event = json!({"page": page.path(), "state": state.0, "news": main.0});
     format!("data: {event}\n\n").into()

@@ -16,7 +16,7 @@ use crate::context::MasterContext;
 
 pub(super) fn links(task: &Task) -> Markup {
     let sandbox = SandboxPath::for_task(task);
-    html! { div.buttons { @for name in ["stdout", "stderr"] { a href=(sandbox.join(name).viewer()) { (name) } } } }
+    html! { div.buttons { @for name in ["stdout", "stderr"] { a href=(sandbox.join(name).viewer_url()) { (name) } } } }
 }
 
 /// The logs that belong to a page, if any. Live updates leave this section alone; the page's script appends new output.

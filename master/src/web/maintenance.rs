@@ -6,9 +6,9 @@ use maud::{Markup, html};
 use regency_types::WallTime;
 
 use super::column::Column;
-use super::fragments::{paragraph, time_element};
+use super::fragments::{clip_text, time_element};
 use super::page_context::PageContext;
-use super::table::paginated;
+use super::table::paginated_table;
 use super::table_query::TableQuery;
 
 struct WindowRow<'a> {
@@ -44,12 +44,12 @@ pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
         })
         .rendered_by(|row| row.end.map_or_else(|| html! { "never" }, time_element)),
         Column::text("Hosts", |row: &WindowRow<'_>| row.hosts.join(", "))
-            .rendered_by(|row| html! { (paragraph(&row.hosts.join(", "))) }),
+            .rendered_by(|row| html! { (clip_text(&row.hosts.join(", "))) }),
         Column::number("Down", |row: &WindowRow<'_>| row.down as f64),
     ];
     html! {
         h1 { "Maintenance" }
-        div.exact { (paginated("maintenance windows", &columns, rows.collect(), table_query)) }
+        div.exact { (paginated_table("maintenance windows", &columns, rows.collect(), table_query)) }
     }
 }
 

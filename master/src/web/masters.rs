@@ -5,7 +5,7 @@ use regency_raft_store::{DiskSpace, MemberStatus};
 
 use super::column::Column;
 use super::failovers::timeline;
-use super::fragments::{badge, bytes, definition_list, time_element};
+use super::fragments::{badge, bytes_text, definition_list, time_element};
 use super::page_context::PageContext;
 use super::table::short_table;
 
@@ -35,14 +35,14 @@ pub(super) fn page(context: &PageContext) -> Markup {
             row.health.clone().unwrap_or_default()
         })
         .rendered_by(|row| badge(row.health.as_deref().unwrap_or_default()))
-        .optional(),
+        .hidden_if_empty(),
         Column::text("Entries behind", |row: &MasterRow<'_>| {
             row.member
                 .lag_entries
                 .map(|lag| lag.to_string())
                 .unwrap_or_default()
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::text("Disk", |row: &MasterRow<'_>| {
             row.member
                 .disk_room
@@ -78,14 +78,21 @@ fn row<'a>(context: &PageContext, member: &'a MemberStatus) -> MasterRow<'a> {
         .leader
         .as_ref()
         .is_some_and(|leader| leader.node == member.node);
-    let health = context.health.as_ref();
-    let health = health.and_then(|health| health.members.iter().find(|it| it.node == member.node));
+    let quorum_health = context.health.as_ref();
+    let health = quorum_health.and_then(|quorum| {
+        quorum
+            .members
+            .iter()
+            .find(|other| other.node == member.node)
+    });
     MasterRow {
         member,
-        role: match (is_leader, member.voter) {
-            (true, _) => "leader",
-            (false, true) => "follower",
-            (false, false) => "learner",
+        role: if is_leader {
+            "leader"
+        } else if member.voter {
+            "follower"
+        } else {
+            "learner"
         },
         health: health.map(|health| match &health.reason {
             Some(problem) => problem.to_string(),
@@ -98,6 +105,6 @@ fn disk_space_text(disk_space: DiskSpace) -> String {
     format!(
         "{}, {} free",
         disk_space.level.name(),
-        bytes(disk_space.free_bytes as f64)
+        bytes_text(disk_space.free_bytes as f64)
     )
 }

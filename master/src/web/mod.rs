@@ -91,18 +91,18 @@ use crate::slots::SlotLimit;
 pub(crate) struct WebState {
     cx: MasterContext,
     /// The operator API, which sends writes on to the leader.
-    operator: Router,
+    operator_api: Router,
     live_pages: Arc<LivePages>,
     /// A permit for each stream of updates.
     streams: SlotLimit,
 }
 
 impl WebState {
-    pub(crate) fn new(cx: MasterContext, operator: Router) -> Self {
+    pub(crate) fn new(cx: MasterContext, operator_api: Router) -> Self {
         Self {
             streams: SlotLimit::new(cx.ui.ui_streams_max.into()),
             cx,
-            operator,
+            operator_api,
             live_pages: Arc::default(),
         }
     }

@@ -9,7 +9,7 @@ use regency_state::model::Offer;
 use super::column::Column;
 use super::fragments::{agent_link, framework_link, quantities, short_id};
 use super::page_context::PageContext;
-use super::table::paginated;
+use super::table::paginated_table;
 use super::table_query::TableQuery;
 
 struct OfferRow<'a> {
@@ -45,6 +45,6 @@ pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
     columns.push(Column::time("Made", |row| Some(row.offer.made)));
     html! {
         h1 { "Offers" }
-        (paginated("offers", &columns, rows.collect(), table_query))
+        (paginated_table("offers", &columns, rows.collect(), table_query))
     }
 }

@@ -9,18 +9,18 @@ use regency_state::model::AgentPhase;
 use regency_types::TaskState;
 use regency_workload::framework;
 
-use super::fragments::{count, has_failed, state_class, time_element};
+use super::fragments::{count_text, has_failed, state_class, time_element};
 use super::page::Page;
 use super::page_context::PageContext;
 use super::services::{self, AppRow};
-use super::tasks::{TaskRow, newest};
+use super::tasks::{TaskRow, newest_tasks_table};
 use super::{agents, failovers, jobs};
 
 /// Number of problems that are listed directly; further ones are collapsed.
 const UNFOLDED_PROBLEMS_MAX: usize = 8;
 
 /// Task states with their labels, in the order of Mesos' web UI.
-const STATES: [(TaskState, &str); 9] = [
+const TASK_STATES: [(TaskState, &str); 9] = [
     (TaskState::Staging, "staging"),
     (TaskState::Starting, "starting"),
     (TaskState::Running, "running"),
@@ -42,8 +42,7 @@ pub(super) fn page(context: &PageContext) -> Markup {
             @if let Some(reason) = &context.status_line.outage {
                 p.note.bad { a href=(Page::Masters.path()) { "Nothing can be written: " (reason) } }
             }
-            // This page's query to the leader is for the problems, as rendered by `problems` below.
-            @if let Some(problems) = &context.query_result { div #problems { (problems) } }
+            @if let Some(problems) = &context.leader_query_html { div #problems { (problems) } }
         }
         div.cards {
             section.card #service-counts {
@@ -60,7 +59,7 @@ pub(super) fn page(context: &PageContext) -> Markup {
         (services::summary_table(apps, &Page::Services.path()))
         (jobs::summary_table(jobs))
         h2 { "Cluster" }
-        (agents::resources(state.agents().filter(|agent| agent.is_registered())))
+        (agents::combined_resource_cards(state.agents().filter(|agent| agent.is_registered())))
         div.cards {
             section.card { h2 { "Tasks" } (task_counts(state)) }
             section.card { h2 { "Frameworks" } (framework_counts(context)) }
@@ -80,15 +79,15 @@ fn state_counts(list: &Page, states: impl Iterator<Item = &'static str>) -> Mark
     }
     html! {
         ul.counts {
-            @for (state, n) in counts { (count_link(state, n, &list.search(state), state_class(state) == "bad")) }
+            @for (state, n) in counts { (count_link(state, n, &list.search_url(state), state_class(state) == "bad")) }
         }
     }
 }
 
 fn task_counts(state: &State) -> Markup {
-    let mut counts = [0; STATES.len()];
+    let mut counts = [0; TASK_STATES.len()];
     for row in TaskRow::all(state) {
-        if let Some(index) = STATES
+        if let Some(index) = TASK_STATES
             .iter()
             .position(|(state, _)| *state == row.task.state)
         {
@@ -97,9 +96,9 @@ fn task_counts(state: &State) -> Markup {
     }
     html! {
         ul.counts {
-            @for ((state, label), n) in STATES.into_iter().zip(counts) {
+            @for ((state, label), n) in TASK_STATES.into_iter().zip(counts) {
                 @let is_bad = has_failed(state) || state == TaskState::Unreachable;
-                (count_link(label, n, &Page::Tasks.search(state.name()), is_bad))
+                (count_link(label, n, &Page::Tasks.search_url(state.name()), is_bad))
             }
         }
     }
@@ -122,10 +121,10 @@ fn external_tasks(state: &State) -> Markup {
     }
     let tables = html! {
         // In their own table, because finished tasks would push them off the page.
-        (newest("failed tasks", failed_tasks, &Page::Tasks.search("failed")))
-        (newest("active tasks", active_tasks, &Page::Tasks.path()))
-        (newest("unreachable tasks", unreachable_tasks, &Page::Tasks.search(TaskState::Unreachable.name())))
-        (newest("completed tasks", completed_tasks, &format!("{}?sort=-Stopped", Page::Tasks.path())))
+        (newest_tasks_table("failed tasks", failed_tasks, &Page::Tasks.search_url("failed")))
+        (newest_tasks_table("active tasks", active_tasks, &Page::Tasks.path()))
+        (newest_tasks_table("unreachable tasks", unreachable_tasks, &Page::Tasks.search_url(TaskState::Unreachable.name())))
+        (newest_tasks_table("completed tasks", completed_tasks, &format!("{}?sort=-Stopped", Page::Tasks.path())))
     };
     html! { @if !tables.0.is_empty() { (tables) p.dim { "These tables leave out the tasks of services and jobs." } } }
 }
@@ -135,7 +134,7 @@ fn count_link(name: &str, n: usize, link: &str, is_bad: bool) -> Markup {
 }
 
 fn leader_card(context: &PageContext) -> Markup {
-    if let Some(leader) = context.status_line.cut_off_from {
+    if let Some(leader) = context.status_line.out_of_touch_leader {
         return html! {
             p.headline { "master " (leader) }
             p.bad { "It does not reach this master, whose pages are out of date." }
@@ -158,7 +157,7 @@ fn leader_card(context: &PageContext) -> Markup {
         p.dim {
             (leader.hostname)
             @if let Some(term) = term { ", elected " (time_element(term.wall)) }
-            @if let Some(health) = &context.health { "; " (count(health.tolerates, "master")) " may fail" }
+            @if let Some(health) = &context.health { "; " (count_text(health.tolerates, "master")) " may fail" }
         }
         @if let Some(change) = change { (failovers::summary(change)) }
     }
@@ -187,7 +186,7 @@ fn subject_page(problem: &Problem) -> Page {
 }
 
 /// The problems that the leader lists, each with a link to its subject.
-pub(super) fn problems(problems: &[Problem]) -> Markup {
+pub(super) fn problem_list(problems: &[Problem]) -> Markup {
     if problems.is_empty() {
         return html! { p.good { "The leader reports no problems." } };
     }
@@ -227,7 +226,7 @@ fn agent_counts(context: &PageContext) -> Markup {
         (
             "unreachable",
             n_unreachable,
-            Page::Agents.search("unreachable"),
+            Page::Agents.search_url("unreachable"),
         ),
     ];
     html! {
@@ -253,5 +252,5 @@ fn framework_counts(context: &PageContext) -> Markup {
         ("completed", state.completed_frameworks().count()),
     ];
     let is_bad = false;
-    html! { ul.counts { @for (label, n) in counts { (count_link(label, n, &Page::Frameworks.search(label), is_bad)) } } }
+    html! { ul.counts { @for (label, n) in counts { (count_link(label, n, &Page::Frameworks.search_url(label), is_bad)) } } }
 }

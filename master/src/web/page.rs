@@ -102,7 +102,7 @@ impl Page {
         })
     }
 
-    /// Its path.
+    /// The page's URL path.
     pub(super) fn path(&self) -> String {
         let join = |parts: &[&str]| {
             let mut path = "/ui".to_owned();
@@ -138,7 +138,7 @@ impl Page {
     }
 
     /// The address of this page with a search in its table.
-    pub(super) fn search(&self, words: &str) -> String {
+    pub(super) fn search_url(&self, words: &str) -> String {
         format!("{}?search={}", self.path(), percent_encoded(words))
     }
 

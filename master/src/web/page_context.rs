@@ -46,10 +46,10 @@ pub(super) struct PageContext {
     /// Whether this master calls any peer cluster.
     pub(super) has_peers: bool,
     /// Whether pages have buttons that change the cluster.
-    pub(super) has_actions: bool,
+    pub(super) allows_actions: bool,
     /// The rendered response to the page's [`LeaderQuery`](super::leader_query::LeaderQuery). `None` if the page has
     /// no query, or the visitor is not authorized to make it.
-    pub(super) query_result: Option<Markup>,
+    pub(super) leader_query_html: Option<Markup>,
 }
 
 /// The content of the status line at the top of every page.
@@ -60,7 +60,7 @@ pub(super) struct StatusLine {
     /// The reason why writes are unavailable.
     pub(super) outage: Option<String>,
     /// The leader, if it serves and does not reach this master.
-    pub(super) cut_off_from: Option<NodeId>,
+    pub(super) out_of_touch_leader: Option<NodeId>,
     /// Upper bound on the age of the state; `None` until this master has first caught up.
     pub(super) age: Option<Duration>,
 }
@@ -68,15 +68,19 @@ pub(super) struct StatusLine {
 impl StatusLine {
     pub(super) fn now(cx: &MasterContext) -> Self {
         let leader = cx.consensus.leadership().borrow().leader.clone();
-        let cut_off_from = cx.consensus.leader_out_of_touch().map(|(node, _)| node);
+        let out_of_touch_leader = cx.consensus.leader_out_of_touch().map(|(node, _)| node);
         Self {
             // Raft keeps reporting a leader after contact with it is lost.
-            leader: leader.filter(|_| !matches!(cx.leader(), CurrentLeader::Nowhere)),
-            outage: cx
-                .consensus
-                .write_outage()
-                .filter(|_| cut_off_from.is_none()),
-            cut_off_from,
+            leader: if matches!(cx.leader(), CurrentLeader::Nowhere) {
+                None
+            } else {
+                leader
+            },
+            outage: match out_of_touch_leader {
+                Some(_) => None,
+                None => cx.consensus.write_outage(),
+            },
+            out_of_touch_leader,
             age: cx.consensus.staleness(),
         }
     }
@@ -84,7 +88,7 @@ impl StatusLine {
 
 impl PageContext {
     /// Builds the context from the data that a visitor may currently see, the same as the API would show them.
-    pub(super) async fn now(cx: &MasterContext, visitor: &Visitor) -> Self {
+    pub(super) async fn for_visitor(cx: &MasterContext, visitor: &Visitor) -> Self {
         let mut context = Self::unfiltered(cx, visitor);
         let view_filter = ViewFilter::for_caller(&visitor.caller);
         if view_filter.hides_nothing() {
@@ -110,9 +114,9 @@ impl PageContext {
             identity: Arc::clone(&cx.identity),
             status: consensus.status(),
             status_line,
-            has_actions: cx.ui.ui == UiMode::Full,
+            allows_actions: cx.ui.ui == UiMode::Full,
             has_peers: !cx.clusters.links().is_empty(),
-            query_result: None,
+            leader_query_html: None,
             catalog: cx.services.catalog(consensus),
             jobs: Some(Arc::clone(&cx.jobs)),
             rights: WorkloadRights(visitor.caller.clone()),

@@ -39,7 +39,7 @@ pub(super) fn page(context: &PageContext, name: &str, table_query: &TableQuery) 
     Some(html! {
         (heading("Pool", name, &html! {}, &html! {}))
         @if let Some(row) = &row {
-            (pools::unmet_guarantee(&row.pool))
+            (pools::unmet_guarantee_note(&row.pool))
             div.card {
                 (definition_list(vec![
                     ("Use", row.usage()),
@@ -51,7 +51,7 @@ pub(super) fn page(context: &PageContext, name: &str, table_query: &TableQuery) 
                 ]))
             }
         }
-        (services::summary_table(apps, &Page::Services.search(name)))
+        (services::summary_table(apps, &Page::Services.search_url(name)))
         (jobs::summary_table(jobs))
         h2 { "Tasks" }
         (tasks::table(tasks, table_query))

@@ -15,13 +15,13 @@ use regency_state::State;
 use regency_state::model::PoolPolicy;
 use regency_types::WallTime;
 
-use super::bars::{bar, quota_legend};
+use super::bars::{Colour, Segment, bar, quota_legend};
 use super::column::Column;
-use super::fragments::{amount, amounts, clipped, page_link, paragraph};
+use super::fragments::{amount_text, clip_name, clip_text, page_link, quantities_text};
 use super::page::Page;
 use super::page_context::PageContext;
 use super::services;
-use super::table::{optional_table, paginated};
+use super::table::{paginated_table, table_unless_empty};
 use super::table_query::TableQuery;
 
 /// The most claims that the page lists, and the most pools whose sales it lists.
@@ -32,9 +32,32 @@ const WAITING_APPS_MAX: usize = 5;
 /// The role of work that names no other.
 const DEFAULT_ROLE: &str = "*";
 
+pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
+    let rows = PoolRow::all(context);
+    let pools = rows.iter().map(|row| &row.pool);
+    let budgets = context
+        .jobs
+        .as_ref()
+        .map(|jobs| jobs.visible_budgets(&context.rights).budgets)
+        .unwrap_or_default();
+    html! {
+        div.heading { h1 { "Pools" } div.buttons { a.button href=(routes::POOLS) { "JSON" } } }
+        @for pool in pools.clone() { (unmet_guarantee_note(pool)) }
+        (paginated_table("pools", &columns(), rows.iter().collect(), table_query))
+        @if rows.iter().any(|row| row.is_configured) {
+            (quota_legend("use"))
+        } @else {
+            p.dim { code { "regency pool set NAME" } " creates a pool." }
+        }
+        (claim_table(pools.clone()))
+        @for pool in pools.filter(|pool| !pool.sales.is_empty()).take(PRICED_POOLS_MAX) { (sales_table(pool)) }
+        (budget_table(&budgets))
+    }
+}
+
 pub(super) struct PoolRow {
     pub(super) pool: Pool,
-    /// Whether `/regency/pools` lists it. Only then is its waiting work counted.
+    /// Whether `/regency/pools` lists the pool. Only then is its waiting work counted.
     is_configured: bool,
     cluster_capacity: Quantities,
 }
@@ -42,19 +65,23 @@ pub(super) struct PoolRow {
 impl PoolRow {
     /// The pools that the visitor may see, and the default role.
     pub(super) fn all(context: &PageContext) -> Vec<Self> {
-        let row = |pool, is_configured| Self {
+        let configured_row = |pool| Self {
             pool,
-            is_configured,
+            is_configured: true,
             cluster_capacity: context.state().capacity(),
         };
         let pools = context
             .jobs
             .iter()
             .flat_map(|jobs| jobs.visible_pools(&context.rights));
-        let mut rows: Vec<_> = pools.map(|pool| row(pool, true)).collect();
+        let mut rows: Vec<_> = pools.map(configured_row).collect();
         let has_default_role = rows.iter().any(|row| row.pool.name == DEFAULT_ROLE);
         if !has_default_role && context.rights.may_view_pool(DEFAULT_ROLE) {
-            rows.push(row(default_pool(context.state()), false));
+            rows.push(Self {
+                pool: default_pool(context.state()),
+                is_configured: false,
+                cluster_capacity: context.state().capacity(),
+            });
         }
         rows
     }
@@ -69,16 +96,18 @@ impl PoolRow {
                 @let used = pool.used.get(name).copied().unwrap_or(0.0);
                 @let guarantee = pool.guarantee.get(name).copied().unwrap_or(0.0);
                 @let limit = pool.limit.get(name).copied();
-                @let class = if limit.is_some_and(|limit| used >= limit) { "full" } else { "used" };
+                @let colour = if limit.is_some_and(|limit| used >= limit) { Colour::AtLimit } else { Colour::Primary };
                 @let whole = limit.unwrap_or_else(|| self.cluster_capacity.get(name).to_f64());
                 div.share {
-                    (name) " " (amount(name, milli(used)))
+                    (name) " " (amount_text(name, milli(used)))
                     span.dim {
-                        @if guarantee > 0.0 { ", guarantee " (amount(name, milli(guarantee))) }
-                        @if let Some(limit) = limit { ", limit " (amount(name, milli(limit))) }
+                        @if guarantee > 0.0 { ", guarantee " (amount_text(name, milli(guarantee))) }
+                        @if let Some(limit) = limit { ", limit " (amount_text(name, milli(limit))) }
                     }
-                    // Each span is (CSS class, from, to). The guarantee is drawn in the style of offers.
-                    (bar(whole, [("offered", 0.0, guarantee), (class, 0.0, used)]))
+                    (bar(whole, [
+                        Segment::new(Colour::Secondary, 0.0..guarantee),
+                        Segment::new(colour, 0.0..used),
+                    ]))
                 }
             }
         }
@@ -129,15 +158,15 @@ pub(super) fn amounts_text(values: &Amounts) -> String {
     let quantities = values
         .iter()
         .map(|(name, value)| (name.clone(), milli(*value)));
-    amounts(&quantities.collect())
+    quantities_text(&quantities.collect())
 }
 
-pub(super) fn unmet_guarantee(pool: &Pool) -> Markup {
+pub(super) fn unmet_guarantee_note(pool: &Pool) -> Markup {
     html! {
         @if !pool.unmet.is_empty() {
             p.note.warn {
-                (clipped(&pool.name)) " waits for " (amounts_text(&pool.unmet)) " of its guarantee"
-                @if let Some(cause) = &pool.unmet_cause { "; " (paragraph(cause)) } "."
+                (clip_name(&pool.name)) " waits for " (amounts_text(&pool.unmet)) " of its guarantee"
+                @if let Some(cause) = &pool.unmet_cause { "; " (clip_text(cause)) } "."
             }
         }
     }
@@ -158,11 +187,11 @@ fn columns<'a>() -> [Column<&'a PoolRow>; 9] {
         Column::number("Weight", |row| row.pool.weight),
         Column::text("Use", |row: &&PoolRow| amounts_text(&row.pool.used))
             .rendered_by(|row| row.usage()),
-        Column::text("Lent", |row: &&PoolRow| amounts_text(&row.pool.lent)).optional(),
+        Column::text("Lent", |row: &&PoolRow| amounts_text(&row.pool.lent)).hidden_if_empty(),
         Column::text("Overhang", |row: &&PoolRow| {
             amounts_text(&row.pool.overhang)
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::number("Waiting runs", |row: &&PoolRow| {
             row.pool.waiting_runs as f64
         })
@@ -171,36 +200,13 @@ fn columns<'a>() -> [Column<&'a PoolRow>; 9] {
             row.pool.waiting_apps.join(", ")
         })
         .rendered_by(|row| row.waiting_apps())
-        .optional(),
+        .hidden_if_empty(),
         Column::text("Price", |row: &&PoolRow| match &row.pool.price {
             Some(price) => price.current.to_string(),
             None => String::new(),
         })
-        .optional(),
+        .hidden_if_empty(),
     ]
-}
-
-pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
-    let rows = PoolRow::all(context);
-    let pools = rows.iter().map(|row| &row.pool);
-    let budgets = context
-        .jobs
-        .as_ref()
-        .map(|jobs| jobs.visible_budgets(&context.rights).budgets)
-        .unwrap_or_default();
-    html! {
-        div.heading { h1 { "Pools" } div.buttons { a.button href=(routes::POOLS) { "JSON" } } }
-        @for pool in pools.clone() { (unmet_guarantee(pool)) }
-        (paginated("pools", &columns(), rows.iter().collect(), table_query))
-        @if rows.iter().any(|row| row.is_configured) {
-            (quota_legend("use"))
-        } @else {
-            p.dim { code { "regency pool set NAME" } " creates a pool." }
-        }
-        (claim_table(pools.clone()))
-        @for pool in pools.filter(|pool| !pool.sales.is_empty()).take(PRICED_POOLS_MAX) { (sales(pool)) }
-        (budget_table(&budgets))
-    }
 }
 
 fn claim_table<'a>(pools: impl Iterator<Item = &'a Pool>) -> Markup {
@@ -214,17 +220,20 @@ fn claim_table<'a>(pools: impl Iterator<Item = &'a Pool>) -> Markup {
         Column::text("Resources", |row| amounts_text(&row.claim.resources)),
         Column::text("Agents", |row| row.claim.agents.join(", ")),
         // The room of an assured claim is free already, or is being freed.
-        Column::text("Waits for", |row| match row.claim.assured {
-            true => "killed tasks, or a restart".to_owned(),
-            false => "jobs to end".to_owned(),
+        Column::text("Waits for", |row| {
+            if row.claim.assured {
+                "killed tasks, or a restart".to_owned()
+            } else {
+                "jobs to end".to_owned()
+            }
         }),
     ];
     let rows = pools.flat_map(|pool| pool.claims.iter().map(move |claim| Row { pool, claim }));
-    optional_table("claims", &columns, &Vec::from_iter(rows.take(CLAIMS_MAX)))
+    table_unless_empty("claims", &columns, &Vec::from_iter(rows.take(CLAIMS_MAX)))
 }
 
 /// The last sales of a pool, the newest first; the bars show the price over time.
-fn sales(pool: &Pool) -> Markup {
+fn sales_table(pool: &Pool) -> Markup {
     struct Row<'a> {
         sale: &'a Sale,
         highest_price: f64,
@@ -236,7 +245,7 @@ fn sales(pool: &Pool) -> Markup {
         Column::number("Tasks", |row| row.sale.tasks.into()),
         Column::markup("Price for a cpu and an hour", |row| {
             let price = row.sale.price;
-            html! { div.share { (price) (bar(row.highest_price, [("used", 0.0, price)])) } }
+            html! { div.share { (price) (bar(row.highest_price, [Segment::new(Colour::Primary, 0.0..price)])) } }
         }),
     ];
     let highest_price = pool.sales.iter().map(|sale| sale.price).fold(0.0, f64::max);
@@ -244,8 +253,8 @@ fn sales(pool: &Pool) -> Markup {
         sale,
         highest_price,
     });
-    let caption = format!("sales of {}", clipped(&pool.name));
-    optional_table(&caption, &columns, &Vec::from_iter(rows))
+    let caption = format!("sales of {}", clip_name(&pool.name));
+    table_unless_empty(&caption, &columns, &Vec::from_iter(rows))
 }
 
 fn budget_table(budgets: &[Budget]) -> Markup {
@@ -260,5 +269,5 @@ fn budget_table(budgets: &[Budget]) -> Markup {
         Column::number("Deposits", |budget: &Budget| two_decimals(budget.deposits)),
         Column::number("Spent", |budget: &Budget| two_decimals(budget.spent)),
     ];
-    optional_table("budgets", &columns, budgets)
+    table_unless_empty("budgets", &columns, budgets)
 }

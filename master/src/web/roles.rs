@@ -6,11 +6,11 @@ use maud::{Markup, html};
 use regency_resources::{Milli, Quantities};
 use regency_state::model::Quota;
 
-use super::bars::{bar, quota_legend};
+use super::bars::{Colour, Segment, bar, quota_legend};
 use super::column::Column;
-use super::fragments::{amount, amounts};
+use super::fragments::{amount_text, quantities_text};
 use super::page_context::PageContext;
-use super::table::paginated;
+use super::table::paginated_table;
 use super::table_query::TableQuery;
 use crate::query::role::{RoleTotals, totals};
 
@@ -40,18 +40,20 @@ pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
         Column::number("Frameworks", |row: &RoleRow<'_>| {
             row.totals.frameworks.len() as f64
         }),
-        Column::text("Offered", |row: &RoleRow<'_>| amounts(&row.totals.offered)),
+        Column::text("Offered", |row: &RoleRow<'_>| {
+            quantities_text(&row.totals.offered)
+        }),
         Column::text("Allocated", |row: &RoleRow<'_>| {
-            amounts(&row.totals.allocated)
+            quantities_text(&row.totals.allocated)
         }),
         Column::text("Reserved", |row: &RoleRow<'_>| {
-            amounts(&row.totals.reserved)
+            quantities_text(&row.totals.reserved)
         }),
         Column::text("Quota", |row: &RoleRow<'_>| row.quota.limits_text()).rendered_by(quota),
     ];
     html! {
         h1 { "Roles" }
-        (paginated("roles", &columns, rows.collect(), table_query))
+        (paginated_table("roles", &columns, rows.collect(), table_query))
         (quota_legend("consumption"))
     }
 }
@@ -73,15 +75,18 @@ fn quota(row: &RoleRow<'_>) -> Markup {
             @let used = consumed.get(name);
             @let guarantee = guarantees.get(name);
             @let limit = limits.get(name).copied();
-            @let class = if limit.is_some_and(|limit| used >= limit) { "full" } else { "used" };
+            @let colour = if limit.is_some_and(|limit| used >= limit) { Colour::AtLimit } else { Colour::Primary };
             @let whole = limit.unwrap_or_else(|| row.capacity.get(name));
             div.share {
-                (name) " " (amount(name, used))
+                (name) " " (amount_text(name, used))
                 span.dim {
-                    @if !guarantee.is_zero() { ", guarantee " (amount(name, guarantee)) }
-                    @if let Some(limit) = limit { ", limit " (amount(name, limit)) } @else { ", no limit" }
+                    @if !guarantee.is_zero() { ", guarantee " (amount_text(name, guarantee)) }
+                    @if let Some(limit) = limit { ", limit " (amount_text(name, limit)) } @else { ", no limit" }
                 }
-                (bar(whole.to_f64(), [("offered", 0.0, guarantee.to_f64()), (class, 0.0, used.to_f64())]))
+                (bar(whole.to_f64(), [
+                    Segment::new(Colour::Secondary, 0.0..guarantee.to_f64()),
+                    Segment::new(colour, 0.0..used.to_f64()),
+                ]))
             }
         }
     }

@@ -11,18 +11,49 @@ use regency_api::routes;
 use regency_jobs::JobId;
 use regency_types::WallTime;
 
-use super::bars::bar;
+use super::bars::{Colour, Segment, bar};
 use super::column::Column;
 use super::fragments::{
-    badge, clipped, count, definition_list, heading, job_link, page_link, paragraph, seconds,
-    time_element,
+    badge, clip_name, clip_text, count_text, definition_list, duration_text, heading, job_link,
+    page_link, time_element,
 };
 use super::page::Page;
 use super::page_context::PageContext;
-use super::table::{paginated, short_table};
+use super::table::{paginated_table, short_table};
 use super::table_query::TableQuery;
 use super::workflow::{self, WorkflowNode};
 use super::workload_action::WorkloadVerb;
+
+pub(super) fn page(context: &PageContext, job: &str, id: &str) -> Option<Markup> {
+    let job_id = JobId::new(job).ok()?;
+    let workflow = context.read_jobs(|view| view.workflow(&job_id, &id.into()).ok())?;
+    let run = workflow.runs.iter().find(|run| run.job == job)?;
+    let nodes = workflow.runs.iter().map(|step| WorkflowNode {
+        id: &step.job,
+        dependencies: &step.dependencies,
+        state: step.state.name(),
+        detail: node_detail(step),
+        link: path(step),
+    });
+    let allows_retry = is_failure(run.state) || run.state == RunState::Stopped;
+    let buttons = html! {
+        @if allows_retry { (WorkloadVerb::Retry.button(context, &format!("{job}/{}", run.id))) }
+        a.button href={ (routes::JOBS) "/" (job) "/runs/" (run.id) "?progress=true" } { "JSON" }
+    };
+    Some(html! {
+        (heading("Run", &run.id, &badge(run.state.name()), &buttons))
+        @if let Some(reason) = &run.reason { p #reason .note.bad[is_failure(run.state)] { (clip_text(reason)) } }
+        (summary_card(run))
+        (workflow::diagram(&Vec::from_iter(nodes), job))
+        (attempt_table(run))
+        @for attempt in &run.attempts {
+            @if let Some(text) = &attempt.stderr {
+                h2 { "End of stderr of index " (attempt.index) ", attempt " (attempt.attempt) }
+                div.file { pre { (text) } }
+            }
+        }
+    })
+}
 
 pub(super) fn is_failure(state: RunState) -> bool {
     matches!(
@@ -39,9 +70,9 @@ fn path(run: &Run) -> String {
     .path()
 }
 
-fn duration(started_ms: Option<u64>, finished_ms: Option<u64>) -> String {
+fn elapsed_text(started_ms: Option<u64>, finished_ms: Option<u64>) -> String {
     match (started_ms, finished_ms) {
-        (Some(start), Some(end)) => seconds(Duration::from_millis(end.saturating_sub(start))),
+        (Some(start), Some(end)) => duration_text(Duration::from_millis(end.saturating_sub(start))),
         _ => String::new(),
     }
 }
@@ -64,26 +95,25 @@ fn unsuccessful_indexes(run: &Run) -> Markup {
     } else {
         "indexes"
     };
-    html! { @if run.indexes.total > 1 && !run.failed_indexes.is_empty() { (noun) " " (clipped(&run.failed_indexes)) } }
+    html! { @if run.indexes.total > 1 && !run.failed_indexes.is_empty() { (noun) " " (clip_name(&run.failed_indexes)) } }
 }
 
-fn progress(run: &Run) -> Markup {
+fn progress_bar(run: &Run) -> Markup {
     let counts = run.indexes;
     let n_selected = counts.total - counts.skipped;
     let succeeded_end = f64::from(counts.succeeded);
     let failed_end = succeeded_end + f64::from(counts.failed);
     let running_end = failed_end + f64::from(counts.running);
-    // The names are CSS classes, which only select the colours.
-    let spans = [
-        ("serving", 0.0, succeeded_end),
-        ("outage", succeeded_end, failed_end),
-        ("offered", failed_end, running_end),
+    let segments = [
+        Segment::new(Colour::Good, 0.0..succeeded_end),
+        Segment::new(Colour::Bad, succeeded_end..failed_end),
+        Segment::new(Colour::Secondary, failed_end..running_end),
     ];
     html! {
         div.share {
             (counts.succeeded)
             span.dim { " of " (n_selected) @if counts.failed > 0 { ", " (counts.failed) " " (unsuccessful_label(run)) } }
-            (bar(n_selected.into(), spans))
+            (bar(n_selected.into(), segments))
         }
     }
 }
@@ -98,55 +128,26 @@ pub(super) fn table(runs: Vec<Run>, table_query: &TableQuery) -> Markup {
             run.cluster.clone().unwrap_or_default()
         })
         .rendered_by(cluster_link)
-        .optional(),
-        Column::number("Succeeded", |run: &Run| run.indexes.succeeded.into()).rendered_by(progress),
+        .hidden_if_empty(),
+        Column::number("Succeeded", |run: &Run| run.indexes.succeeded.into())
+            .rendered_by(progress_bar),
         Column::time("Created", |run: &Run| Some(WallTime(run.created_ms))),
         Column::text("Took", |run: &Run| {
-            duration(run.started_ms, run.finished_ms)
+            elapsed_text(run.started_ms, run.finished_ms)
         })
-        .optional(),
-        Column::text("Reason", |run: &Run| run.reason.clone().unwrap_or_default()).optional(),
+        .hidden_if_empty(),
+        Column::text("Reason", |run: &Run| run.reason.clone().unwrap_or_default())
+            .hidden_if_empty(),
     ];
-    paginated("runs", &columns, runs, table_query)
+    paginated_table("runs", &columns, runs, table_query)
 }
 
-pub(super) fn page(context: &PageContext, job: &str, id: &str) -> Option<Markup> {
-    let job_id = JobId::new(job).ok()?;
-    let workflow = context.read_jobs(|view| view.workflow(&job_id, &id.into()).ok())?;
-    let run = workflow.runs.iter().find(|run| run.job == job)?;
-    let nodes = workflow.runs.iter().map(|step| WorkflowNode {
-        id: &step.job,
-        dependencies: &step.dependencies,
-        state: step.state.name(),
-        detail: node_detail(step),
-        link: path(step),
-    });
-    let allows_retry = is_failure(run.state) || run.state == RunState::Stopped;
-    let buttons = html! {
-        @if allows_retry { (WorkloadVerb::Retry.button(context, &format!("{job}/{}", run.id))) }
-        a.button href={ (routes::JOBS) "/" (job) "/runs/" (run.id) "?progress=true" } { "JSON" }
-    };
-    Some(html! {
-        (heading("Run", &run.id, &badge(run.state.name()), &buttons))
-        @if let Some(reason) = &run.reason { p #reason .note.bad[is_failure(run.state)] { (paragraph(reason)) } }
-        (summary(run))
-        (workflow::diagram(&Vec::from_iter(nodes), job))
-        (attempts(run))
-        @for attempt in &run.attempts {
-            @if let Some(text) = &attempt.stderr {
-                h2 { "End of stderr of index " (attempt.index) ", attempt " (attempt.attempt) }
-                div.file { pre { (text) } }
-            }
-        }
-    })
-}
-
-fn summary(run: &Run) -> Markup {
+fn summary_card(run: &Run) -> Markup {
     let preemptions = html! {
         @for preemption in &run.preemptions {
             p {
                 (time_element(WallTime(preemption.time_ms))) ", "
-                (count(preemption.tasks as usize, "task")) " " (paragraph(&preemption.cause))
+                (count_text(preemption.tasks as usize, "task")) " " (clip_text(&preemption.cause))
             }
         }
     };
@@ -155,18 +156,18 @@ fn summary(run: &Run) -> Markup {
             (definition_list(vec![
                 ("Job", job_link(&run.job)),
                 ("Cluster", cluster_link(run)),
-                ("Succeeded", progress(run)),
+                ("Succeeded", progress_bar(run)),
                 (unsuccessful_label(run), unsuccessful_indexes(run)),
                 ("Schedule", html! { @if let Some(id) = &run.schedule { (id) } @if run.backfill { ", in a backfill" } }),
-                ("Outputs", html! { @for (name, value) in &run.outputs { p { code { (clipped(name)) "=" (clipped(value)) } } } }),
-                ("Submitted by", html! { @if let Some(principal) = &run.submitter { (clipped(principal)) } }),
+                ("Outputs", html! { @for (name, value) in &run.outputs { p { code { (clip_name(name)) "=" (clip_name(value)) } } } }),
+                ("Submitted by", html! { @if let Some(principal) = &run.submitter { (clip_name(principal)) } }),
                 ("Priority", html! { (run.priority) }),
                 ("Pool", html! { @if let Some(pool) = &run.pool { (page_link(&Page::Pool(pool.clone()), pool)) } }),
                 ("Price", html! { @if let Some(price) = run.price { (price) " for a cpu and an hour; paid " (run.paid) } }),
                 ("Preempted", preemptions),
                 ("Created", time_element(WallTime(run.created_ms))),
                 ("Started", run.started_ms.map(WallTime).map(time_element).unwrap_or_default()),
-                ("Took", html! { (duration(run.started_ms, run.finished_ms)) }),
+                ("Took", html! { (elapsed_text(run.started_ms, run.finished_ms)) }),
             ]))
         }
     }
@@ -174,14 +175,22 @@ fn summary(run: &Run) -> Markup {
 
 fn node_detail(run: &Run) -> String {
     let counts = run.indexes;
-    let progress = (counts.total > 1)
-        .then(|| format!("{} of {}", counts.succeeded, counts.total - counts.skipped));
-    let cluster = run.cluster.as_ref().map(|name| format!("in {name}"));
-    Vec::from_iter(progress.into_iter().chain(cluster)).join(" ")
+    let mut parts = Vec::new();
+    if counts.total > 1 {
+        parts.push(format!(
+            "{} of {}",
+            counts.succeeded,
+            counts.total - counts.skipped
+        ));
+    }
+    if let Some(name) = &run.cluster {
+        parts.push(format!("in {name}"));
+    }
+    parts.join(" ")
 }
 
 fn cluster_link(run: &Run) -> Markup {
-    html! { @if let Some(name) = &run.cluster { a href={ (Page::Clusters.path()) "#cluster-" (name) } { (clipped(name)) } } }
+    html! { @if let Some(name) = &run.cluster { a href={ (Page::Clusters.path()) "#cluster-" (name) } { (clip_name(name)) } } }
 }
 
 fn task_link(attempt: &Attempt) -> Markup {
@@ -192,7 +201,7 @@ fn task_link(attempt: &Attempt) -> Markup {
     page_link(&page, &attempt.task_id)
 }
 
-fn attempts(run: &Run) -> Markup {
+fn attempt_table(run: &Run) -> Markup {
     let columns = [
         match run.cluster {
             Some(_) => Column::text("Task in the peer", |row: &Attempt| row.task_id.clone()),
@@ -203,13 +212,13 @@ fn attempts(run: &Run) -> Markup {
         Column::markup("State", |row: &Attempt| badge(row.state.name())),
         Column::time("Started", |row: &Attempt| row.started_ms.map(WallTime)),
         Column::text("Took", |row: &Attempt| {
-            duration(row.started_ms, row.finished_ms)
+            elapsed_text(row.started_ms, row.finished_ms)
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::text("Message", |row: &Attempt| {
             row.message.clone().unwrap_or_default()
         })
-        .optional(),
+        .hidden_if_empty(),
     ];
     short_table("attempts", &columns, &run.attempts)
 }

@@ -80,30 +80,30 @@ impl SandboxPath {
         self.path.rsplit('/').next().unwrap_or_default()
     }
 
-    pub(super) fn query(&self) -> String {
+    pub(super) fn path_parameter(&self) -> String {
         format!("path={}", percent_encoded(&self.path))
     }
 
-    /// The address of the page that lists it.
-    pub(super) fn page(&self) -> String {
+    /// The address of the page that lists this directory.
+    pub(super) fn listing_url(&self) -> String {
         format!(
             "/ui/agents/{}/files?{}",
             percent_encoded(&self.agent),
-            self.query()
+            self.path_parameter()
         )
     }
 
-    /// The address of the page that shows its content.
-    pub(super) fn viewer(&self) -> String {
-        self.page() + "&view=1"
+    /// The address of the page that shows this file.
+    pub(super) fn viewer_url(&self) -> String {
+        self.listing_url() + "&view=1"
     }
 
-    /// Its address at one of the file routes of this master.
-    pub(super) fn route(&self, route: &str) -> String {
+    /// The address of this file at one of the file routes of this master.
+    pub(super) fn api_url(&self, route: &str) -> String {
         format!(
             "{}/{route}?{}",
             routes::agent_files(&percent_encoded(&self.agent)),
-            self.query()
+            self.path_parameter()
         )
     }
 
@@ -116,22 +116,25 @@ impl SandboxPath {
     ) -> Result<Excerpt, ApiFailure> {
         // A read without a range returns the size of the file as its offset.
         let size: FileChunk = visitor
-            .files(cx, &self.agent, "read", &self.query())
+            .get_from_agent_files(cx, &self.agent, "read", &self.path_parameter())
             .await?;
         let end = end.unwrap_or(u64::MAX).min(size.offset);
         let begin = end.saturating_sub(EXCERPT_BYTES);
         let mut part = self.read(cx, visitor, begin, end).await?;
         let has_earlier_part = begin > 0 && begin == part.offset;
-        let earlier_end = has_earlier_part.then_some(begin);
+
         // If older output was rotated away, the part begins later than requested and may reach beyond `end`.
         if part.offset > begin {
             part = self.read(cx, visitor, part.offset, end).await?;
         }
-        let half = earlier_end.and_then(|_| half_line(&part.data));
-        let (cut, cut_bytes) = half.unwrap_or_default();
+        let partial_line = if has_earlier_part {
+            leading_partial_line(&part.data).unwrap_or_default()
+        } else {
+            LineLength::default()
+        };
         Ok(Excerpt {
-            text: part.data[cut..].to_owned(),
-            earlier_end: earlier_end.map(|begin| begin + cut_bytes),
+            text: part.data[partial_line.text_bytes..].to_owned(),
+            earlier_end: has_earlier_part.then_some(begin + partial_line.file_bytes),
             end,
         })
     }
@@ -145,39 +148,42 @@ impl SandboxPath {
         end: u64,
     ) -> Result<FileChunk, ApiFailure> {
         let length = end.saturating_sub(begin);
-        let query = format!("{}&offset={begin}&length={length}", self.query());
-        visitor.files(cx, &self.agent, "read", &query).await
+        let query = format!("{}&offset={begin}&length={length}", self.path_parameter());
+        visitor
+            .get_from_agent_files(cx, &self.agent, "read", &query)
+            .await
     }
 
-    /// The part of a file before `end`; without one its last part, which the page's script follows.
+    /// Renders the excerpt before the offset `end`. Without `end`, renders the file's tail, which the page's script follows.
     pub(super) async fn render(
         &self,
         cx: &MasterContext,
         visitor: &Visitor,
         end: Option<u64>,
     ) -> Markup {
-        let excerpt = tokio::time::timeout(AGENT_TIMEOUT, self.excerpt(cx, visitor, end)).await;
-        let timeout_failure = |_| {
-            Err(ApiFailure::new(
+        let result = match tokio::time::timeout(AGENT_TIMEOUT, self.excerpt(cx, visitor, end)).await
+        {
+            Ok(result) => result,
+            Err(_elapsed) => Err(ApiFailure::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "The agent does not answer.",
-            ))
+            )),
         };
-        let (excerpt, failure) = match excerpt.unwrap_or_else(timeout_failure) {
+        let (excerpt, failure) = match result {
             Ok(excerpt) => (excerpt, None),
             Err(failure) => (Excerpt::default(), Some(failure)),
         };
         let is_forbidden = failure
             .as_ref()
             .is_some_and(|failure| failure.code == StatusCode::FORBIDDEN);
-        let follow_route = (end.is_none() && !is_forbidden).then(|| self.route("read"));
+        let follow_route = (end.is_none() && !is_forbidden).then(|| self.api_url("read"));
         html! {
             section.file {
                 div.buttons {
                     h2 { (self.name()) }
-                    @if let Some(earlier_end) = excerpt.earlier_end { a href={ (self.viewer()) "&end=" (earlier_end) } { "Earlier" } }
-                    @if end.is_some() { a href=(self.viewer()) { "End of file" } }
-                    @if !is_forbidden { a href=(self.route("download")) download { "Download" } }
+                    @if let Some(earlier_end) = excerpt.earlier_end { a href={ (self.viewer_url()) "&end=" (earlier_end) } { "Earlier" } }
+                    @if end.is_some() { a href=(self.viewer_url()) { "End of file" } }
+                    @if !is_forbidden { a href=(self.api_url("download")) download { "Download" } }
                 }
                 p.note hidden[failure.is_none()] { @if let Some(failure) = &failure { (failure.message) } }
                 div.scroll tabindex="0" role="region" aria-label=(self.name()) hidden[failure.is_some()] {
@@ -189,16 +195,29 @@ impl SandboxPath {
     }
 }
 
-/// The half line at the beginning of a part, which goes to the earlier one: its length in `text`, and in the file.
-/// `None` if that would leave little of this part, or if the line is not UTF-8, so that its length is not known.
-fn half_line(text: &str) -> Option<(usize, u64)> {
-    let half = &text[..=text.find('\n')?];
+/// The length of a line, which differs between the decoded text and the file if characters were replaced.
+#[derive(Debug, Default)]
+struct LineLength {
+    text_bytes: usize,
+    file_bytes: u64,
+}
+
+/// Measures the partial line at the beginning of an excerpt; that line is shown with the preceding excerpt instead.
+/// `None` if that would leave little of this excerpt, or if the line is not UTF-8, so that its length is not known.
+fn leading_partial_line(text: &str) -> Option<LineLength> {
+    let line = &text[..=text.find('\n')?];
     // Each byte of a character that began in the earlier part has become one replacement character.
-    let rest = half.trim_start_matches(char::REPLACEMENT_CHARACTER);
-    let n_replaced_bytes = half.chars().count() - rest.chars().count();
+    let rest = line.trim_start_matches(char::REPLACEMENT_CHARACTER);
+    let n_replaced_bytes = line.chars().count() - rest.chars().count();
     let bytes = (n_replaced_bytes + rest.len()) as u64;
     let is_text = !rest.contains(char::REPLACEMENT_CHARACTER);
-    (is_text && bytes < EXCERPT_BYTES / 2).then_some((half.len(), bytes))
+    if !is_text || bytes >= EXCERPT_BYTES / 2 {
+        return None;
+    }
+    Some(LineLength {
+        text_bytes: line.len(),
+        file_bytes: bytes,
+    })
 }
 
 #[cfg(test)]
@@ -207,7 +226,10 @@ mod tests {
 
     #[test]
     fn half_a_line_is_measured_in_bytes_of_the_file() {
-        let measure = |bytes: &[u8]| half_line(&String::from_utf8_lossy(bytes));
+        let measure = |bytes: &[u8]| {
+            leading_partial_line(&String::from_utf8_lossy(bytes))
+                .map(|line| (line.text_bytes, line.file_bytes))
+        };
         assert_eq!(measure(b"ab\ncd\n"), Some((3, 3)));
         assert_eq!(measure(b"\x82\xac\xe2\x82\xac\ncd"), Some((10, 6)));
         assert_eq!(measure(b"a\xffb\ncd"), None);

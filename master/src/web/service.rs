@@ -9,18 +9,17 @@ use regency_types::TaskState;
 use super::column::Column;
 use super::editor::change_list;
 use super::fragments::{
-    agent_link, badge, clipped, command_block, count, definition_list, heading, mebibytes,
-    paragraph, task_ids, task_link, task_state, time_element,
+    agent_link, badge, clip_name, clip_text, command_block, count_text, definition_list, heading,
+    mebibytes_text, searchable_task_ids, task_link, task_state_badge, time_element,
 };
 use super::page_context::PageContext;
 use super::services::{self, AppRow};
-use super::table::{paginated, short_table};
+use super::table::{paginated_table, short_table};
 use super::table_query::TableQuery;
 use super::workload_action::WorkloadVerb;
 use super::{checks, endpoints, logs, service_parts, volumes};
 
-/// Renders the page; `None` if the app is not found. `context.query_result` is the part that the leader supplies: the
-/// app's launch queue and scaling.
+/// Renders the page; `None` if the app is not found.
 pub(super) fn page(context: &PageContext, id: &str, table_query: &TableQuery) -> Option<Markup> {
     let row = AppRow::find(context, id)?;
     let AppRow {
@@ -43,31 +42,31 @@ pub(super) fn page(context: &PageContext, id: &str, table_query: &TableQuery) ->
         (heading("Service", service.id.as_str(), &badge(status.name()), &buttons))
         @if let Some(obstacle) = service.obstacle() { p #obstacle .note.warn { (obstacle) } }
         @if let Some(reason) = &definition.rollback_reason {
-            p #rollback .note.warn { "The last upgrade was " (paragraph(reason)) }
+            p #rollback .note.warn { "The last upgrade was " (clip_text(reason)) }
         }
         @if let Some(instance) = &service.last_failure {
             p #failure .note.bad[status != Status::Running] {
                 "Last failure" @if let Some(time) = instance.reached(instance.state()) { ", " (time_element(time)) } ": "
-                (paragraph(&instance.cause_of_end())) " (" (task_link(&instance.task.key)) ")"
+                (clip_text(&instance.cause_of_end())) " (" (task_link(&instance.task.key)) ")"
             }
         }
-        @if let Some(queue_and_scaling) = &context.query_result { div #why { (queue_and_scaling) } }
-        (summary(row))
+        @if let Some(queue_and_scaling) = &context.leader_query_html { div #why { (queue_and_scaling) } }
+        (summary_card(row))
         (services::deployments(context, |deployment| service.deployment.as_ref() == Some(&deployment.id)))
         h2 { "Instances" }
-        (instances(service, table_query))
-        (failures(service))
+        (instance_table(service, table_query))
+        (failure_table(service))
         (endpoints::section(context, &service.id))
         (checks::section(app))
-        (service_parts::mounts(app))
+        (service_parts::mount_table(app))
         (volumes::app_section(context, app))
-        (service_parts::members(app))
-        (service_parts::files(app))
-        section #versions { (versions(context, service)) }
+        (service_parts::member_table(app))
+        (service_parts::config_files(app))
+        section #versions { (version_table(context, service)) }
     })
 }
 
-fn summary(row: AppRow<'_>) -> Markup {
+fn summary_card(row: AppRow<'_>) -> Markup {
     let app = &row.definition.app;
     let group = app
         .id
@@ -88,17 +87,17 @@ fn summary(row: AppRow<'_>) -> Markup {
             (definition_list(vec![
                 ("Serving", row.serving()),
                 ("Version", html! { (version_name(row.service, row.definition.version)) }),
-                ("Gate", service_parts::gate(row.service)),
+                ("Gate", service_parts::rollout_gate(row.service)),
                 ("Group", html! { @if !group.is_empty() { (services::link(group)) } }),
                 ("Placement", html! { @if app.every_agent { "one instance on every agent" } }),
                 ("Role", html! { (app.role) }),
-                ("User", html! { (clipped(app.user.as_deref().unwrap_or_default())) }),
-                ("Each instance", html! { (row.instance_cpus()) " cpus, " (mebibytes(row.instance_mem())) " mem" }),
-                ("Image", html! { (clipped(app.image().unwrap_or_default())) }),
-                ("Constraints", html! { (paragraph(&constraints.join(", "))) }),
+                ("User", html! { (clip_name(app.user.as_deref().unwrap_or_default())) }),
+                ("Each instance", html! { (row.instance_cpus()) " cpus, " (mebibytes_text(row.instance_mem())) " mem" }),
+                ("Image", html! { (clip_name(app.image().unwrap_or_default())) }),
+                ("Constraints", html! { (clip_text(&constraints.join(", "))) }),
                 ("Depends on", html! { @for id in &app.dependencies { (services::link(id.as_str())) " " } }),
-                ("Secrets", html! { (paragraph(&secret_names.join(", "))) }),
-                ("Labels", html! { (paragraph(&labels.join(", "))) }),
+                ("Secrets", html! { (clip_text(&secret_names.join(", "))) }),
+                ("Labels", html! { (clip_text(&labels.join(", "))) }),
                 ("Command", command_block(app.cmd.as_deref(), &app.args)),
             ]))
         }
@@ -114,42 +113,49 @@ fn version_name(service: &Service, version: Version) -> String {
 
 /// The text of the column "Health"; empty if there is nothing to report.
 fn health(instance: &Instance) -> &'static str {
-    match instance.healthy {
-        Some(false) => "unhealthy",
-        _ if instance.state() != TaskState::Running => "",
-        _ if !instance.passes_checks() => "not ready",
-        _ if !instance.is_serving() => "starting",
-        Some(true) => "healthy",
-        None => "",
+    if instance.healthy == Some(false) {
+        "unhealthy"
+    } else if instance.state() != TaskState::Running {
+        ""
+    } else if !instance.passes_checks() {
+        "not ready"
+    } else if !instance.is_serving() {
+        "starting"
+    } else if instance.healthy == Some(true) {
+        "healthy"
+    } else {
+        ""
     }
 }
 
-pub(super) fn ports(instance: &Instance) -> String {
+pub(super) fn ports_text(instance: &Instance) -> String {
     Vec::from_iter(instance.ports().iter().map(u16::to_string)).join(", ")
 }
 
-fn instances(service: &Service, table_query: &TableQuery) -> Markup {
+fn instance_table(service: &Service, table_query: &TableQuery) -> Markup {
     struct Row<'a> {
         instance: &'a Instance,
         service: &'a Service,
     }
     let columns = [
-        Column::text("ID", |row: &Row<'_>| task_ids(&row.instance.task.key))
-            .rendered_by(|row| task_link(&row.instance.task.key)),
+        Column::text("ID", |row: &Row<'_>| {
+            searchable_task_ids(&row.instance.task.key)
+        })
+        .rendered_by(|row| task_link(&row.instance.task.key)),
         Column::text("State", |row: &Row<'_>| {
             row.instance.state().name().to_owned()
         })
-        .rendered_by(|row| task_state(row.instance.state())),
+        .rendered_by(|row| task_state_badge(row.instance.state())),
         Column::text("Health", |row: &Row<'_>| health(row.instance).to_owned())
             .rendered_by(|row| badge(health(row.instance)))
-            .optional(),
+            .hidden_if_empty(),
         Column::time("Started", |row: &Row<'_>| {
             row.instance.reached(TaskState::Running)
         }),
         Column::text("Host", |row: &Row<'_>| row.instance.hostname().to_owned()).rendered_by(
             |row| agent_link(row.instance.task.agent.as_str(), row.instance.hostname()),
         ),
-        Column::text("Ports", |row: &Row<'_>| ports(row.instance)).optional(),
+        Column::text("Ports", |row: &Row<'_>| ports_text(row.instance)).hidden_if_empty(),
         Column::text("Started as", |row: &Row<'_>| {
             version_name(row.service, row.instance.version())
         }),
@@ -158,10 +164,10 @@ fn instances(service: &Service, table_query: &TableQuery) -> Markup {
     let rows = service
         .instances()
         .map(|instance| Row { instance, service });
-    paginated("instances", &columns, rows.collect(), table_query)
+    paginated_table("instances", &columns, rows.collect(), table_query)
 }
 
-fn failures(service: &Service) -> Markup {
+fn failure_table(service: &Service) -> Markup {
     let Some(failures) = service.failures() else {
         return html! {};
     };
@@ -176,7 +182,7 @@ fn failures(service: &Service) -> Markup {
     html! {
         section #failures {
             (short_table("failed instances", &columns, &rows))
-            p.dim { (count(failures.count, "failure")) " of this configuration." }
+            p.dim { (count_text(failures.count, "failure")) " of this configuration." }
         }
     }
 }
@@ -194,7 +200,7 @@ impl VersionRow<'_> {
 
     fn changes(&self) -> Markup {
         html! {
-            @if let Some(reason) = &self.record.rollback_reason { div { (paragraph(reason)) } }
+            @if let Some(reason) = &self.record.rollback_reason { div { (clip_text(reason)) } }
             (change_list(self.record.fields.as_deref().unwrap_or_default()))
         }
     }
@@ -205,7 +211,7 @@ impl VersionRow<'_> {
     }
 }
 
-fn versions(context: &PageContext, service: &Service) -> Markup {
+fn version_table(context: &PageContext, service: &Service) -> Markup {
     let columns = [
         Column::markup("Version", VersionRow::link),
         Column::text("Outcome", |row: &VersionRow<'_>| {
@@ -214,18 +220,18 @@ fn versions(context: &PageContext, service: &Service) -> Markup {
                 .map_or("", VersionOutcome::name)
                 .to_owned()
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::time("Written", |row: &VersionRow<'_>| {
             Some(row.record.version.parse::<Version>().ok()?.0)
         }),
         Column::text("Author", |row: &VersionRow<'_>| {
             row.record.author.clone().unwrap_or_default()
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::number("Serving", |row: &VersionRow<'_>| row.record.serving as f64),
         Column::number("Crashed", |row: &VersionRow<'_>| row.record.crashed as f64),
-        Column::markup("Changes", VersionRow::changes).optional(),
-        Column::markup("Action", VersionRow::rollback_link).optional(),
+        Column::markup("Changes", VersionRow::changes).hidden_if_empty(),
+        Column::markup("Action", VersionRow::rollback_link).hidden_if_empty(),
     ];
     let newest_first = view::plan::versions(&context.catalog, service, &context.rights).versions;
     let rows = newest_first
@@ -235,7 +241,7 @@ fn versions(context: &PageContext, service: &Service) -> Markup {
             app: &service.id,
             record,
             // Index 0 is the current version.
-            allows_rollback: context.has_actions && index > 0,
+            allows_rollback: context.allows_actions && index > 0,
         });
     short_table("versions", &columns, &Vec::from_iter(rows))
 }

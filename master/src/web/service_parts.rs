@@ -10,11 +10,11 @@ use regency_services::{Service, before_deploy};
 use serde_json::{Value, json};
 
 use super::column::Column;
-use super::fragments::{clipped, command_block, json_items, json_text, mebibytes};
+use super::fragments::{clip_name, command_block, json_items, json_text, mebibytes_text};
 use super::page::Page;
-use super::table::optional_table;
+use super::table::table_unless_empty;
 
-pub(super) fn gate(service: &Service) -> Markup {
+pub(super) fn rollout_gate(service: &Service) -> Markup {
     let name = match service.gate() {
         Some(RolloutGate::Dependencies) => "waits for a dependency",
         Some(RolloutGate::Halted) => "halted",
@@ -32,7 +32,7 @@ pub(super) fn gate(service: &Service) -> Markup {
     html! { (name) @if let Some(page) = run { ": " a href=(page.path()) { "its run" } } }
 }
 
-pub(super) fn members(app: &App) -> Markup {
+pub(super) fn member_table(app: &App) -> Markup {
     struct Row<'a> {
         kind: &'static str,
         member: &'a Member,
@@ -43,7 +43,7 @@ pub(super) fn members(app: &App) -> Markup {
         Column::text("Image", |row: &Row<'_>| {
             row.member.image.clone().unwrap_or_default()
         })
-        .optional(),
+        .hidden_if_empty(),
         Column::markup("Command", |row: &Row<'_>| {
             command_block(row.member.cmd.as_deref(), &row.member.args)
         }),
@@ -56,16 +56,16 @@ pub(super) fn members(app: &App) -> Markup {
         kind: "sidecar",
         member,
     });
-    optional_table("members", &columns, &Vec::from_iter(steps.chain(sidecars)))
+    table_unless_empty("members", &columns, &Vec::from_iter(steps.chain(sidecars)))
 }
 
 /// The entries of `container.volumes`.
-pub(super) fn mounts(app: &App) -> Markup {
+pub(super) fn mount_table(app: &App) -> Markup {
     let columns: [Column<Value>; 3] = [
         Column::text("Path", |mount| json_text(&mount["containerPath"])),
         Column::text("Source", |mount| {
             if let Some(size) = mount["persistent"]["size"].as_f64() {
-                format!("persistent volume of {}", mebibytes(size))
+                format!("persistent volume of {}", mebibytes_text(size))
             } else if let Some(key) = mount["secret"].as_str() {
                 format!("secret {key}")
             } else {
@@ -75,17 +75,17 @@ pub(super) fn mounts(app: &App) -> Markup {
         Column::text("Mode", |mount| json_text(&mount["mode"])),
     ];
     let app = json!(app);
-    optional_table("mounts", &columns, json_items(&app["container"]["volumes"]))
+    table_unless_empty("mounts", &columns, json_items(&app["container"]["volumes"]))
 }
 
-pub(super) fn files(app: &App) -> Markup {
+pub(super) fn config_files(app: &App) -> Markup {
     html! {
         @if !app.files.is_empty() {
             section #config-files {
                 h2 { "Files" }
                 @for file in &app.files {
                     details.card {
-                        summary { code { (clipped(&file.path)) } @if file.expand { span.dim { " with variables" } } }
+                        summary { code { (clip_name(&file.path)) } @if file.expand { span.dim { " with variables" } } }
                         pre { (file.text) }
                     }
                 }

@@ -6,12 +6,12 @@ use maud::{Markup, html};
 use regency_api::short_id;
 use regency_services::{Catalog, Definition, Deployment, PathId, Service, Status};
 
-use super::bars::bar;
+use super::bars::{Colour, Segment, bar};
 use super::column::Column;
-use super::fragments::{badge, mebibytes, page_link};
+use super::fragments::{badge, mebibytes_text, page_link};
 use super::page::Page;
 use super::page_context::PageContext;
-use super::table::{first_rows, paginated};
+use super::table::{paginated_table, preview_table};
 use super::table_query::TableQuery;
 use super::workload_action::WorkloadVerb;
 
@@ -49,12 +49,11 @@ impl<'a> AppRow<'a> {
     }
 
     /// Whether instances may be waiting for their launch.
-    pub(super) fn may_wait(&self) -> bool {
+    pub(super) fn may_have_queued_instances(&self) -> bool {
         self.service.counts().up_to_date < self.definition.app.instances as usize
     }
 
-    /// The number of serving instances out of the target number. Its bar borrows the styles of resource bars: `used`
-    /// for up-to-date instances, `offered` for the other serving ones.
+    /// The number of serving instances out of the target number. The bar highlights the up-to-date instances.
     pub(super) fn serving(&self) -> Markup {
         let counts = self.service.counts();
         let target = f64::from(self.definition.app.instances);
@@ -64,7 +63,10 @@ impl<'a> AppRow<'a> {
             div.share {
                 (counts.serving)
                 span.dim { " of " (target) @if up_to_date < serving { ", " (counts.up_to_date) " up to date" } }
-                (bar(serving.max(target), [("used", 0.0, up_to_date), ("offered", up_to_date, serving)]))
+                (bar(serving.max(target), [
+                    Segment::new(Colour::Primary, 0.0..up_to_date),
+                    Segment::new(Colour::Secondary, up_to_date..serving),
+                ]))
             }
         }
     }
@@ -99,7 +101,7 @@ fn columns<'a>() -> [Column<AppRow<'a>>; 8] {
         Column::text("Role", |row| row.definition.app.role.clone()),
         Column::number("CPUs each", AppRow::instance_cpus),
         Column::number("Mem each", AppRow::instance_mem)
-            .rendered_by(|row| html! { (mebibytes(row.instance_mem())) }),
+            .rendered_by(|row| html! { (mebibytes_text(row.instance_mem())) }),
         Column::time("Changed", |row| Some(row.definition.version.0)),
         Column::time("Last failure", |row| {
             let instance = row.service.last_failure.as_ref()?;
@@ -117,7 +119,7 @@ pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Mark
             div.buttons { (WorkloadVerb::Create.button(context, "service")) (Page::Volumes.button()) }
         }
         (subgroup_links(&PathId::root(), &rows))
-        (paginated("services", &columns(), rows, table_query))
+        (paginated_table("services", &columns(), rows, table_query))
         @if is_empty { p.dim { code { "regency apply FILE" } " starts one." } }
         (deployments(context, |_| true))
     }
@@ -145,7 +147,7 @@ pub(super) fn group_page(
     Some(html! {
         h1 { span.dim { "Group" } " " (group) }
         (subgroup_links(&group, &rows))
-        (paginated("services", &columns(), rows, table_query))
+        (paginated_table("services", &columns(), rows, table_query))
         (deployments(context, changes_group))
     })
 }
@@ -181,7 +183,7 @@ pub(super) fn summary_table(mut rows: Vec<AppRow<'_>>, full_list: &str) -> Marku
         Status::Running => 2,
         Status::Suspended => 3,
     });
-    first_rows("services", &columns(), &rows, full_list)
+    preview_table("services", &columns(), &rows, full_list)
 }
 
 struct DeploymentRow<'a> {
@@ -236,5 +238,5 @@ pub(super) fn deployments(
             Some(row.deployment.version.0)
         }),
     ];
-    first_rows("deployments", &columns, &rows, "?search=deploying")
+    preview_table("deployments", &columns, &rows, "?search=deploying")
 }

@@ -14,14 +14,14 @@ const ROWS_MAX: usize = 100;
 const FIRST_ROWS_MAX: usize = 10;
 
 /// The rows that `table_query` selects, with controls for search, sorting and paging.
-pub(super) fn paginated<T>(
+pub(super) fn paginated_table<T>(
     caption: &str,
     columns: &[Column<T>],
     mut rows: Vec<T>,
     table_query: &TableQuery,
 ) -> Markup {
     let n_rows = rows.len();
-    let n_skipped = search(&mut rows, columns, table_query);
+    let n_skipped = retain_matching_rows(&mut rows, columns, table_query);
     if let Some(column) = columns
         .iter()
         .find(|column| table_query.is_sorted_by(column.name))
@@ -39,10 +39,10 @@ pub(super) fn paginated<T>(
             form.search method="get" role="search" {
                 @let label = format!("Search {caption}");
                 input type="search" name="search" value=(table_query.search) aria-label=(label) placeholder=(label);
-                @for (name, value) in table_query.kept_by_search() { input type="hidden" name=(name) value=(value); }
+                @for (name, value) in table_query.parameters_kept_by_search() { input type="hidden" name=(name) value=(value); }
                 button { "Search" }
                 span.dim { (rows.len()) " of " (n_rows) }
-                @if !table_query.is_default() { a href=(table_query.reset().query()) { "Reset" } }
+                @if !table_query.is_default() { a href=(table_query.reset().query_string()) { "Reset" } }
             }
         }
         @if n_skipped > 0 {
@@ -51,16 +51,20 @@ pub(super) fn paginated<T>(
         (table(caption, columns, page_rows, Some(table_query)))
         @if n_pages > 1 {
             nav.buttons aria-label={ "Pages of " (caption) } {
-                @if page > 0 { a.button rel="prev" href=(table_query.at_page(page - 1).query()) { "Previous" } }
+                @if page > 0 { a.button rel="prev" href=(table_query.at_page(page - 1).query_string()) { "Previous" } }
                 span { "Page " (page + 1) " of " (n_pages) }
-                @if page + 1 < n_pages { a.button rel="next" href=(table_query.at_page(page + 1).query()) { "Next" } }
+                @if page + 1 < n_pages { a.button rel="next" href=(table_query.at_page(page + 1).query_string()) { "Next" } }
             }
         }
     }
 }
 
 /// Keeps the rows that have each word in some column. Returns the number of rows skipped after the timeout.
-fn search<T>(rows: &mut Vec<T>, columns: &[Column<T>], table_query: &TableQuery) -> usize {
+fn retain_matching_rows<T>(
+    rows: &mut Vec<T>,
+    columns: &[Column<T>],
+    table_query: &TableQuery,
+) -> usize {
     let words = table_query.search.to_lowercase();
     if words.is_empty() {
         return 0;
@@ -68,14 +72,19 @@ fn search<T>(rows: &mut Vec<T>, columns: &[Column<T>], table_query: &TableQuery)
     let start_time = Instant::now();
     let mut n_skipped = 0;
     rows.retain(|row| {
-        words.split_whitespace().all(|word| {
-            let is_late = table_query
+        for word in words.split_whitespace() {
+            let has_timed_out = table_query
                 .timeout
                 .is_some_and(|max| start_time.elapsed() >= max);
-            // `all` stops at the first late word, so each skipped row counts once.
-            n_skipped += usize::from(is_late);
-            !is_late && columns.iter().any(|column| column.contains(row, word))
-        })
+            if has_timed_out {
+                n_skipped += 1;
+                return false;
+            }
+            if !columns.iter().any(|column| column.contains(row, word)) {
+                return false;
+            }
+        }
+        true
     });
     if n_skipped > 0 {
         web::limit_reached("search");
@@ -89,12 +98,12 @@ pub(super) fn short_table<T>(caption: &str, columns: &[Column<T>], rows: &[T]) -
 }
 
 /// A short table in a section with the caption as its id; nothing without rows.
-pub(super) fn optional_table<T>(caption: &str, columns: &[Column<T>], rows: &[T]) -> Markup {
+pub(super) fn table_unless_empty<T>(caption: &str, columns: &[Column<T>], rows: &[T]) -> Markup {
     html! { @if !rows.is_empty() { section id=(caption.replace(' ', "-")) { (short_table(caption, columns, rows)) } } }
 }
 
-/// The first rows as an [`optional_table`], and a link to the path `full_list` if there are more.
-pub(super) fn first_rows<T>(
+/// The first rows as a [`table_unless_empty`], and a link to the path `full_list` if there are more.
+pub(super) fn preview_table<T>(
     caption: &str,
     columns: &[Column<T>],
     rows: &[T],
@@ -102,7 +111,7 @@ pub(super) fn first_rows<T>(
 ) -> Markup {
     let (first, rest) = rows.split_at(rows.len().min(FIRST_ROWS_MAX));
     html! {
-        (optional_table(caption, columns, first))
+        (table_unless_empty(caption, columns, first))
         @if !rest.is_empty() { p { a href=(full_list) { (rest.len()) " more" } } }
     }
 }
@@ -119,16 +128,16 @@ pub(super) fn table<T>(
     }
     let columns: Vec<_> = columns
         .iter()
-        .filter(|column| column.is_needed(rows))
+        .filter(|column| column.is_displayed(rows))
         .collect();
     html! {
         // It scrolls in a narrow window, also by keyboard.
         div.wide tabindex="0" role="region" aria-label=(caption) {
             table {
-                thead { tr { @for column in &columns { (head(column, table_query)) } } }
+                thead { tr { @for column in &columns { (header_cell(column, table_query)) } } }
                 tbody {
                     @for row in rows {
-                        tr { @for column in &columns { td class=[class(column)] { (column.cell(row)) } } }
+                        tr { @for column in &columns { td class=[numeric_css_class(column)] { (column.cell(row)) } } }
                     }
                 }
             }
@@ -136,11 +145,11 @@ pub(super) fn table<T>(
     }
 }
 
-fn class<T>(column: &Column<T>) -> Option<&'static str> {
-    column.is_numeric().then_some("n")
+fn numeric_css_class<T>(column: &Column<T>) -> Option<&'static str> {
+    if column.is_numeric() { Some("n") } else { None }
 }
 
-fn head<T>(column: &Column<T>, table_query: Option<&TableQuery>) -> Markup {
+fn header_cell<T>(column: &Column<T>, table_query: Option<&TableQuery>) -> Markup {
     let name = column.name;
     let sorted = table_query.filter(|table_query| table_query.is_sorted_by(name));
     let sort = sorted.map(|table_query| {
@@ -151,9 +160,9 @@ fn head<T>(column: &Column<T>, table_query: Option<&TableQuery>) -> Markup {
         }
     });
     html! {
-        th scope="col" class=[class(column)] aria-sort=[sort] {
+        th scope="col" class=[numeric_css_class(column)] aria-sort=[sort] {
             @match table_query {
-                Some(table_query) => a href=(table_query.sorted_by(name).query()) { (name) },
+                Some(table_query) => a href=(table_query.sorted_by(name).query_string()) { (name) },
                 None => (name),
             }
         }
@@ -170,9 +179,9 @@ mod tests {
         let columns = [
             Column::text("Name", |n: &u32| format!("<row {n}>")),
             Column::number("Size", |n: &u32| f64::from(*n)),
-            Column::text("Last", |n: &u32| "yes".repeat(usize::from(*n == 249))).optional(),
+            Column::text("Last", |n: &u32| "yes".repeat(usize::from(*n == 249))).hidden_if_empty(),
         ];
-        paginated("rows", &columns, (0..250).collect(), table_query).into_string()
+        paginated_table("rows", &columns, (0..250).collect(), table_query).into_string()
     }
 
     fn rows_for_query(query: &str) -> String {

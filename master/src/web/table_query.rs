@@ -13,7 +13,7 @@ use super::page::percent_encoded;
 pub(super) struct TableQuery {
     /// Rows have each of these words in one of their columns.
     pub(super) search: String,
-    /// Name of the column that they are sorted by.
+    /// Name of the column that the rows are sorted by.
     pub(super) sort: String,
     pub(super) descending: bool,
     /// Counted from 0.
@@ -25,7 +25,7 @@ pub(super) struct TableQuery {
 }
 
 impl TableQuery {
-    /// Reads the query of an address. What it does not understand is left at its default.
+    /// Parses a URL query string. Invalid parameters keep their defaults.
     pub(super) fn parse(query: Option<&str>) -> Self {
         let uri = format!("/?{}", query.unwrap_or_default()).parse::<Uri>();
         let parameters = uri
@@ -46,7 +46,7 @@ impl TableQuery {
         }
     }
 
-    /// Whether it is the first page of everything, which is what is kept up to date.
+    /// Whether this selects the first page, without search or sorting. Only that view gets live updates.
     pub(super) fn is_default(&self) -> bool {
         self.search.is_empty() && self.sort.is_empty() && self.page == 0
     }
@@ -56,7 +56,7 @@ impl TableQuery {
     }
 
     /// The parameters that a new search leaves as they are.
-    pub(super) fn kept_by_search(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub(super) fn parameters_kept_by_search(&self) -> impl Iterator<Item = (&'static str, String)> {
         let minus = if self.descending { "-" } else { "" };
         let parameters = [
             ("path", self.path.clone()),
@@ -68,10 +68,10 @@ impl TableQuery {
     }
 
     /// Returns the URL query string, including the question mark.
-    pub(super) fn query(&self) -> String {
+    pub(super) fn query_string(&self) -> String {
         let search = (!self.search.is_empty()).then(|| ("search", self.search.clone()));
         let page = (self.page > 0).then(|| ("page", (self.page + 1).to_string()));
-        let parameters = self.kept_by_search().chain(search).chain(page);
+        let parameters = self.parameters_kept_by_search().chain(search).chain(page);
         let parameters =
             parameters.map(|(name, value)| format!("{name}={}", percent_encoded(&value)));
         format!("?{}", parameters.collect::<Vec<_>>().join("&"))
@@ -117,7 +117,7 @@ mod tests {
             ..TableQuery::default()
         };
         assert_eq!(
-            TableQuery::parse(table_query.query().strip_prefix('?')),
+            TableQuery::parse(table_query.query_string().strip_prefix('?')),
             table_query
         );
         let reversed = table_query.sorted_by("Host");

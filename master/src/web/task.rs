@@ -6,10 +6,10 @@ use regency_types::TaskState;
 use regency_wire::members::{MEMBERS_MAX, output_directory};
 use regency_wire::v1::TaskInfo;
 
-use super::action::PageAction;
+use super::action::OperatorAction;
 use super::fragments::{
-    agent_link, amounts, badge, clipped, command_block, definition_list, framework_link,
-    has_failed, heading, paragraph, quantities, task_state, time_element,
+    agent_link, badge, clip_name, clip_text, command_block, definition_list, framework_link,
+    has_failed, heading, quantities, quantities_text, task_state_badge, time_element,
 };
 use super::page_context::PageContext;
 use super::sandbox::SandboxPath;
@@ -25,12 +25,12 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
     let status = last_agent_status(task)
         .filter(|status| status.state == task.state.number())
         .unwrap_or_default();
-    let kill = PageAction::Kill {
+    let kill = OperatorAction::Kill {
         framework: framework.to_owned(),
         task: id.to_owned(),
     };
     let buttons = html! {
-        a.button href=(SandboxPath::for_task(task).page()) { "Sandbox" }
+        a.button href=(SandboxPath::for_task(task).listing_url()) { "Sandbox" }
         @if !task.is_terminal() { (terminal::button(context, framework, id)) (kill.button(context)) }
     };
     let docker = info
@@ -45,14 +45,14 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
     // The reason of a running task only names the check that caused the update.
     let has_reason = status.reason.is_some() && task.state != TaskState::Running;
     Some(html! {
-        (heading("Task", &short_id, &task_state(task.state), &buttons))
+        (heading("Task", &short_id, &task_state_badge(task.state), &buttons))
         @if !status.message().is_empty() || has_reason {
             p.note.bad[has_failed(task.state)] {
-                (paragraph(status.message()))
+                (clip_text(status.message()))
                 @if has_reason { " " code { (status.reason().as_str_name()) } }
             }
         }
-        @if let Some(result) = &context.query_result { div #why { (result) } }
+        @if let Some(explanation_or_usage) = &context.leader_query_html { div #why { (explanation_or_usage) } }
         div.card {
             (definition_list(vec![
                 ("Name", row.name()),
@@ -60,45 +60,51 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
                 ("Role", html! { (task.role) }),
                 ("Health", badge(row.health())),
                 ("Host", agent_link(task.agent.as_str(), row.host())),
-                ("Ports", html! { @if let Some(instance) = &instance { (service::ports(instance)) } }),
-                ("Resources", html! { span title=(paragraph(&task.resources.to_string())) { (amounts(&quantities(&task.resources))) } }),
+                ("Ports", html! { @if let Some(instance) = &instance { (service::ports_text(instance)) } }),
+                ("Resources", html! { span title=(clip_text(&task.resources.to_string())) { (quantities_text(&quantities(&task.resources))) } }),
                 ("Executor", html! { @if let Some(executor_ref) = &task.executor { (executor_ref.executor) } }),
-                ("Image", html! { @if let Some(docker) = docker { (clipped(&docker.image)) } }),
-                ("Full id", html! { @if short_id != id { code { (clipped(id)) } } }),
-                ("Labels", html! { (paragraph(&labels(&info))) }),
-                ("Command", command_block(command(&info).as_deref(), &[])),
+                ("Image", html! { @if let Some(docker) = docker { (clip_name(&docker.image)) } }),
+                ("Full id", html! { @if short_id != id { code { (clip_name(id)) } } }),
+                ("Labels", html! { (clip_text(&labels(&info))) }),
+                ("Command", command_block(command_line(&info).as_deref(), &[])),
                 ("Members", member_logs(&info, &SandboxPath::for_task(task))),
             ]))
             ol.history aria-label="States" {
-                @for record in &task.statuses { li { (task_state(record.state)) " " span.dim { (time_element(record.wall)) } } }
+                @for record in &task.statuses { li { (task_state_badge(record.state)) " " span.dim { (time_element(record.wall)) } } }
             }
         }
     })
 }
 
 fn member_logs(info: &TaskInfo, sandbox: &SandboxPath) -> Markup {
-    let viewer =
-        |member: &str, file: &str| sandbox.join(&output_directory(member)).join(file).viewer();
+    let viewer_url = |member: &str, file: &str| {
+        sandbox
+            .join(&output_directory(member))
+            .join(file)
+            .viewer_url()
+    };
     html! {
         @for member in info.members().iter().take(MEMBERS_MAX) {
             div {
-                (clipped(&member.name)) " "
+                (clip_name(&member.name)) " "
                 span.dim { @if member.sidecar() { "sidecar" } @else { "init step" } }
-                @for file in ["stdout", "stderr"] { " " a href=(viewer(&member.name, file)) { (file) } }
+                @for file in ["stdout", "stderr"] { " " a href=(viewer_url(&member.name, file)) { (file) } }
             }
         }
     }
 }
 
-fn command(info: &TaskInfo) -> Option<String> {
+fn command_line(info: &TaskInfo) -> Option<String> {
     let command = info.command.as_ref()?;
-    // A shell ignores the arguments; without one, the first is the program's name.
-    let arguments = command
-        .arguments
-        .iter()
-        .skip(1)
-        .filter(|_| !command.shell());
-    Some(arguments.fold(command.value.clone()?, |line, word| line + " " + word))
+    let mut line = command.value.clone()?;
+    // A shell ignores the arguments. Without a shell, the first argument repeats the program's name.
+    if !command.shell() {
+        for argument in command.arguments.iter().skip(1) {
+            line.push(' ');
+            line.push_str(argument);
+        }
+    }
+    Some(line)
 }
 
 fn labels(info: &TaskInfo) -> String {

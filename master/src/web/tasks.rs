@@ -13,13 +13,13 @@ use regency_workload::framework::{JOBS, SERVICES};
 
 use super::column::Column;
 use super::fragments::{
-    agent_link, badge, clipped, framework_link, has_failed, page_link, task_ids, task_link,
-    task_state,
+    agent_link, badge, clip_name, framework_link, has_failed, page_link, searchable_task_ids,
+    task_link, task_state_badge,
 };
 use super::page::Page;
 use super::page_context::PageContext;
 use super::sandbox::SandboxPath;
-use super::table::{first_rows, paginated};
+use super::table::{paginated_table, preview_table};
 use super::table_query::TableQuery;
 use crate::query::task::{last_agent_status, launch_time};
 
@@ -142,7 +142,7 @@ impl<'a> TaskRow<'a> {
     pub(super) fn name(&self) -> Markup {
         match self.workload() {
             Some(workload) => page_link(&workload.page, &workload.id),
-            None => html! { (clipped(&self.task.name)) },
+            None => html! { (clip_name(&self.task.name)) },
         }
     }
 
@@ -162,13 +162,11 @@ impl<'a> TaskRow<'a> {
         }
     }
 
-    fn stopped(&self) -> Option<WallTime> {
-        let last = self
-            .task
-            .statuses
-            .last()
-            .filter(|_| self.task.is_terminal());
-        last.map(|record| record.wall)
+    fn stop_time(&self) -> Option<WallTime> {
+        if !self.task.is_terminal() {
+            return None;
+        }
+        self.task.statuses.last().map(|record| record.wall)
     }
 }
 
@@ -185,7 +183,7 @@ fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
             row.framework.spec.name.clone()
         })
         .rendered_by(|row| framework_link(&row.framework.id, &row.framework.spec.name)),
-        Column::text("ID", |row: &TaskRow<'_>| task_ids(&row.task.key))
+        Column::text("ID", |row: &TaskRow<'_>| searchable_task_ids(&row.task.key))
             .rendered_by(|row| task_link(&row.task.key)),
         Column::text("Name", |row: &TaskRow<'_>| match row.workload() {
             Some(workload) => format!("{} {}", workload.id, row.task.name),
@@ -194,17 +192,17 @@ fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
         .rendered_by(TaskRow::name),
         Column::text("Role", |row| row.task.role.clone()),
         Column::text("State", |row: &TaskRow<'_>| state_words(row.task.state))
-            .rendered_by(|row| task_state(row.task.state)),
+            .rendered_by(|row| task_state_badge(row.task.state)),
         Column::text("Health", |row: &TaskRow<'_>| row.health().to_owned())
             .rendered_by(|row| badge(row.health()))
-            .optional(),
+            .hidden_if_empty(),
         Column::time("Started", |row| Some(launch_time(row.task))),
-        Column::time("Stopped", TaskRow::stopped),
+        Column::time("Stopped", TaskRow::stop_time),
         Column::text("Host", |row: &TaskRow<'_>| row.host().to_owned())
             .rendered_by(|row| agent_link(row.task.agent.as_str(), row.host())),
         Column::markup(
             "Files",
-            |row| html! { a href=(SandboxPath::for_task(row.task).page()) { "Sandbox" } },
+            |row| html! { a href=(SandboxPath::for_task(row.task).listing_url()) { "Sandbox" } },
         ),
     ]
 }
@@ -218,22 +216,32 @@ pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Mark
 
 /// Renders a task table. The default order is non-terminal tasks first, then newest first.
 pub(super) fn table(mut rows: Vec<TaskRow<'_>>, table_query: &TableQuery) -> Markup {
-    newest_first(&mut rows);
+    sort_newest_first(&mut rows);
     rows.sort_by_key(|row| row.task.is_terminal());
-    paginated("tasks", &columns(), rows, table_query)
+    paginated_table("tasks", &columns(), rows, table_query)
 }
 
 /// The newest of these tasks, and a link to where all of them are.
-pub(super) fn newest(caption: &str, mut rows: Vec<TaskRow<'_>>, full_list: &str) -> Markup {
-    newest_first(&mut rows);
+pub(super) fn newest_tasks_table(
+    caption: &str,
+    mut rows: Vec<TaskRow<'_>>,
+    full_list: &str,
+) -> Markup {
+    sort_newest_first(&mut rows);
     // Repeated failures of tasks with one name go last, so that one crash loop does not hide all other failures.
     let mut failed_names = BTreeSet::new();
     rows.sort_by_cached_key(|row| {
-        has_failed(row.task.state) && !failed_names.insert((&row.framework.id, &row.task.name))
+        if !has_failed(row.task.state) {
+            return false;
+        }
+        let is_first_failure = failed_names.insert((&row.framework.id, &row.task.name));
+        !is_first_failure
     });
-    first_rows(caption, &columns(), &rows, full_list)
+    preview_table(caption, &columns(), &rows, full_list)
 }
 
-fn newest_first(rows: &mut [TaskRow<'_>]) {
-    rows.sort_by_cached_key(|row| Reverse(row.stopped().unwrap_or_else(|| launch_time(row.task))));
+fn sort_newest_first(rows: &mut [TaskRow<'_>]) {
+    rows.sort_by_cached_key(|row| {
+        Reverse(row.stop_time().unwrap_or_else(|| launch_time(row.task)))
+    });
 }

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::assets::TERMINAL;
 use super::fragments::heading;
-use super::handlers::READ_ONLY;
+use super::handlers::READ_ONLY_MESSAGE;
 use super::page::{Page, percent_encoded};
 use super::page_context::PageContext;
 use super::tasks::TaskRow;
@@ -41,7 +41,7 @@ const SHELL: [&str; 3] = [
 const ROWS: u16 = 30;
 const COLUMNS_MAX: u16 = 240;
 const RECORD_BYTES_MAX: usize = 4 << 20;
-/// Output that comes within this time shares a frame, up to a size.
+/// Output that arrives within this time is sent as one frame, up to `FRAME_BYTES_MAX`.
 const FRAME_INTERVAL: Duration = Duration::from_millis(20);
 const FRAME_BYTES_MAX: usize = 256 << 10;
 
@@ -58,7 +58,7 @@ pub(super) fn button(context: &PageContext, framework: &str, task: &str) -> Mark
         percent_encoded(framework),
         percent_encoded(task)
     );
-    html! { @if context.has_actions { a.button href=(path) { "Terminal…" } } }
+    html! { @if context.allows_actions { a.button href=(path) { "Terminal…" } } }
 }
 
 pub(super) async fn page(
@@ -66,12 +66,12 @@ pub(super) async fn page(
     visitor: Visitor,
     Path((framework, task)): Path<(String, String)>,
 ) -> Response<Body> {
-    let context = PageContext::now(&web_state.cx, &visitor).await;
-    if !context.has_actions {
-        return layout::error(&context, StatusCode::FORBIDDEN, READ_ONLY);
+    let context = PageContext::for_visitor(&web_state.cx, &visitor).await;
+    if !context.allows_actions {
+        return layout::error(&context, StatusCode::FORBIDDEN, READ_ONLY_MESSAGE);
     }
     if TaskRow::find(context.state(), &framework, &task).is_none() {
-        return layout::error(&context, StatusCode::NOT_FOUND, layout::UNKNOWN);
+        return layout::error(&context, StatusCode::NOT_FOUND, layout::NOT_FOUND_MESSAGE);
     }
     let task_page = Page::Task {
         framework: framework.clone(),
@@ -101,7 +101,7 @@ pub(super) async fn start(
     Json(ShellRequest { id, columns }): Json<ShellRequest>,
 ) -> Result<Response<Body>, (StatusCode, String)> {
     if web_state.cx.ui.ui != UiMode::Full {
-        return Err((StatusCode::FORBIDDEN, READ_ONLY.to_owned()));
+        return Err((StatusCode::FORBIDDEN, READ_ONLY_MESSAGE.to_owned()));
     }
     let size = WindowSize {
         rows: ROWS,
@@ -122,11 +122,13 @@ pub(super) async fn start(
     };
     let response = visitor
         .call(
-            &web_state.operator,
+            &web_state.operator_api,
             ApiRequest::post(routes::EXEC, json!(request)),
         )
         .await;
-    let body = response.map_err(|it| (it.code, it.message))?.into_body();
+    let body = response
+        .map_err(|failure| (failure.code, failure.message))?
+        .into_body();
     let output = ShellOutput {
         chunks: body.into_data_stream().fuse(),
         decoder: Decoder::new(RECORD_BYTES_MAX),
@@ -151,7 +153,7 @@ struct ShellOutput {
 
 impl ShellOutput {
     /// Collects the shell's output for one frame interval, and returns the screen after it; `None` at the end of the
-    /// output. The output comes as RecordIO records, each a `ProcessIO` message in JSON with its data in base64.
+    /// output.
     async fn next_frame(mut self) -> anyhow::Result<Option<(Value, Self)>> {
         let Some(first) = self.chunks.next().await else {
             return Ok(None);
@@ -165,18 +167,22 @@ impl ShellOutput {
         }
         tokio::time::sleep_until(deadline).await;
         regency_runtime::spawn_blocking(move || {
-            self.decoder.feed(&records);
-            let mut output = Vec::new();
-            while let Some(record) = self.decoder.next_record()? {
-                if let Some(data) =
-                    serde_json::from_slice::<Value>(&record)?["data"]["data"].as_str()
-                {
-                    BASE64_STANDARD.decode_vec(data, &mut output)?;
-                }
-            }
-            self.screen.write(&output);
+            self.write_to_screen(&records)?;
             Ok(Some((self.screen.frame(), self)))
         })
         .await?
+    }
+
+    /// Decodes RecordIO records, each a `ProcessIO` message in JSON with its data in base64, and displays the data.
+    fn write_to_screen(&mut self, records: &[u8]) -> anyhow::Result<()> {
+        self.decoder.feed(records);
+        let mut output = Vec::new();
+        while let Some(record) = self.decoder.next_record()? {
+            if let Some(data) = serde_json::from_slice::<Value>(&record)?["data"]["data"].as_str() {
+                BASE64_STANDARD.decode_vec(data, &mut output)?;
+            }
+        }
+        self.screen.write(&output);
+        Ok(())
     }
 }

@@ -8,8 +8,8 @@ use regency_api::exec::WindowSize;
 use serde_json::{Value, json};
 
 const SCROLLBACK_ROWS: usize = 300;
-/// The number of characters that the emulator gets in one call. A few can write thousands of rows, and avt trims them
-/// only after each call (`Terminal::with_scrollback`).
+/// The number of characters that the emulator gets in one call. A few characters can write thousands of rows, and
+/// avt trims the rows only after each call (`Terminal::with_scrollback`).
 const FEED_CHARS: usize = 32;
 
 /// The CSS classes for colour, weight and inversion; each may be empty.
@@ -19,7 +19,7 @@ const PLAIN: Style = [""; 3];
 pub(super) struct TerminalScreen {
     terminal: Terminal,
     /// The beginning of a character whose end is still to come.
-    pending: Vec<u8>,
+    incomplete_character: Vec<u8>,
 }
 
 impl TerminalScreen {
@@ -30,17 +30,17 @@ impl TerminalScreen {
                 size.rows.into(),
                 Some(SCROLLBACK_ROWS),
             )?,
-            pending: Vec::new(),
+            incomplete_character: Vec::new(),
         })
     }
 
     pub(super) fn write(&mut self, output: &[u8]) {
-        let mut bytes = [&self.pending, output].concat();
-        let n_pending = bytes
+        let mut bytes = [&self.incomplete_character, output].concat();
+        let n_incomplete_bytes = bytes
             .utf8_chunks()
             .last()
             .map_or(0, |it| it.invalid().len());
-        self.pending = bytes.split_off(bytes.len() - n_pending);
+        self.incomplete_character = bytes.split_off(bytes.len() - n_incomplete_bytes);
         let text = String::from_utf8_lossy(&bytes);
         let n_rows = SCROLLBACK_ROWS + self.terminal.screen().visible_rows().len();
         // Lines that would scroll out immediately are skipped, unless they have an escape sequence. Line 0 is always
@@ -51,9 +51,9 @@ impl TerminalScreen {
             .enumerate()
             .filter(|(n, line)| !scrolled_out.contains(n) || line.contains('\x1b'));
         let chars: Vec<char> = lines.flat_map(|(_, line)| line.chars()).collect();
-        chars
-            .chunks(FEED_CHARS)
-            .for_each(|piece| self.terminal.feed(String::from_iter(piece)));
+        for piece in chars.chunks(FEED_CHARS) {
+            self.terminal.feed(String::from_iter(piece));
+        }
     }
 
     /// All rows, as pairs of CSS classes and text.
@@ -68,7 +68,7 @@ impl TerminalScreen {
                 // The second half of a wide character has no width.
                 if cell.width() > 0 {
                     let is_cursor = cursor.visible && x == cursor.col && y == cursor_row;
-                    characters.push((classes(cell.pen(), is_cursor), cell.char()));
+                    characters.push((cell_style(cell.pen(), is_cursor), cell.char()));
                 }
             }
             while characters.last() == Some(&(PLAIN, ' ')) {
@@ -87,7 +87,7 @@ impl TerminalScreen {
 }
 
 /// Colours are those of the pages, which are legible in both of their themes.
-fn classes(pen: &Pen, is_cursor: bool) -> Style {
+fn cell_style(pen: &Pen, is_cursor: bool) -> Style {
     let colour = match pen.foreground() {
         Some(Color::Indexed(n @ 0..16)) => {
             // The ANSI colours are black, red, green, yellow, blue, magenta, cyan and white, then their bright forms.

@@ -11,7 +11,7 @@ use regency_state::model::Capabilities;
 use regency_types::{Incarnation, NodeId, TaskState, Term};
 use regency_wire::v1;
 
-use super::action::PageAction;
+use super::action::OperatorAction;
 use super::page::Page;
 use super::page_context::{PageContext, StatusLine};
 use super::table_query::TableQuery;
@@ -56,12 +56,12 @@ fn page_context(cluster: &Cluster) -> PageContext {
         status_line: StatusLine {
             leader: None,
             outage: Some(HOSTILE.to_owned()),
-            cut_off_from: None,
+            out_of_touch_leader: None,
             age: Some(Duration::ZERO),
         },
-        has_actions: true,
+        allows_actions: true,
         has_peers: false,
-        query_result: None,
+        leader_query_html: None,
         catalog: regency_services::Catalog::from_state(&cluster.state),
         rights: crate::workload::WorkloadRights(regency_auth::Caller::default()),
         is_filtered: false,
@@ -183,22 +183,22 @@ fn actions_describe_their_effect_and_read_only_pages_have_none() {
     ];
     for (page, (verb, effect)) in pages[Page::NAVIGATION.len()..].iter().zip(expected) {
         let path = format!("{}/{verb}", page.path());
-        let action = PageAction::from_path(&path).expect("an action");
+        let action = OperatorAction::from_path(&path).expect("an action");
         let confirmation = action.confirmation(&context).expect("it is known").0;
         assert!(
             confirmation.contains(effect) && !confirmation.contains("<script"),
             "{confirmation}"
         );
-        for has_actions in [false, true] {
-            context.has_actions = has_actions;
+        for allows_actions in [false, true] {
+            context.allows_actions = allows_actions;
             let html = page
                 .render(&context, &TableQuery::default())
                 .expect("it is known");
-            assert_eq!(html.0.contains(&path), has_actions, "{path}");
+            assert_eq!(html.0.contains(&path), allows_actions, "{path}");
         }
     }
     // The page of a task with that name.
-    assert_eq!(PageAction::from_path("/ui/tasks/f/kill"), None);
+    assert_eq!(OperatorAction::from_path("/ui/tasks/f/kill"), None);
 }
 
 #[test]

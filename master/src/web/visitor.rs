@@ -77,42 +77,42 @@ impl Visitor {
     /// Sends JSON to a route for operators, and returns a successful response unread.
     pub(super) async fn call(
         &self,
-        operator: &Router,
+        operator_api: &Router,
         request: ApiRequest,
     ) -> Result<Response<Body>, ApiFailure> {
-        let mut head = self.head(&request.target)?;
+        let mut head = self.authenticated_head(&request.target)?;
         head.method = request.method;
         head.headers
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let request = Request::from_parts(head, Body::from(request.body.to_string()));
-        let Ok(response) = operator.clone().oneshot(request).await;
-        successful(response).await
+        let Ok(response) = operator_api.clone().oneshot(request).await;
+        error_for_status(response).await
     }
 
     /// Reads JSON from a route for operators.
     pub(super) async fn get<T: DeserializeOwned>(
         &self,
-        operator: &Router,
+        operator_api: &Router,
         target: &str,
     ) -> Result<T, ApiFailure> {
-        let request = Request::from_parts(self.head(target)?, Body::empty());
-        let Ok(response) = operator.clone().oneshot(request).await;
-        json(response).await
+        let request = Request::from_parts(self.authenticated_head(target)?, Body::empty());
+        let Ok(response) = operator_api.clone().oneshot(request).await;
+        read_json(response).await
     }
 
     /// Reads JSON from `/files/<route>` of an agent.
-    pub(super) async fn files<T: DeserializeOwned>(
+    pub(super) async fn get_from_agent_files<T: DeserializeOwned>(
         &self,
         cx: &MasterContext,
         agent: &str,
         route: &str,
         query: &str,
     ) -> Result<T, ApiFailure> {
-        let mut head = self.head(&format!("/?{query}"))?;
-        json(agent_file(cx, agent, route, &mut head).await).await
+        let mut head = self.authenticated_head(&format!("/?{query}"))?;
+        read_json(agent_file(cx, agent, route, &mut head).await).await
     }
 
-    fn head(&self, target: &str) -> Result<Parts, ApiFailure> {
+    fn authenticated_head(&self, target: &str) -> Result<Parts, ApiFailure> {
         let request = Request::get(target).body(());
         let request = request.map_err(|error| ApiFailure::new(StatusCode::BAD_REQUEST, error))?;
         let (mut head, ()) = request.into_parts();
@@ -124,8 +124,10 @@ impl Visitor {
     }
 }
 
-pub(super) async fn json<T: DeserializeOwned>(response: Response<Body>) -> Result<T, ApiFailure> {
-    serde_json::from_slice(&body(successful(response).await?).await?).map_err(|error| {
+pub(super) async fn read_json<T: DeserializeOwned>(
+    response: Response<Body>,
+) -> Result<T, ApiFailure> {
+    serde_json::from_slice(&read_body(error_for_status(response).await?).await?).map_err(|error| {
         ApiFailure::new(
             StatusCode::BAD_GATEWAY,
             format!("invalid response: {error}"),
@@ -133,21 +135,21 @@ pub(super) async fn json<T: DeserializeOwned>(response: Response<Body>) -> Resul
     })
 }
 
-async fn body(response: Response<Body>) -> Result<Bytes, ApiFailure> {
+async fn read_body(response: Response<Body>) -> Result<Bytes, ApiFailure> {
     let body = response.into_body().collect().await;
     Ok(body
         .map_err(|error| ApiFailure::new(StatusCode::BAD_GATEWAY, error))?
         .to_bytes())
 }
 
-/// Passes a successful response on. Of any other, the failure has the first error of a field, or else the `message`,
-/// the text of the body, or the status.
-async fn successful(response: Response<Body>) -> Result<Response<Body>, ApiFailure> {
+/// Passes a successful response on. Any other response becomes a failure, whose message is the first of these that
+/// exists: the error of a field, the `message` of a JSON body, the text of the body, the status.
+async fn error_for_status(response: Response<Body>) -> Result<Response<Body>, ApiFailure> {
     let code = response.status();
     if code.is_success() {
         return Ok(response);
     }
-    let body = body(response).await?;
+    let body = read_body(response).await?;
     let error: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
     let first_detail = &error["details"][0];
     let field_error = first_detail["errors"][0].as_str();

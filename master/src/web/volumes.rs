@@ -8,11 +8,11 @@ use regency_services::app::App;
 use regency_services::view;
 
 use super::column::Column;
-use super::fragments::{agent_link, badge, clipped, mebibytes};
+use super::fragments::{agent_link, badge, clip_name, mebibytes_text};
 use super::page::Page;
 use super::page_context::PageContext;
 use super::services::{self, AppRow};
-use super::table::{first_rows, paginated};
+use super::table::{paginated_table, preview_table};
 use super::table_query::TableQuery;
 
 struct VolumeRow {
@@ -61,20 +61,21 @@ fn columns() -> [Column<VolumeRow>; 6] {
         Column::text("State", |row: &VolumeRow| row.state().to_owned())
             .rendered_by(|row| badge(row.state())),
         Column::text("Service", |row: &VolumeRow| row.app_id().to_owned()).rendered_by(|row| {
-            match row.has_app_page {
-                true => services::link(row.app_id()),
-                false => html! { (clipped(row.app_id())) },
+            if row.has_app_page {
+                services::link(row.app_id())
+            } else {
+                html! { (clip_name(row.app_id())) }
             }
         }),
         Column::text("Host", |row: &VolumeRow| row.volume.hostname.clone()).rendered_by(|row| {
             match &row.volume.agent_id {
                 Some(id) => agent_link(id, &row.volume.hostname),
-                None => html! { (clipped(&row.volume.hostname)) },
+                None => html! { (clip_name(&row.volume.hostname)) },
             }
         }),
         Column::text("Role", |row| row.volume.role.clone()),
         Column::number("Size", |row: &VolumeRow| row.volume.size_mib)
-            .rendered_by(|row| html! { (mebibytes(row.volume.size_mib)) }),
+            .rendered_by(|row| html! { (mebibytes_text(row.volume.size_mib)) }),
     ]
 }
 
@@ -85,7 +86,7 @@ pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
         .any(|row| row.volume.state == VolumeState::Orphan);
     html! {
         div.heading { h1 { "Volumes" } div.buttons { a.button href=(routes::VOLUMES) { "JSON" } } }
-        (paginated("volumes", &columns(), rows, table_query))
+        (paginated_table("volumes", &columns(), rows, table_query))
         @if has_orphans {
             p.dim { "An orphan keeps its data until " code { "regency volume destroy NAME" } ", or an app takes it over." }
         }
@@ -98,10 +99,10 @@ pub(super) fn app_section(context: &PageContext, app: &App) -> Markup {
     }
     let mut rows = VolumeRow::all(context);
     rows.retain(|row| row.app_id() == app.id.as_str());
-    first_rows(
+    preview_table(
         "volumes",
         &columns(),
         &rows,
-        &Page::Volumes.search(app.id.as_str()),
+        &Page::Volumes.search_url(app.id.as_str()),
     )
 }

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::editor::{self, DefinitionError, change_list};
-use super::fragments::clipped;
+use super::fragments::clip_name;
 use super::page::{Page, percent_encoded};
 use super::page_context::PageContext;
 use super::services::AppRow;
@@ -79,7 +79,7 @@ impl WorkloadVerb {
 
     /// The link to its confirmation; nothing on read-only pages.
     pub(super) fn button(self, context: &PageContext, id: &str) -> Markup {
-        html! { @if context.has_actions { a.button href=(self.path(id)) { (self.label()) "…" } } }
+        html! { @if context.allows_actions { a.button href=(self.path(id)) { (self.label()) "…" } } }
     }
 
     pub(super) fn path(self, id: &str) -> String {
@@ -172,7 +172,10 @@ impl WorkloadAction {
         let is_valid_run = run
             .chars()
             .all(|character| character.is_ascii_alphanumeric());
-        is_valid_run.then(|| Self {
+        if !is_valid_run {
+            return None;
+        }
+        Some(Self {
             verb,
             id: id.trim_start_matches('/').to_owned(),
             run: run.to_owned(),
@@ -206,7 +209,7 @@ impl WorkloadAction {
         context: &PageContext,
         form: &ActionForm,
     ) -> Result<ApiRequest, FormError> {
-        let app = format!("/v2/apps/{}", self.id);
+        let app_path = format!("/v2/apps/{}", self.id);
         let runs = format!("{}/{}/runs", routes::JOBS, self.id);
         let preview = format!("dryRun={0}&plan={0}", form.preview);
         Ok(match self.verb {
@@ -215,7 +218,7 @@ impl WorkloadAction {
             }
             WorkloadVerb::Edit => ApiRequest {
                 method: Method::PUT,
-                target: format!("{app}?partialUpdate=false&force=true&{preview}"),
+                target: format!("{app_path}?partialUpdate=false&force=true&{preview}"),
                 body: self.edited_definition(context, form)?,
             },
             WorkloadVerb::Scale => {
@@ -224,11 +227,11 @@ impl WorkloadAction {
                     .ok_or(FormError::MissingField("number of instances"))?;
                 ApiRequest {
                     method: Method::PATCH,
-                    target: app,
+                    target: app_path,
                     body: json!({"instances": instances}),
                 }
             }
-            WorkloadVerb::Restart => ApiRequest::post(app + "/restart", json!({})),
+            WorkloadVerb::Restart => ApiRequest::post(app_path + "/restart", json!({})),
             WorkloadVerb::Promote => {
                 let version = percent_encoded(form.version()?);
                 let target = format!("/regency/promote/{}?ifVersion={version}", self.id);
@@ -236,12 +239,12 @@ impl WorkloadAction {
             }
             WorkloadVerb::RollBack => ApiRequest {
                 method: Method::PUT,
-                target: app + "?force=true",
+                target: app_path + "?force=true",
                 body: json!({"version": form.version()?}),
             },
             WorkloadVerb::Remove => ApiRequest {
                 method: Method::DELETE,
-                target: app,
+                target: app_path,
                 body: Value::Null,
             },
             WorkloadVerb::Run => ApiRequest::post(runs, json!({})),
@@ -274,17 +277,17 @@ impl WorkloadAction {
         }
     }
 
-    /// Renders its effect and the button that confirms it, below `result`; `None` if its target is unknown.
+    /// Renders the action's effect and the confirming button; `None` if the app or run is unknown.
     pub(super) fn confirmation(
         &self,
         context: &PageContext,
         form: &ActionForm,
-        result: &Markup,
+        preview_or_error: &Markup,
     ) -> Option<Markup> {
         let content = self.form_content(context, form)?;
         Some(html! {
-            h1 { (self.label()) ": " (clipped(&self.id)) }
-            (result)
+            h1 { (self.label()) ": " (clip_name(&self.id)) }
+            (preview_or_error)
             form.card method="post" {
                 (content)
                 p.buttons {
@@ -307,7 +310,7 @@ impl WorkloadAction {
             WorkloadVerb::Edit => {
                 let text = match &form.definition {
                     Some(text) => Ok(text.clone()),
-                    None => editor::text(context, &app?.definition.app),
+                    None => editor::app_as_yaml(context, &app?.definition.app),
                 };
                 html! {
                     @if let Some(app) = app { input type="hidden" name="version" value=(app.definition.version); }

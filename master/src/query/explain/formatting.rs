@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use regency_resources::Quantities;
-use regency_types::{AgentId, DurationMs, FrameworkId, WallTime};
+use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId, WallTime};
 
 use super::ExplainInput;
 
@@ -28,7 +28,7 @@ pub(super) fn short_duration(duration: Duration) -> String {
 }
 
 /// `one agent`, `3 agents`.
-pub(super) fn count(n: usize, noun: &str) -> String {
+pub(super) fn count_text(n: usize, noun: &str) -> String {
     match n {
         1 => format!("one {noun}"),
         n => format!("{n} {noun}s"),
@@ -36,10 +36,11 @@ pub(super) fn count(n: usize, noun: &str) -> String {
 }
 
 /// Formats amounts in the syntax of flags.
-pub(super) fn amounts(amounts: &Quantities) -> String {
-    match amounts.is_empty() {
-        true => "nothing".to_owned(),
-        false => amounts.to_string(),
+pub(super) fn amounts_text(amounts: &Quantities) -> String {
+    if amounts.is_empty() {
+        "nothing".to_owned()
+    } else {
+        amounts.to_string()
     }
 }
 
@@ -50,9 +51,14 @@ impl ExplainInput {
             return format!("'{id}'");
         };
         let name = &framework.spec.name;
-        let namesakes = self.state.frameworks().filter(|it| it.spec.name == *name);
+        if name.is_empty() {
+            return format!("'{id}'");
+        }
+        let namesakes = self
+            .state
+            .frameworks()
+            .filter(|other| other.spec.name == *name);
         match namesakes.count() {
-            _ if name.is_empty() => format!("'{id}'"),
             1 => format!("'{}'", escape_control(name)),
             _ => format!("'{}' ({id})", escape_control(name)),
         }
@@ -64,17 +70,33 @@ impl ExplainInput {
             return format!("agent {id}");
         };
         let hostname = &agent.spec.hostname;
-        let has_same_hostname =
-            |it: &&std::sync::Arc<regency_state::model::Agent>| it.spec.hostname == *hostname;
-        match self.state.agents().filter(has_same_hostname).count() {
-            _ if hostname.is_empty() => format!("agent {id}"),
+        if hostname.is_empty() {
+            return format!("agent {id}");
+        }
+        let namesakes = self
+            .state
+            .agents()
+            .filter(|other| other.spec.hostname == *hostname);
+        match namesakes.count() {
             1 => format!("agent {}", escape_control(hostname)),
             _ => format!("agent {id} on {}", escape_control(hostname)),
         }
     }
 
     /// The time since `at` in wall-clock time, as text.
-    pub(super) fn ago(&self, at: WallTime) -> String {
+    pub(super) fn wall_time_since(&self, at: WallTime) -> String {
         short_duration(DurationMs(self.live.now.0.saturating_sub(at.0)).to_std())
+    }
+
+    /// The time since `at` in cluster time, as text.
+    pub(super) fn cluster_time_since(&self, at: ClusterTime) -> String {
+        short_duration(self.cycle.now.since(at).to_std())
+    }
+
+    /// For how long an agent has been silent, if it is not attached.
+    pub(super) fn silence(&self, agent: &AgentId) -> Option<String> {
+        self.silences
+            .get(agent)
+            .map(|silence| short_duration(*silence))
     }
 }

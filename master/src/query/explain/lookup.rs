@@ -26,7 +26,7 @@ impl NotFound {
         candidates: impl IntoIterator<Item = &'a str>,
     ) -> Self {
         let mut text = message.into();
-        let suggestions = closest(name, candidates);
+        let suggestions = most_similar_names(name, candidates);
         if !suggestions.is_empty() {
             let suggestions: Vec<String> = suggestions
                 .iter()
@@ -39,7 +39,10 @@ impl NotFound {
 }
 
 /// The names most similar to `name`: those that contain it, or are within a small edit distance.
-fn closest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+fn most_similar_names<'a>(
+    name: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Vec<&'a str> {
     let distance_max = 1 + name.len() / 6;
     let candidates: BTreeSet<&str> = candidates.into_iter().filter(|it| !it.is_empty()).collect();
     let distances = candidates.into_iter().map(|other| {
@@ -60,23 +63,24 @@ fn closest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec
 }
 
 /// The frameworks with this id or name.
-pub(super) fn frameworks<'s>(
+pub(super) fn find_frameworks<'s>(
     state: &'s State,
     name: &str,
 ) -> Result<Vec<&'s Arc<Framework>>, NotFound> {
-    let matcher = |it: &Framework| names::match_framework(name, it.id.as_str(), &it.spec.name);
-    let matches = names::resolve(state.frameworks(), |it| matcher(it));
+    let match_name = |it: &Framework| names::match_framework(name, it.id.as_str(), &it.spec.name);
+    let matches = names::resolve(state.frameworks(), |it| match_name(it));
     if !matches.is_empty() {
         return Ok(matches);
     }
     let mut completed_frameworks = state.completed_frameworks().rev();
-    let has_ended = completed_frameworks.any(|it| matcher(&it.framework).is_some());
+    let has_ended = completed_frameworks.any(|it| match_name(&it.framework).is_some());
     let escaped_name = escape_control(name);
-    let message = match has_ended {
-        true => format!(
+    let message = if has_ended {
+        format!(
             "framework '{escaped_name}' has ended: it was torn down, or did not return within its failover timeout"
-        ),
-        false => format!("no framework has the id or name '{escaped_name}'"),
+        )
+    } else {
+        format!("no framework has the id or name '{escaped_name}'")
     };
     let candidates = state.frameworks();
     let candidates = candidates.flat_map(|it| [it.id.as_str(), it.spec.name.as_str()]);
@@ -84,7 +88,7 @@ pub(super) fn frameworks<'s>(
 }
 
 /// All known roles: those with subscribed frameworks, tasks, reservations, a quota or a weight, and their ancestors.
-pub(super) fn roles(state: &State) -> BTreeSet<&str> {
+pub(super) fn known_roles(state: &State) -> BTreeSet<&str> {
     let subscribed = state.frameworks().flat_map(|it| &it.spec.roles);
     let configured = state.role_configs().map(|it| &it.role);
     let used = state.tasks().map(|task| &task.role);
@@ -104,10 +108,10 @@ mod tests {
     #[test]
     fn only_similar_names_are_suggested() {
         let known = ["analytics", "analysis", "web", "web/blue", "ops"];
-        assert_eq!(closest("analitics", known), ["analytics"]);
-        assert_eq!(closest("osp", known), ["ops"]);
-        assert_eq!(closest("blue", known), ["web/blue"]);
-        assert_eq!(closest("zzz", known), [""; 0]);
+        assert_eq!(most_similar_names("analitics", known), ["analytics"]);
+        assert_eq!(most_similar_names("osp", known), ["ops"]);
+        assert_eq!(most_similar_names("blue", known), ["web/blue"]);
+        assert_eq!(most_similar_names("zzz", known), [""; 0]);
         let error = NotFound::new("no role 'wep'", "wep", known);
         assert_eq!(error.to_string(), "no role 'wep'; similar: 'web'");
     }

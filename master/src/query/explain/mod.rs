@@ -67,7 +67,8 @@ impl ExplainInput {
     /// The sentence for one framework in one role.
     pub(crate) fn offer_summary(&self, framework: &str, role: &str) -> Option<String> {
         let framework = self.state.framework(&FrameworkId::new(framework).ok()?)?;
-        let explanation = offers::explain_pairs(self, vec![(framework, role)], Some(role));
+        let explanation =
+            offers::explain_frameworks_in_roles(self, vec![(framework, role)], Some(role));
         Some(explanation.summary)
     }
 

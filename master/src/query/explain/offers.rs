@@ -17,31 +17,20 @@ use regency_api::explain::{
 use regency_leader_core::allocation::{self, WithholdReason};
 use regency_resources::{Quantities, role};
 use regency_state::model::{AgentPhase, Framework};
-use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES, is_reserved};
+use regency_workload::framework::{JOBS, SERVICES, is_reserved};
 
 use super::ExplainInput;
-use super::formatting::{amounts, count, escape_control};
+use super::formatting::{amounts_text, count_text, escape_control};
 use super::lookup::{self, NotFound};
-use super::reason::{DECLINE_ADVICE, Reason, reason};
+use super::reason::{DECLINE_ADVICE, NoOfferReason, describe_obstacle};
 
 /// Maximum number of entries in one explanation: each takes several runs of the allocator.
 const ENTRIES_MAX: usize = 20;
-/// The built-in frameworks have no scheduler that an operator could look at or change.
-const BUILTIN_ADVICE: [(BuiltinFramework, &str); 2] = [
-    (
-        JOBS,
-        "It runs the jobs; 'regency explain job ID' says why one of them waits.",
-    ),
-    (
-        SERVICES,
-        "It runs the apps; 'regency explain service APP' says why one of them waits.",
-    ),
-];
 
 /// The explanation for all frameworks that subscribe to a role.
 pub(super) fn explain_role(input: &ExplainInput, name: &str) -> Result<Explanation, NotFound> {
     let state = &input.state;
-    let roles = lookup::roles(state);
+    let roles = lookup::known_roles(state);
     if !roles.contains(name) {
         let message = format!(
             "role '{}' is not known: no framework subscribes to it, and it has no quota, weight or reservation",
@@ -58,7 +47,7 @@ pub(super) fn explain_role(input: &ExplainInput, name: &str) -> Result<Explanati
         return Ok(Explanation::new(
             answers,
             Vec::new(),
-            details(input, Some(name), n_left_out),
+            cluster_details(input, Some(name), n_left_out),
         ));
     }
     // Frameworks that want offers come first. Disconnected ones are left out if any is subscribed.
@@ -69,9 +58,9 @@ pub(super) fn explain_role(input: &ExplainInput, name: &str) -> Result<Explanati
         frameworks.truncate(n_subscribed);
     }
     let pairs = frameworks.into_iter().map(|framework| (framework, name));
-    let mut explanation = explain_pairs(input, pairs.collect(), Some(name));
+    let mut explanation = explain_frameworks_in_roles(input, pairs.collect(), Some(name));
     if n_subscribed > 0 && n_disconnected > 0 {
-        let disconnected = count(n_disconnected, "disconnected framework");
+        let disconnected = count_text(n_disconnected, "disconnected framework");
         explanation.details.push(Detail::new("and", disconnected));
     }
     Ok(explanation)
@@ -79,7 +68,7 @@ pub(super) fn explain_role(input: &ExplainInput, name: &str) -> Result<Explanati
 
 /// The explanation for a framework in all of its roles.
 pub(super) fn explain_framework(input: &ExplainInput, name: &str) -> Result<Explanation, NotFound> {
-    let frameworks = lookup::frameworks(&input.state, name)?.into_iter();
+    let frameworks = lookup::find_frameworks(&input.state, name)?.into_iter();
     let pairs = frameworks.flat_map(|framework| {
         let roles = framework.spec.roles.iter();
         roles.map(move |role| (framework, role.as_str()))
@@ -89,11 +78,11 @@ pub(super) fn explain_framework(input: &ExplainInput, name: &str) -> Result<Expl
         [(_, role)] => Some(*role),
         _ => None,
     };
-    Ok(explain_pairs(input, pairs, role))
+    Ok(explain_frameworks_in_roles(input, pairs, role))
 }
 
 /// Explains each pair of framework and role. `role` is set if all pairs have the same one.
-pub(super) fn explain_pairs(
+pub(super) fn explain_frameworks_in_roles(
     input: &ExplainInput,
     mut pairs: Vec<(&Arc<Framework>, &str)>,
     role: Option<&str>,
@@ -105,7 +94,10 @@ pub(super) fn explain_pairs(
     // Outside frameworks are therefore explained in a view in which the built-in ones are inactive.
     let mut outside_view = input.view.clone();
     for client in &mut outside_view.frameworks {
-        client.active &= !is_reserved(client.id.as_str());
+        let is_builtin = is_reserved(client.id.as_str());
+        if is_builtin {
+            client.active = false;
+        }
     }
     let [builtin_explainer, outside_explainer] = [&input.view, &outside_view].map(|view| {
         LazyCell::new(move || {
@@ -118,18 +110,21 @@ pub(super) fn explain_pairs(
         })
     });
     let answers = pairs.into_iter().filter_map(|(framework, role)| {
-        let mut advices = BUILTIN_ADVICE.iter();
-        let builtin = advices.find(|(it, _)| it.has_id(framework.id.as_str()));
-        let explainer = builtin.map_or(&outside_explainer, |_| &builtin_explainer);
+        let builtin_advice = advice_if_builtin(framework);
+        let explainer = if builtin_advice.is_some() {
+            &builtin_explainer
+        } else {
+            &outside_explainer
+        };
         let verdict = explainer.explain(&framework.id, role)?;
         let mut answer = match verdict {
             Verdict::Offered(plans) => explain_offered(input, framework, role, &plans),
             Verdict::Stopped(obstacles) => explain_blocked(input, framework, role, &obstacles),
         };
-        if let Some((_, advice)) = builtin
+        if let Some(advice) = builtin_advice
             && matches!(&*answer.rule, "offered" | "declined" | "suppressed")
         {
-            answer.advice = (*advice).to_owned();
+            answer.advice = advice.to_owned();
             if answer.offered {
                 answer.summary = format!(
                     "Framework {} gets offers for role '{role}' as far as its waiting work fits.",
@@ -142,8 +137,19 @@ pub(super) fn explain_pairs(
     Explanation::new(
         answers.collect(),
         Vec::new(),
-        details(input, role, n_left_out),
+        cluster_details(input, role, n_left_out),
     )
+}
+
+/// The built-in frameworks have no scheduler that an operator could look at or change, so they get other advice.
+fn advice_if_builtin(framework: &Framework) -> Option<&'static str> {
+    if JOBS.has_id(framework.id.as_str()) {
+        Some("It runs the jobs; 'regency explain job ID' says why one of them waits.")
+    } else if SERVICES.has_id(framework.id.as_str()) {
+        Some("It runs the apps; 'regency explain service APP' says why one of them waits.")
+    } else {
+        None
+    }
 }
 
 /// The outstanding offers as the allocator plans them.
@@ -174,7 +180,7 @@ fn explain_offered(
         format!(
             "{} ({})",
             input.agent_label(&plan.agent),
-            amounts(&quantities)
+            amounts_text(&quantities)
         )
     });
     let next = match n {
@@ -183,14 +189,15 @@ fn explain_offered(
     };
     let has_declined = input.view.agents.iter().any(|agent| {
         let mut declined = agent.declined.iter();
-        declined.any(|it| it.framework == framework.id && it.role == role)
+        declined.any(|decline| decline.framework == framework.id && decline.role == role)
     });
-    let (declines, advice) = match has_declined {
-        true => (" and declines them", DECLINE_ADVICE),
-        false => (
+    let (declines, advice) = if has_declined {
+        (" and declines them", DECLINE_ADVICE)
+    } else {
+        (
             "",
             "If it launches nothing, look for the reason in the log of its scheduler.",
-        ),
+        )
     };
     OfferExplanation {
         role: role.to_owned(),
@@ -216,15 +223,16 @@ fn explain_blocked(
     role: &str,
     obstacles: &Obstacles,
 ) -> OfferExplanation {
-    let Reason { rule, text, advice } = reason(input, framework, role, &obstacles.by);
-    let other = |obstacle: &Obstacle| {
-        let Reason { rule, text, .. } = reason(input, framework, role, obstacle);
+    let NoOfferReason { rule, text, advice } =
+        describe_obstacle(input, framework, role, &obstacles.by);
+    let blocking_rule = |obstacle: &Obstacle| {
+        let NoOfferReason { rule, text, .. } = describe_obstacle(input, framework, role, obstacle);
         BlockingRule {
             rule: rule.to_owned(),
             text,
         }
     };
-    let further_rules: Vec<BlockingRule> = obstacles.and.iter().map(other).collect();
+    let further_rules: Vec<BlockingRule> = obstacles.and.iter().map(blocking_rule).collect();
     let more = if rule == "holds_offers" { "more " } else { "" };
     let mut summary = format!(
         "Framework {} gets no {more}offers for role '{role}': {text}",
@@ -257,7 +265,7 @@ fn explain_blocked(
         }),
         agents: obstacles.by.n_agents,
         and: further_rules,
-        or: obstacles.or.iter().map(other).collect(),
+        or: obstacles.or.iter().map(blocking_rule).collect(),
     }
 }
 
@@ -267,12 +275,13 @@ fn explain_unused_role<'a>(
     subroles: impl Iterator<Item = &'a str>,
 ) -> OfferExplanation {
     let subroles: Vec<String> = subroles.take(3).map(|role| format!("'{role}'")).collect();
-    let advice = match subroles.is_empty() {
-        true => "Offers go to frameworks: one has to subscribe with this role.".to_owned(),
-        false => format!(
+    let advice = if subroles.is_empty() {
+        "Offers go to frameworks: one has to subscribe with this role.".to_owned()
+    } else {
+        format!(
             "Ask about the roles below it, such as {}.",
             subroles.join(", ")
-        ),
+        )
     };
     OfferExplanation {
         role: name.to_owned(),
@@ -289,7 +298,7 @@ fn explain_unused_role<'a>(
     }
 }
 
-fn details(input: &ExplainInput, role: Option<&str>, n_left_out: usize) -> Vec<Detail> {
+fn cluster_details(input: &ExplainInput, role: Option<&str>, n_left_out: usize) -> Vec<Detail> {
     let mut details = vec![Detail::new("agents", agent_counts_text(input))];
     let mut total = Quantities::new();
     let mut used = Quantities::new();
@@ -310,13 +319,13 @@ fn details(input: &ExplainInput, role: Option<&str>, n_left_out: usize) -> Vec<D
         ("free", free),
     ];
     for (name, sum) in sums {
-        details.push(Detail::new(name, amounts(&sum)));
+        details.push(Detail::new(name, amounts_text(&sum)));
     }
     if let Some(role) = role {
         details.push(Detail::new("role", quota_text(input, role)));
     }
     if n_left_out > 0 {
-        details.push(Detail::new("left out", count(n_left_out, "answer")));
+        details.push(Detail::new("left out", count_text(n_left_out, "answer")));
     }
     details
 }
@@ -330,7 +339,7 @@ fn quota_text(input: &ExplainInput, name: &str) -> String {
         .map(|consumption| consumption.promised())
         .unwrap_or_default();
     let quota = input.state.quota_of(top);
-    let mut text = format!("'{top}' has {}", amounts(&consumption));
+    let mut text = format!("'{top}' has {}", amounts_text(&consumption));
     if !quota.guarantees.is_empty() {
         text.push_str(&format!(", guaranteed {}", quota.guarantees));
     }
@@ -357,7 +366,7 @@ fn agent_counts_text(input: &ExplainInput) -> String {
             AgentPhase::Down { .. } => "down for maintenance",
             AgentPhase::Registered => match allocation::withhold_reason(agent, is_attached) {
                 None => "active",
-                Some(reason) => withheld_text(reason),
+                Some(reason) => not_offered_reason_text(reason),
             },
         };
         *counts.entry(condition).or_default() += 1;
@@ -372,7 +381,7 @@ fn agent_counts_text(input: &ExplainInput) -> String {
 }
 
 /// Returns the reason why an agent's resources are not offered, as a phrase that follows the agent's name and "is".
-pub(super) fn withheld_text(reason: WithholdReason) -> &'static str {
+pub(super) fn not_offered_reason_text(reason: WithholdReason) -> &'static str {
     match reason {
         WithholdReason::Draining => "draining",
         WithholdReason::Drained => "drained",

@@ -10,17 +10,20 @@ use regency_leader_core::allocation::{self, IdleReason, WithholdReason};
 use regency_resources::{Milli, Quantities, role};
 use regency_state::bounds;
 use regency_state::model::{Framework, FrameworkPhase, Offer};
-use regency_types::{AgentId, ClusterTime, FrameworkId};
+use regency_types::{ClusterTime, FrameworkId};
 
 use super::ExplainInput;
-use super::formatting::{amounts, count, short_duration};
-use super::offers::withheld_text;
+use super::formatting::{amounts_text, count_text, short_duration};
+use super::offers::not_offered_reason_text;
+
+/// Maximum number of roles that the sentence about guarantees names.
+const LISTED_GUARANTEES_MAX: usize = 3;
 
 /// The advice for a framework that declines its offers.
 pub(super) const DECLINE_ADVICE: &str = "Its tasks may need more than what is free, or other agents; the log of its scheduler may say so.";
 
 /// The reason why a framework gets no offers.
-pub(super) struct Reason {
+pub(super) struct NoOfferReason {
     /// Name of the rule, for programs.
     pub(super) rule: &'static str,
     /// The rest of a sentence that begins with "Framework … gets no offers".
@@ -29,53 +32,55 @@ pub(super) struct Reason {
     pub(super) advice: String,
 }
 
-fn new_reason(rule: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Reason {
-    Reason {
-        rule,
-        text: text.into(),
-        advice: advice.into(),
+impl NoOfferReason {
+    fn new(rule: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            rule,
+            text: text.into(),
+            advice: advice.into(),
+        }
     }
 }
 
 /// Describes an obstacle for a framework in a role.
-pub(super) fn reason(
+pub(super) fn describe_obstacle(
     input: &ExplainInput,
     framework: &Framework,
     role: &str,
     obstacle: &Obstacle,
-) -> Reason {
+) -> NoOfferReason {
     let nearest = obstacle.nearest.as_ref();
     let agent = nearest
         .map(|nearest| input.agent_label(&nearest.agent))
         .unwrap_or_default();
     match &obstacle.rule {
-        Rule::Inactive => idle(input, framework),
-        Rule::Suppressed => new_reason(
+        Rule::Inactive => inactive_framework_reason(input, framework),
+        Rule::Suppressed => NoOfferReason::new(
             "suppressed",
             "it has suppressed them",
             "Its scheduler sends REVIVE when it has something to launch; if it should have, look at its log.",
         ),
-        Rule::HoldsOffers => holds_offers(input, framework, role),
-        Rule::NoAgents => no_agents(input),
-        Rule::TooLarge => new_reason(
+        Rule::HoldsOffers => holds_offers_reason(input, framework, role),
+        Rule::NoAgents => no_agents_reason(input),
+        Rule::TooLarge => NoOfferReason::new(
             "minimum_too_large",
-            too_large(obstacle, &agent),
+            minimum_too_large_text(obstacle, &agent),
             "Add a larger agent, or lower 'min_allocatable_resources' in the offer filters of the framework.",
         ),
         // Without constraints, an agent is excluded only because the framework's offer of it has just expired.
-        Rule::Excluded if framework.spec.offer_constraints.is_empty() => new_reason(
+        Rule::Excluded if framework.spec.offer_constraints.is_empty() => NoOfferReason::new(
             "held_offers_too_long",
             format!("it held offers of {agent} while others waited, who are asked first now"),
             "It is asked again within seconds. Its scheduler should answer offers faster.",
         ),
-        Rule::Excluded => new_reason(
+        Rule::Excluded => NoOfferReason::new(
             "offer_constraints",
             format!(
                 "its offer constraints exclude the agents that could be offered, such as {agent}"
             ),
             "/allocator/offer_constraints_debug lists the agents that each framework excludes.",
         ),
-        Rule::Gpus => new_reason(
+        Rule::Gpus => NoOfferReason::new(
             "gpus",
             format!(
                 "the agents that could be offered, such as {agent}, have GPUs, and it does not have the \
@@ -83,7 +88,7 @@ pub(super) fn reason(
             ),
             "Add agents without GPUs. --filter-gpu-resources=false on the masters offers such agents to everybody.",
         ),
-        Rule::OtherRegion => new_reason(
+        Rule::OtherRegion => NoOfferReason::new(
             "other_region",
             format!(
                 "the agents that could be offered, such as {agent}, are in another region, and it does not have \
@@ -91,38 +96,38 @@ pub(super) fn reason(
             ),
             "Add agents in the region of the masters.",
         ),
-        Rule::Capabilities => new_reason(
+        Rule::Capabilities => NoOfferReason::new(
             "capabilities",
             "what could be offered is revocable, shared or has a refined reservation, and it does not have the \
              capability for that",
             "The capabilities are REVOCABLE_RESOURCES, SHARED_RESOURCES and RESERVATION_REFINEMENT.",
         ),
-        Rule::Reserved => new_reason(
+        Rule::Reserved => NoOfferReason::new(
             "reserved",
             format!("what could be offered, such as on {agent}, is reserved for other roles"),
             "Add agents, or unreserve resources (UNRESERVE_RESOURCES).",
         ),
-        Rule::OutOfUse => out_of_use(input, obstacle),
-        Rule::Declined { until } => new_reason(
+        Rule::OutOfUse => agents_out_of_use_reason(input, obstacle),
+        Rule::Declined { until } => NoOfferReason::new(
             "declined",
-            declined(input, obstacle, &agent, *until),
+            declined_text(input, obstacle, &agent, *until),
             DECLINE_ADVICE,
         ),
-        Rule::Limit => limit(input, role::top(role)),
-        Rule::Guarantees => guarantees(input, role),
-        Rule::Claimed => claimed(input, obstacle, &agent),
-        Rule::HeldByOthers => held_by_others(input, framework, role),
-        Rule::InUse => new_reason(
+        Rule::Limit => quota_limit_reason(input, role::top(role)),
+        Rule::Guarantees => guarantees_of_others_reason(input, role),
+        Rule::Claimed => claimed_reason(input, obstacle, &agent),
+        Rule::HeldByOthers => offered_to_others_reason(input, framework, role),
+        Rule::InUse => NoOfferReason::new(
             "in_use",
-            in_use(obstacle, &agent),
+            agents_in_use_text(obstacle, &agent),
             "Add agents, or wait until tasks end ('regency ps').",
         ),
-        Rule::OthersFirst { taker } => others_first(input, role, taker.as_ref()),
+        Rule::OthersFirst { taker } => others_first_reason(input, role, taker.as_ref()),
     }
 }
 
 /// The available and the required amount of each resource that the nearest agent lacks.
-fn short_of(obstacle: &Obstacle) -> Option<String> {
+fn shortfall_text(obstacle: &Obstacle) -> Option<String> {
     let short_of = &obstacle.nearest.as_ref()?.short_of;
     let short_of = short_of
         .iter()
@@ -131,16 +136,16 @@ fn short_of(obstacle: &Obstacle) -> Option<String> {
     (!short_of.is_empty()).then(|| short_of.join(", "))
 }
 
-fn too_large(obstacle: &Obstacle, agent: &str) -> String {
+fn minimum_too_large_text(obstacle: &Obstacle, agent: &str) -> String {
     let text = "it asks for more than any agent has";
-    match short_of(obstacle) {
+    match shortfall_text(obstacle) {
         Some(shortfall) => format!("{text}; {agent} is nearest with {shortfall}"),
         None => text.to_owned(),
     }
 }
 
-fn in_use(obstacle: &Obstacle, agent: &str) -> String {
-    match (obstacle.n_agents, short_of(obstacle)) {
+fn agents_in_use_text(obstacle: &Obstacle, agent: &str) -> String {
+    match (obstacle.n_agents, shortfall_text(obstacle)) {
         (1, Some(shortfall)) => {
             format!("{agent} is in use; free there is {shortfall} that an offer must have")
         }
@@ -154,23 +159,26 @@ fn in_use(obstacle: &Obstacle, agent: &str) -> String {
     }
 }
 
-fn idle(input: &ExplainInput, framework: &Framework) -> Reason {
+fn inactive_framework_reason(input: &ExplainInput, framework: &Framework) -> NoOfferReason {
     let is_connected = input.live.connected.contains(&framework.id);
     match (
         allocation::idle_reason(&input.state, framework, is_connected),
         &framework.phase,
     ) {
         (Some(IdleReason::Disconnected), FrameworkPhase::Disconnected { since, deadline }) => {
-            new_reason(
+            NoOfferReason::new(
                 "disconnected",
-                format!("it has been disconnected for {}", input.time_since(*since)),
+                format!(
+                    "it has been disconnected for {}",
+                    input.cluster_time_since(*since)
+                ),
                 format!(
                     "Start its scheduler again. In {} the framework is removed with its tasks.",
                     short_duration(deadline.since(input.cycle.now).to_std())
                 ),
             )
         }
-        (Some(IdleReason::UpdatesUnacknowledged), _) => new_reason(
+        (Some(IdleReason::UpdatesUnacknowledged), _) => NoOfferReason::new(
             "updates_unacknowledged",
             format!(
                 "it has not acknowledged {} status updates, more than {}",
@@ -179,7 +187,7 @@ fn idle(input: &ExplainInput, framework: &Framework) -> Reason {
             ),
             "Its scheduler has to read its events and acknowledge them; look at its log.",
         ),
-        _ => new_reason(
+        _ => NoOfferReason::new(
             "not_resubscribed",
             "it has not subscribed again since the leader changed",
             "Its scheduler has to find the new leader; look at its log.",
@@ -187,7 +195,7 @@ fn idle(input: &ExplainInput, framework: &Framework) -> Reason {
     }
 }
 
-fn holds_offers(input: &ExplainInput, framework: &Framework, role: &str) -> Reason {
+fn holds_offers_reason(input: &ExplainInput, framework: &Framework, role: &str) -> NoOfferReason {
     let offers = framework
         .offers
         .iter()
@@ -198,12 +206,12 @@ fn holds_offers(input: &ExplainInput, framework: &Framework, role: &str) -> Reas
         .map(|offer| offer.made)
         .min()
         .unwrap_or_default();
-    new_reason(
+    NoOfferReason::new(
         "holds_offers",
         format!(
             "it holds {} and has not answered the oldest for {}",
-            count(held.len(), "offer"),
-            input.ago(oldest)
+            count_text(held.len(), "offer"),
+            input.wall_time_since(oldest)
         ),
         format!(
             "Its scheduler has to accept or decline them; look at its log. While others wait, an offer ends after {}.",
@@ -212,7 +220,7 @@ fn holds_offers(input: &ExplainInput, framework: &Framework, role: &str) -> Reas
     )
 }
 
-fn no_agents(input: &ExplainInput) -> Reason {
+fn no_agents_reason(input: &ExplainInput) -> NoOfferReason {
     let n = input
         .state
         .agents()
@@ -222,7 +230,7 @@ fn no_agents(input: &ExplainInput) -> Reason {
         0 => "there are no agents".to_owned(),
         n => format!("{} unreachable or down for maintenance", agents_are(n)),
     };
-    new_reason(
+    NoOfferReason::new(
         "no_agents",
         text,
         "Start agents ('regency agent --help'), or look at the logs of those there are.",
@@ -236,14 +244,14 @@ fn agents_are(n: usize) -> String {
     }
 }
 
-fn out_of_use(input: &ExplainInput, obstacle: &Obstacle) -> Reason {
+fn agents_out_of_use_reason(input: &ExplainInput, obstacle: &Obstacle) -> NoOfferReason {
     let nearest = obstacle.nearest.as_ref().map(|nearest| &nearest.agent);
     let agent = nearest.and_then(|id| input.state.agent(id));
     let withheld = agent.and_then(|agent| {
         allocation::withhold_reason(agent, input.live.attached.contains(&agent.id))
     });
     let (Some(agent), Some(withheld)) = (agent, withheld) else {
-        return new_reason(
+        return NoOfferReason::new(
             "agents_out_of_use",
             "the agents are out of use",
             "See 'regency agents list'.",
@@ -252,7 +260,7 @@ fn out_of_use(input: &ExplainInput, obstacle: &Obstacle) -> Reason {
     let mut text = format!(
         "{} is {}",
         input.agent_label(&agent.id),
-        withheld_text(withheld)
+        not_offered_reason_text(withheld)
     );
     if let Some(silence) = input.silences.get(&agent.id) {
         text.push_str(&format!(" and silent for {}", short_duration(*silence)));
@@ -282,10 +290,15 @@ fn out_of_use(input: &ExplainInput, obstacle: &Obstacle) -> Reason {
             agent.spec.faults().collect::<Vec<_>>().join(", ")
         ),
     };
-    new_reason("agents_out_of_use", text, advice)
+    NoOfferReason::new("agents_out_of_use", text, advice)
 }
 
-fn declined(input: &ExplainInput, obstacle: &Obstacle, agent: &str, until: ClusterTime) -> String {
+fn declined_text(
+    input: &ExplainInput,
+    obstacle: &Obstacle,
+    agent: &str,
+    until: ClusterTime,
+) -> String {
     let delay_text = match until.since(input.cycle.now).to_std() {
         soon if soon.as_secs() == 0 => "in a moment".to_owned(),
         later => format!("in {}", short_duration(later)),
@@ -304,22 +317,23 @@ fn declined(input: &ExplainInput, obstacle: &Obstacle, agent: &str, until: Clust
         .unwrap_or_default();
     format!(
         "{declined}; what is free there ({}) is offered to it again {delay_text}",
-        amounts(&free)
+        amounts_text(&free)
     )
 }
 
-fn limit(input: &ExplainInput, top_role: &str) -> Reason {
+fn quota_limit_reason(input: &ExplainInput, top_role: &str) -> NoOfferReason {
     let consumption = input.state.committed_quota(top_role);
     let limits = input.state.quota_of(top_role).limits;
     let is_reached = |(name, limit): &(&String, &Milli)| consumption.get(name) >= **limit;
-    // The text names the limits that are reached. If none is, what remains is too small for an offer, and it names all.
+    // The text names the limits that are reached. If no limit is reached, the remainder is too small for an offer, and
+    // the text names all limits.
     let any_reached = limits.iter().any(|entry| is_reached(&entry));
     let limit_texts = limits
         .iter()
         .filter(|entry| !any_reached || is_reached(entry));
     let limit_texts =
         limit_texts.map(|(name, limit)| format!("{name}:{} of {limit}", consumption.get(name)));
-    new_reason(
+    NoOfferReason::new(
         "quota_limit",
         format!(
             "role '{top_role}' is at its quota limit with {}",
@@ -329,7 +343,7 @@ fn limit(input: &ExplainInput, top_role: &str) -> Reason {
     )
 }
 
-fn guarantees(input: &ExplainInput, own_role: &str) -> Reason {
+fn guarantees_of_others_reason(input: &ExplainInput, own_role: &str) -> NoOfferReason {
     let own_role = role::top(own_role);
     let configs = input.state.role_configs();
     let others: Vec<_> = configs
@@ -343,12 +357,12 @@ fn guarantees(input: &ExplainInput, own_role: &str) -> Reason {
         (!shortfall.is_empty()).then(|| format!("'{}' ({shortfall})", config.role))
     });
     let mut unmet_guarantees: Vec<String> = unmet_guarantees.collect();
-    if unmet_guarantees.len() > 3 {
-        let more = unmet_guarantees.len() - 3;
-        unmet_guarantees.truncate(3);
+    if unmet_guarantees.len() > LISTED_GUARANTEES_MAX {
+        let more = unmet_guarantees.len() - LISTED_GUARANTEES_MAX;
+        unmet_guarantees.truncate(LISTED_GUARANTEES_MAX);
         unmet_guarantees.push(format!("{more} more"));
     }
-    new_reason(
+    NoOfferReason::new(
         "guarantees_of_others",
         format!(
             "what is free is kept for the guarantees of other roles: {}",
@@ -358,7 +372,11 @@ fn guarantees(input: &ExplainInput, own_role: &str) -> Reason {
     )
 }
 
-fn held_by_others(input: &ExplainInput, framework: &Framework, role: &str) -> Reason {
+fn offered_to_others_reason(
+    input: &ExplainInput,
+    framework: &Framework,
+    role: &str,
+) -> NoOfferReason {
     let mut holders: BTreeMap<&FrameworkId, Vec<&Offer>> = BTreeMap::new();
     let offers = input.state.offers().map(AsRef::as_ref);
     for offer in
@@ -369,22 +387,27 @@ fn held_by_others(input: &ExplainInput, framework: &Framework, role: &str) -> Re
     let n: usize = holders.values().map(Vec::len).sum();
     let largest_holder = holders.iter().max_by_key(|(_, held)| held.len());
     let holder_text = largest_holder.map_or_else(String::new, |(holder, held)| {
-        let name = match **holder == framework.id {
-            true => "in its other roles it holds".to_owned(),
-            false => format!("framework {} holds", input.framework_label(holder)),
+        let name = if **holder == framework.id {
+            "in its other roles it holds".to_owned()
+        } else {
+            format!("framework {} holds", input.framework_label(holder))
         };
         let oldest = held
             .iter()
             .map(|offer| offer.made)
             .min()
             .unwrap_or_default();
-        let held = match held.len() == n {
-            true => count(n, "offer"),
-            false => format!("{} of {n} offers", held.len()),
+        let held = if held.len() == n {
+            count_text(n, "offer")
+        } else {
+            format!("{} of {n} offers", held.len())
         };
-        format!("; {name} {held}, the oldest for {}", input.ago(oldest))
+        format!(
+            "; {name} {held}, the oldest for {}",
+            input.wall_time_since(oldest)
+        )
     });
-    new_reason(
+    NoOfferReason::new(
         "offered_to_others",
         format!("what is free is offered already{holder_text}"),
         format!(
@@ -395,16 +418,16 @@ fn held_by_others(input: &ExplainInput, framework: &Framework, role: &str) -> Re
     )
 }
 
-fn claimed(input: &ExplainInput, obstacle: &Obstacle, agent: &str) -> Reason {
+fn claimed_reason(input: &ExplainInput, obstacle: &Obstacle, agent: &str) -> NoOfferReason {
     let nearest = obstacle.nearest.as_ref().map(|nearest| &nearest.agent);
     let claim = input
         .state
         .claims()
-        .find(|claim| nearest.is_some_and(|it| claim.parts.contains_key(it)));
-    let owner = claim.map_or_else(String::new, |it| {
-        format!(" of {} in pool '{}'", it.owner, role::top(&it.role))
+        .find(|claim| nearest.is_some_and(|agent_id| claim.parts.contains_key(agent_id)));
+    let owner = claim.map_or_else(String::new, |claim| {
+        format!(" of {} in pool '{}'", claim.owner, role::top(&claim.role))
     });
-    new_reason(
+    NoOfferReason::new(
         "claimed",
         format!("what is free, such as on {agent}, is kept by the claim{owner}"),
         "A claim ends when its run or app starts or is stopped; 'regency pool list' shows them.",
@@ -412,16 +435,16 @@ fn claimed(input: &ExplainInput, obstacle: &Obstacle, agent: &str) -> Reason {
 }
 
 /// `taker` is the framework that is served first, with its role.
-fn others_first(
+fn others_first_reason(
     input: &ExplainInput,
     own_role: &str,
     taker: Option<&(FrameworkId, String)>,
-) -> Reason {
+) -> NoOfferReason {
     let priority = |role: &str| input.state.policy_of(role).priority;
     if let Some((_, other)) = taker.filter(|(_, other)| priority(other) > priority(own_role)) {
         let pool = role::top(other);
         let own_priority = priority(own_role);
-        return new_reason(
+        return NoOfferReason::new(
             "others_first",
             format!(
                 "pool '{pool}' comes first by its priority, {} against {own_priority}",
@@ -436,23 +459,9 @@ fn others_first(
             input.framework_label(framework)
         )
     });
-    new_reason(
+    NoOfferReason::new(
         "others_first",
         format!("others come first by fair share{next}"),
         "It is asked when its share is the smallest, and for what others decline. 'regency weights' changes shares.",
     )
-}
-
-impl ExplainInput {
-    /// The time since `at` in cluster time, as text.
-    pub(super) fn time_since(&self, at: ClusterTime) -> String {
-        short_duration(self.cycle.now.since(at).to_std())
-    }
-
-    /// For how long an agent has been silent, if it is not attached.
-    pub(super) fn silence(&self, agent: &AgentId) -> Option<String> {
-        self.silences
-            .get(agent)
-            .map(|silence| short_duration(*silence))
-    }
 }

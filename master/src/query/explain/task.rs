@@ -11,7 +11,7 @@ use regency_types::{ClusterTime, FrameworkId, TaskState, WallTime};
 use regency_wire::v1::TaskInfo;
 
 use super::ExplainInput;
-use super::formatting::{count, escape_control, short_duration};
+use super::formatting::{count_text, escape_control, short_duration};
 use super::lookup::{self, NotFound};
 use crate::query::task::{info, last_agent_status};
 
@@ -25,7 +25,7 @@ enum TaskEntry<'s> {
     Refused(&'s MasterStatus),
 }
 
-/// Explains the tasks with the only id that this name resolves to.
+/// Explains the task that `id` names in full or by a prefix. Several frameworks may each have a task with that id.
 pub(super) fn explain(
     input: &ExplainInput,
     id: &str,
@@ -70,10 +70,9 @@ pub(super) fn explain(
     Ok(Explanation::new(Vec::new(), answers.collect(), Vec::new()))
 }
 
-/// Framework and id of a task.
-type Key<'s> = (&'s FrameworkId, &'s str);
+type FrameworkAndTaskId<'s> = (&'s FrameworkId, &'s str);
 /// Tasks with their frameworks, by key.
-type TaskIndex<'s> = BTreeMap<Key<'s>, (&'s Framework, TaskEntry<'s>)>;
+type TaskIndex<'s> = BTreeMap<FrameworkAndTaskId<'s>, (&'s Framework, TaskEntry<'s>)>;
 
 /// All known tasks of the named framework, or of all frameworks; the newest of each id.
 fn index_tasks<'s>(input: &'s ExplainInput, name: Option<&str>) -> Result<TaskIndex<'s>, NotFound> {
@@ -91,19 +90,21 @@ fn index_tasks<'s>(input: &'s ExplainInput, name: Option<&str>) -> Result<TaskIn
         && selected_frameworks.is_empty()
     {
         // This lookup fails too, with an error that suggests similar names.
-        lookup::frameworks(state, name)?;
+        lookup::find_frameworks(state, name)?;
     }
     let mut index = BTreeMap::new();
     for framework in selected_frameworks {
         // `retained` has the statuses that the masters made, as for refused launches. The reader may see only those of
         // `status_frameworks`, if that is set. A task with the same id replaces the status below.
-        let shows_statuses = input
+        let may_view_statuses = input
             .status_frameworks
             .as_ref()
-            .is_none_or(|it| it.contains(&framework.id));
-        for (_, status) in framework.retained.iter().filter(|_| shows_statuses) {
-            let key = (&framework.id, status.task_id.as_str());
-            index.insert(key, (framework, TaskEntry::Refused(status)));
+            .is_none_or(|visible| visible.contains(&framework.id));
+        if may_view_statuses {
+            for (_, status) in framework.retained.iter() {
+                let key = (&framework.id, status.task_id.as_str());
+                index.insert(key, (framework, TaskEntry::Refused(status)));
+            }
         }
         let tasks = framework.completed_tasks.iter();
         for task in tasks.chain(state.tasks_of(framework)) {
@@ -174,7 +175,9 @@ impl StageText {
 fn explain_task(input: &ExplainInput, framework: &Framework, task: &Task) -> TaskExplanation {
     let status = last_agent_status(task).filter(|status| status.state == task.state.number());
     let since = task.statuses.last().map(|record| record.wall);
-    let age = since.map(|since| input.ago(since)).unwrap_or_default();
+    let age = since
+        .map(|since| input.wall_time_since(since))
+        .unwrap_or_default();
     let retained = framework.retained.iter().rev();
     let master_status = retained
         .map(|(_, master_status)| master_status)
@@ -188,15 +191,17 @@ fn explain_task(input: &ExplainInput, framework: &Framework, task: &Task) -> Tas
         stage,
         text,
         advice,
-    } = match agent {
-        _ if task.is_terminal() => ended_stage(input, task, message.as_deref(), &age),
-        Some(agent) => live_stage(input, task, agent, &age),
+    } = if task.is_terminal() {
+        ended_stage(input, task, message.as_deref(), &age)
+    } else if let Some(agent) = agent {
+        live_stage(input, task, agent, &age)
+    } else {
         // Not expected: tasks are removed together with their agent.
-        None => StageText::new(
+        StageText::new(
             "unreachable",
             "has lost its agent".to_owned(),
             String::new(),
-        ),
+        )
     };
     TaskExplanation {
         task_id: task.key.task.to_string(),
@@ -208,11 +213,9 @@ fn explain_task(input: &ExplainInput, framework: &Framework, task: &Task) -> Tas
         advice,
         agent: Some(input.agent_name(&task.agent)),
         since: since.map(WallTime::as_secs_f64),
-        reason: status.and_then(|status| {
-            status
-                .reason
-                .map(|_| status.reason().as_str_name().to_owned())
-        }),
+        reason: status
+            .filter(|status| status.reason.is_some())
+            .map(|status| status.reason().as_str_name().to_owned()),
         message,
         unacknowledged: task.unacked.is_some(),
     }
@@ -282,20 +285,22 @@ fn live_stage(input: &ExplainInput, task: &Task, agent: &Agent, age: &str) -> St
     if let Some(kill) = &task.kill {
         // The commands for an agent are numbered, and it confirms them in order.
         let is_kill_confirmed = agent.confirmed_seq >= kill.command_seq;
-        let text = match is_kill_confirmed {
-            true => format!("is being killed by {name}"),
-            false => format!("is to be killed; {name} has not confirmed the order yet"),
+        let text = if is_kill_confirmed {
+            format!("is being killed by {name}")
+        } else {
+            format!("is to be killed; {name} has not confirmed the order yet")
         };
         return StageText::new("killing", text, log_advice());
     }
     match task.state {
         TaskState::Staging => {
             let is_launch_confirmed = agent.confirmed_seq >= task.launch_seq;
-            let activity = match is_launch_confirmed {
-                true => preparation_text(&info(task)),
-                false => "has not confirmed the order yet".to_owned(),
+            let activity = if is_launch_confirmed {
+                preparation_text(&info(task))
+            } else {
+                "has not confirmed the order yet".to_owned()
             };
-            let launch_age = input.time_since(task.launched);
+            let launch_age = input.cluster_time_since(task.launched);
             StageText::new(
                 "staging",
                 format!("was launched {launch_age} ago; {name} {activity}"),
@@ -336,7 +341,7 @@ fn unreachable_stage(input: &ExplainInput, agent: &Agent, since: ClusterTime) ->
     let text = format!(
         "may still run: {} has been unreachable for {}",
         input.agent_label(&agent.id),
-        input.time_since(since)
+        input.cluster_time_since(since)
     );
     let advice = format!(
         "Start the agent again with the same --work-dir, and the task gets its state back; in {} it is given up. If \
@@ -353,24 +358,26 @@ fn preparation_text(info: &TaskInfo) -> String {
     let n_files = command.map_or(0, |command| command.uris.len());
     let mut steps = Vec::new();
     if n_files > 0 {
-        steps.push(format!("fetches {}", count(n_files, "file")));
+        steps.push(format!("fetches {}", count_text(n_files, "file")));
     }
     if let Some(image) = image(info) {
         steps.push(format!("gets the image '{}'", escape_control(image)));
     }
-    match steps.is_empty() {
-        true => "starts it".to_owned(),
-        false => format!("{} and starts it", steps.join(", ")),
+    if steps.is_empty() {
+        "starts it".to_owned()
+    } else {
+        format!("{} and starts it", steps.join(", "))
     }
 }
 
 /// The image of a task's container.
 fn image(info: &TaskInfo) -> Option<&str> {
     let container = info.container.as_ref()?;
-    let docker = container.docker.as_ref();
-    let image = docker.map(|docker| docker.image.as_str());
-    let mesos = || container.mesos.as_ref()?.image.as_ref()?.docker.as_ref();
-    image.or_else(|| Some(mesos()?.name.as_str()))
+    if let Some(docker) = &container.docker {
+        return Some(docker.image.as_str());
+    }
+    let mesos_image = container.mesos.as_ref()?.image.as_ref()?;
+    Some(mesos_image.docker.as_ref()?.name.as_str())
 }
 
 fn state_in_words(state: TaskState) -> String {

@@ -17,6 +17,24 @@ use crate::query::resource;
 use crate::query::usage::{ResourceUsage, ResourcesByRole};
 use crate::query::{MESOS_VERSION, View, agent_pid};
 
+/// The answer of `/slaves`: all registered agents, or the one with this id.
+pub fn slaves<'a>(view: &'a View<'a>, slave_id: Option<&'a str>) -> impl Serialize + 'a {
+    #[derive(Serialize)]
+    struct Slaves<A> {
+        slaves: A,
+        /// Always empty: a new leader knows all agents from the replicated state.
+        recovered_slaves: [(); 0],
+    }
+    Slaves {
+        slaves: LazyList(move || {
+            registered_agents(view)
+                .filter(move |agent| slave_id.is_none_or(|id| agent.id.as_str() == id))
+                .map(move |agent| AgentFull::new(view, agent))
+        }),
+        recovered_slaves: [],
+    }
+}
+
 #[derive(Serialize)]
 pub(super) struct AgentJson<'a> {
     id: &'a str,
@@ -68,7 +86,7 @@ impl<'a> AgentJson<'a> {
             resources: ResourceTotals(total.clone()),
             used_resources: ResourceTotals(agent.allocated.clone()),
             offered_resources: ResourceTotals(agent.offered.clone()),
-            reserved_resources: reserved(total)
+            reserved_resources: reserved_by_role(total)
                 .into_iter()
                 .map(|(role, resources)| (role, ResourceTotals(resources)))
                 .collect(),
@@ -93,7 +111,7 @@ impl<'a> AgentJson<'a> {
 }
 
 /// Resources by the role they are reserved for.
-pub(crate) fn reserved(resources: &Resources) -> ResourcesByRole<'_> {
+pub(crate) fn reserved_by_role(resources: &Resources) -> ResourcesByRole<'_> {
     let mut by_role = ResourcesByRole::new();
     for entry in resources.entries() {
         if let Some(role) = entry.key.reserved_role() {
@@ -124,7 +142,7 @@ impl<'a> AgentFull<'a> {
         let usage = ResourceUsage::for_agent(view.state, agent);
         Self {
             agent: AgentJson::new(view, agent),
-            reserved_resources_full: reserved(total)
+            reserved_resources_full: reserved_by_role(total)
                 .into_iter()
                 .map(|(role, part)| (role, resource::encode(&part)))
                 .collect(),
@@ -135,31 +153,13 @@ impl<'a> AgentFull<'a> {
     }
 }
 
-/// The answer of `/slaves`: all registered agents, or the one with this id.
-pub fn slaves<'a>(view: &'a View<'a>, slave_id: Option<&'a str>) -> impl Serialize + 'a {
-    #[derive(Serialize)]
-    struct Slaves<A> {
-        slaves: A,
-        /// Always empty: a new leader knows all agents from the replicated state.
-        recovered_slaves: [(); 0],
-    }
-    Slaves {
-        slaves: LazyList(move || {
-            registered(view)
-                .filter(move |agent| slave_id.is_none_or(|id| agent.id.as_str() == id))
-                .map(move |agent| AgentFull::new(view, agent))
-        }),
-        recovered_slaves: [],
-    }
-}
-
 /// Returns whether an agent was marked unreachable after contact was lost.
 pub(super) fn is_unreachable(agent: &Agent) -> bool {
     matches!(agent.phase, AgentPhase::Unreachable { .. })
 }
 
 /// The agents that are listed. Unreachable ones are only counted.
-pub(super) fn registered<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Agent> {
+pub(super) fn registered_agents<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Agent> {
     view.state
         .agents()
         .map(AsRef::as_ref)

@@ -31,10 +31,10 @@ pub(super) struct ExecutorJson<'a> {
 impl<'a> ExecutorJson<'a> {
     pub(super) fn new(agent: &'a AgentId, executor: &'a Executor) -> Self {
         let info = info(executor);
-        // An executor without a type is a custom executor.
-        let kind = info
-            .r#type
-            .map_or("CUSTOM", |_| info.r#type().as_str_name());
+        let kind = match info.r#type {
+            Some(_) => info.r#type().as_str_name(),
+            None => "CUSTOM",
+        };
         Self {
             executor_id: executor.key.executor.as_str(),
             name: info.name.unwrap_or_default(),

@@ -19,6 +19,21 @@ use crate::query::resource::allocation;
 use crate::query::usage::{ResourceUsage, total};
 use crate::query::v1::offer_constraints;
 
+/// The answer of `/frameworks`: all, or the one with this id.
+pub fn frameworks<'a>(view: &'a View<'a>, framework_id: Option<&'a str>) -> impl Serialize + 'a {
+    #[derive(Serialize)]
+    struct Frameworks<P, C> {
+        frameworks: P,
+        completed_frameworks: C,
+        unregistered_frameworks: [(); 0],
+    }
+    Frameworks {
+        frameworks: registered_frameworks_json(view, framework_id),
+        completed_frameworks: completed_frameworks_json(view, framework_id),
+        unregistered_frameworks: [],
+    }
+}
+
 /// The fields of a framework in `/state-summary`; the full form begins with them.
 #[derive(Serialize)]
 pub(super) struct FrameworkShort<'a> {
@@ -121,7 +136,7 @@ struct OfferJson<'a> {
 }
 
 /// `unregistered` is the time at which the framework ended, if it has.
-fn full<'a>(
+fn full_framework_json<'a>(
     view: &View<'a>,
     framework: &'a Framework,
     unregistered: Option<WallTime>,
@@ -135,8 +150,12 @@ fn full<'a>(
     let spec = &framework.spec;
     let capabilities = &spec.capabilities;
     let mut roles: Vec<&str> = spec.roles.iter().map(String::as_str).collect();
-    let role = (!capabilities.multi_role).then(|| roles.pop()).flatten();
-    let json = move |task: &'a Task| TaskJson::new(task, capabilities);
+    let single_role = if capabilities.multi_role {
+        None
+    } else {
+        roles.pop()
+    };
+    let task_json = move |task: &'a Task| TaskJson::new(task, capabilities);
     FrameworkFull {
         resources: ResourceTotals(&short.used_resources.0 + &short.offered_resources.0),
         short,
@@ -148,15 +167,26 @@ fn full<'a>(
         unregistered_time: unregistered.map_or(0.0, WallTime::as_secs_f64),
         reregistered_time: framework.reregistered.map(WallTime::as_secs_f64),
         principal: spec.principal.as_deref(),
-        role,
+        role: single_role,
         roles: capabilities.multi_role.then_some(roles),
         tasks: LazyList(move || {
-            live(state, framework, |it| it != TaskState::Unreachable).map(json)
+            uncompleted_tasks(state, framework, |task_state| {
+                task_state != TaskState::Unreachable
+            })
+            .map(task_json)
         }),
         unreachable_tasks: LazyList(move || {
-            live(state, framework, |it| it == TaskState::Unreachable).map(json)
+            uncompleted_tasks(state, framework, |task_state| {
+                task_state == TaskState::Unreachable
+            })
+            .map(task_json)
         }),
-        completed_tasks: LazyList(move || framework.completed_tasks.iter().map(move |t| json(t))),
+        completed_tasks: LazyList(move || {
+            framework
+                .completed_tasks
+                .iter()
+                .map(move |task| task_json(task))
+        }),
         offers: LazyList(move || offers(state, framework)),
         executors: LazyList(move || {
             let executors = state.executors_of(&framework.id);
@@ -168,7 +198,7 @@ fn full<'a>(
 }
 
 /// The tasks that are not completed, and whose state is selected.
-fn live<'a>(
+fn uncompleted_tasks<'a>(
     state: &'a State,
     framework: &'a Framework,
     is_selected: fn(TaskState) -> bool,
@@ -193,36 +223,27 @@ fn offers<'a>(state: &'a State, framework: &'a Framework) -> impl Iterator<Item 
 }
 
 /// Frameworks that have not ended, all or the one with this id.
-pub(super) fn present<'a>(view: &'a View<'a>, id: Option<&'a str>) -> impl Serialize + 'a {
+pub(super) fn registered_frameworks_json<'a>(
+    view: &'a View<'a>,
+    id: Option<&'a str>,
+) -> impl Serialize + 'a {
     LazyList(move || {
         view.state
             .frameworks()
             .filter(move |framework| id.is_none_or(|id| framework.id.as_str() == id))
-            .map(move |framework| full(view, framework, None))
+            .map(move |framework| full_framework_json(view, framework, None))
     })
 }
 
 /// Frameworks that ended, all or the one with this id.
-pub(super) fn completed<'a>(view: &'a View<'a>, id: Option<&'a str>) -> impl Serialize + 'a {
+pub(super) fn completed_frameworks_json<'a>(
+    view: &'a View<'a>,
+    id: Option<&'a str>,
+) -> impl Serialize + 'a {
     LazyList(move || {
         view.state
             .completed_frameworks()
             .filter(move |ended| id.is_none_or(|id| ended.framework.id.as_str() == id))
-            .map(move |ended| full(view, &ended.framework, Some(ended.unregistered)))
+            .map(move |ended| full_framework_json(view, &ended.framework, Some(ended.unregistered)))
     })
-}
-
-/// The answer of `/frameworks`: all, or the one with this id.
-pub fn frameworks<'a>(view: &'a View<'a>, framework_id: Option<&'a str>) -> impl Serialize + 'a {
-    #[derive(Serialize)]
-    struct Frameworks<P, C> {
-        frameworks: P,
-        completed_frameworks: C,
-        unregistered_frameworks: [(); 0],
-    }
-    Frameworks {
-        frameworks: present(view, framework_id),
-        completed_frameworks: completed(view, framework_id),
-        unregistered_frameworks: [],
-    }
 }

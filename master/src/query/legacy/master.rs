@@ -6,9 +6,9 @@ use regency_wire::v1::DomainInfo;
 use serde::Serialize;
 
 use super::LazyList;
-use super::agent::{AgentJson, is_unreachable, registered};
-use super::framework::{completed, present};
-use crate::query::master::{CAPABILITIES, elected, leader, own_pid};
+use super::agent::{AgentJson, is_unreachable, registered_agents};
+use super::framework::{completed_frameworks_json, registered_frameworks_json};
+use crate::query::master::{CAPABILITIES, leader, own_election_time, own_pid};
 use crate::query::{MESOS_VERSION, View};
 
 #[derive(Serialize)]
@@ -64,8 +64,8 @@ pub fn state<'a>(view: &'a View<'a>) -> impl Serialize + 'a {
     let identity = view.identity;
     let n_unreachable = view.state.agents().filter(|agent| is_unreachable(agent));
     let n_unreachable = n_unreachable.count();
-    let n_registered = registered(view).count();
-    let n_active = registered(view)
+    let n_registered = registered_agents(view).count();
+    let n_active = registered_agents(view)
         .filter(|agent| view.is_active(agent))
         .count();
     let leader = leader(view).map(|info| LeaderJson {
@@ -79,7 +79,7 @@ pub fn state<'a>(view: &'a View<'a>) -> impl Serialize + 'a {
         version: MESOS_VERSION,
         regency_version: &identity.version,
         start_time: identity.started.as_secs_f64(),
-        elected_time: elected(view).map(|at| at.as_secs_f64()),
+        elected_time: own_election_time(view).map(|at| at.as_secs_f64()),
         id: &identity.process,
         pid: own_pid(identity),
         hostname: &identity.hostname,
@@ -93,10 +93,12 @@ pub fn state<'a>(view: &'a View<'a>) -> impl Serialize + 'a {
         cluster: identity.cluster.as_deref(),
         external_log_file: identity.flags.get("external_log_file").map(String::as_str),
         flags: &identity.flags,
-        slaves: LazyList(move || registered(view).map(move |agent| AgentJson::new(view, agent))),
+        slaves: LazyList(move || {
+            registered_agents(view).map(move |agent| AgentJson::new(view, agent))
+        }),
         recovered_slaves: [],
-        frameworks: present(view, None),
-        completed_frameworks: completed(view, None),
+        frameworks: registered_frameworks_json(view, None),
+        completed_frameworks: completed_frameworks_json(view, None),
         orphan_tasks: [],
         unregistered_frameworks: [],
     }

@@ -18,7 +18,7 @@ mod role;
 mod summary;
 mod task;
 
-pub(crate) use agent::reserved as reserved_by_role;
+pub(crate) use agent::reserved_by_role;
 pub use agent::slaves;
 pub use excluded::offer_constraints_debug;
 pub use framework::frameworks;

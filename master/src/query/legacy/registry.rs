@@ -1,6 +1,6 @@
 //! JSON of `/registrar(1)/registry`: the content of Mesos' registry, which here is part of the state.
 
-use regency_state::model::{Agent, AgentPhase, Drain, MachineId, ScheduledMachine};
+use regency_state::model::{Agent, AgentPhase, MachineId, ScheduledMachine};
 use regency_types::WallTime;
 use regency_wire::v1::machine_info::Mode;
 use regency_wire::v1::maintenance::Schedule;
@@ -11,9 +11,61 @@ use regency_wire::v1::{
 use serde::Serialize;
 
 use super::LazyList;
-use crate::query::status::time;
+use crate::query::status::time_info;
 use crate::query::v1::{agent_info, quota_status, weights};
 use crate::query::{View, maintenance, master};
+
+/// The response of `/registrar(1)/registry`.
+pub fn registry<'a>(view: &'a View<'a>) -> impl Serialize + 'a {
+    let state = view.state;
+    let schedule = maintenance::schedule(state);
+    let registered = move || state.agents().filter(|agent| agent.is_registered());
+    // Times are stored in cluster time, which advanced with the wall clock while there was a leader.
+    let to_wall_time = move |at| {
+        let age = state.now().since(at);
+        WallTime(state.wall().0.saturating_sub(age.0))
+    };
+    Registry {
+        master: master::leader(view).map(|info| Info { info }),
+        slaves: Slaves {
+            slaves: LazyList(move || {
+                registered().map(|agent| Slave {
+                    info: agent_info(agent),
+                    drain_status: drain_status(agent),
+                })
+            }),
+        },
+        unreachable: Slaves {
+            slaves: LazyList(move || {
+                state
+                    .agents()
+                    .filter_map(|agent| unreachable_agent_json(agent))
+            }),
+        },
+        gone: Slaves {
+            slaves: LazyList(move || {
+                state.gone_agents().map(move |(id, at)| GoneAgent {
+                    id: id.into(),
+                    timestamp: time_info(to_wall_time(at)),
+                })
+            }),
+        },
+        machines: Machines {
+            machines: LazyList(move || state.machines().map(machine)),
+        },
+        schedules: if schedule.windows.is_empty() {
+            Vec::new()
+        } else {
+            vec![schedule]
+        },
+        quota_configs: quota_status(view).configs,
+        weights: weights(view)
+            .into_iter()
+            .flat_map(|weights| weights.weight_infos)
+            .map(|info| Info { info })
+            .collect(),
+    }
+}
 
 #[derive(Serialize)]
 struct Registry<S, U, G, M> {
@@ -76,20 +128,19 @@ struct GoneAgent {
 }
 
 fn drain_status(agent: &Agent) -> DrainStatus {
-    let drain = |drain: &Drain| maintenance::drain_info(drain);
     DrainStatus {
-        drain_info: agent.drain.as_ref().map(drain),
+        drain_info: agent.drain.as_ref().map(maintenance::drain_info),
         deactivated: agent.deactivated,
     }
 }
 
-fn unreachable(agent: &Agent) -> Option<UnreachableAgent> {
+fn unreachable_agent_json(agent: &Agent) -> Option<UnreachableAgent> {
     let AgentPhase::Unreachable { wall, .. } = agent.phase else {
         return None;
     };
     Some(UnreachableAgent {
         id: (&agent.id).into(),
-        timestamp: time(wall),
+        timestamp: time_info(wall),
         drain_status: drain_status(agent),
     })
 }
@@ -106,53 +157,6 @@ fn machine((id, machine): (&MachineId, &ScheduledMachine)) -> Info<MachineInfo> 
             mode: Some(mode as i32),
             unavailability: Some(maintenance::unavailability(machine.unavailability)),
         },
-    }
-}
-
-/// The response of `/registrar(1)/registry`.
-pub fn registry<'a>(view: &'a View<'a>) -> impl Serialize + 'a {
-    let state = view.state;
-    let schedule = maintenance::schedule(state);
-    let registered = move || state.agents().filter(|agent| agent.is_registered());
-    // Times are stored in cluster time, which advanced with the wall clock while there was a leader.
-    let wall = move |at| {
-        let age = state.now().since(at);
-        WallTime(state.wall().0.saturating_sub(age.0))
-    };
-    Registry {
-        master: master::leader(view).map(|info| Info { info }),
-        slaves: Slaves {
-            slaves: LazyList(move || {
-                registered().map(|agent| Slave {
-                    info: agent_info(agent),
-                    drain_status: drain_status(agent),
-                })
-            }),
-        },
-        unreachable: Slaves {
-            slaves: LazyList(move || state.agents().filter_map(|agent| unreachable(agent))),
-        },
-        gone: Slaves {
-            slaves: LazyList(move || {
-                state.gone_agents().map(move |(id, at)| GoneAgent {
-                    id: id.into(),
-                    timestamp: time(wall(at)),
-                })
-            }),
-        },
-        machines: Machines {
-            machines: LazyList(move || state.machines().map(machine)),
-        },
-        schedules: match schedule.windows.is_empty() {
-            true => Vec::new(),
-            false => vec![schedule],
-        },
-        quota_configs: quota_status(view).configs,
-        weights: weights(view)
-            .into_iter()
-            .flat_map(|weights| weights.weight_infos)
-            .map(|info| Info { info })
-            .collect(),
     }
 }
 

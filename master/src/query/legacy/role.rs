@@ -10,6 +10,25 @@ use serde::Serialize;
 use crate::query::View;
 use crate::query::role::{self, RoleTotals};
 
+/// Builds the response of `/roles`: every role with a subscriber, used or reserved resources, a weight or a quota, and
+/// the ancestors of these roles.
+pub fn roles<'a>(view: &View<'a>) -> impl Serialize + 'a {
+    #[derive(Serialize)]
+    struct Roles<R> {
+        roles: R,
+    }
+    let state = view.state;
+    Roles {
+        roles: role::totals(view)
+            .into_iter()
+            .map(|(name, totals)| {
+                let weight = state.weight_of(name).to_f64();
+                RoleJson::new(name, totals, weight, state.quota_of(name))
+            })
+            .collect::<Vec<_>>(),
+    }
+}
+
 #[derive(Serialize)]
 struct RoleJson<'a> {
     name: &'a str,
@@ -62,23 +81,4 @@ fn consumed(totals: &RoleTotals<'_>) -> Quantities {
     let mut consumed = totals.reserved.clone();
     consumed.add_all(&totals.allocated_unreserved);
     consumed
-}
-
-/// Builds the response of `/roles`: every role with a subscriber, used or reserved resources, a weight or a quota, and
-/// the ancestors of these roles.
-pub fn roles<'a>(view: &View<'a>) -> impl Serialize + 'a {
-    #[derive(Serialize)]
-    struct Roles<R> {
-        roles: R,
-    }
-    let state = view.state;
-    Roles {
-        roles: role::totals(view)
-            .into_iter()
-            .map(|(name, totals)| {
-                let weight = state.weight_of(name).to_f64();
-                RoleJson::new(name, totals, weight, state.quota_of(name))
-            })
-            .collect::<Vec<_>>(),
-    }
 }

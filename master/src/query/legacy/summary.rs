@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 
 use super::LazyList;
-use super::agent::{AgentJson, registered};
+use super::agent::{AgentJson, registered_agents};
 use super::framework::FrameworkShort;
 use crate::query::View;
 use crate::query::status::reported_state;
@@ -126,7 +126,7 @@ pub fn summary<'a>(view: &'a View<'a>) -> impl Serialize + 'a {
         cluster: view.identity.cluster.as_deref(),
         slaves: LazyList(move || {
             let tally = agent_tally.clone();
-            registered(view).map(move |agent| {
+            registered_agents(view).map(move |agent| {
                 let tasks = tally.agents.get(agent.id.as_str());
                 AgentSummary {
                     agent: AgentJson::new(view, agent),

@@ -161,7 +161,11 @@ pub fn tasks<'a>(view: &View<'a>, query: &TasksQuery) -> impl Serialize + 'a {
             .is_none_or(|id| framework.id.as_str() == id)
     };
     let mut matches: Vec<(&'a Task, &'a Capabilities)> = Vec::new();
-    for framework in view.state.frameworks().filter(|f| is_selected(f)) {
+    for framework in view
+        .state
+        .frameworks()
+        .filter(|framework| is_selected(framework))
+    {
         let capabilities = &framework.spec.capabilities;
         let live = view.state.tasks_of(framework);
         let completed = framework.completed_tasks.iter();
@@ -173,7 +177,7 @@ pub fn tasks<'a>(view: &View<'a>, query: &TasksQuery) -> impl Serialize + 'a {
     for ended in view
         .state
         .completed_frameworks()
-        .filter(|c| is_selected(&c.framework))
+        .filter(|ended| is_selected(&ended.framework))
     {
         let framework = &ended.framework;
         let completed = framework.completed_tasks.iter();
@@ -182,14 +186,18 @@ pub fn tasks<'a>(view: &View<'a>, query: &TasksQuery) -> impl Serialize + 'a {
     if let Some(id) = &query.task_id {
         matches.retain(|(task, _)| task.key.task.as_str() == id);
     }
-    let page = page(matches, query);
+    let page = select_page(matches, query);
     Tasks {
-        tasks: LazyList(move || page.clone().into_iter().map(|(t, c)| TaskJson::new(t, c))),
+        tasks: LazyList(move || {
+            page.clone()
+                .into_iter()
+                .map(|(task, capabilities)| TaskJson::new(task, capabilities))
+        }),
     }
 }
 
 /// The requested page. Tasks beyond it are not sorted.
-fn page<'a>(
+fn select_page<'a>(
     mut matches: Vec<(&'a Task, &'a Capabilities)>,
     query: &TasksQuery,
 ) -> Vec<(&'a Task, &'a Capabilities)> {

@@ -12,7 +12,7 @@ use regency_wire::v1::master::response::{GetAgents, get_agents};
 use crate::query::maintenance;
 use crate::query::offer::split_address;
 use crate::query::resource;
-use crate::query::status::time;
+use crate::query::status::time_info;
 use crate::query::usage::ResourceUsage;
 use crate::query::{MESOS_VERSION, View, agent_pid};
 
@@ -49,10 +49,10 @@ pub(crate) fn info(agent: &Agent) -> AgentInfo {
 
 pub(super) fn encode(view: &View<'_>, agent: &Agent) -> get_agents::Agent {
     let usage = ResourceUsage::for_agent(view.state, agent);
-    encode_with(agent, &usage, view.is_active(agent))
+    encode_with_usage(agent, &usage, view.is_active(agent))
 }
 
-pub(super) fn encode_with(
+pub(super) fn encode_with_usage(
     agent: &Agent,
     usage: &ResourceUsage<'_>,
     is_active: bool,
@@ -64,8 +64,8 @@ pub(super) fn encode_with(
         deactivated: Some(agent.deactivated),
         version: MESOS_VERSION.to_owned(),
         pid: Some(agent_pid(agent)),
-        registered_time: Some(time(agent.registered)),
-        reregistered_time: agent.reregistered.map(time),
+        registered_time: Some(time_info(agent.registered)),
+        reregistered_time: agent.reregistered.map(time_info),
         total_resources: resource::encode(total),
         allocated_resources: resource::encode_by_role(&usage.used),
         offered_resources: resource::encode_by_role(&usage.offered),
@@ -77,6 +77,6 @@ pub(super) fn encode_with(
             .collect(),
         resource_providers: Vec::new(),
         drain_info: agent.drain.as_ref().map(maintenance::drain_info),
-        estimated_drain_start_time: agent.drain.as_ref().map(|drain| time(drain.since)),
+        estimated_drain_start_time: agent.drain.as_ref().map(|drain| time_info(drain.since)),
     }
 }

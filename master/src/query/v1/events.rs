@@ -16,14 +16,18 @@ use regency_wire::v1::master::response::{get_agents, get_frameworks};
 use regency_wire::v1::task_status::Reason;
 
 use super::{agents, frameworks};
-use crate::query::status::{from_master_decision, reported_state, time};
+use crate::query::status::{from_master_decision, reported_state, time_info};
 use crate::query::task::{self, last_agent_status};
 use crate::query::usage::ResourceUsage;
 use crate::query::{LocalState, MasterIdentity, View};
 
 /// Calls `read` with a view that is the same on every master: registered agents and subscribed frameworks count as
 /// connected.
-fn replicated<T>(state: &State, identity: &MasterIdentity, read: impl FnOnce(&View<'_>) -> T) -> T {
+fn with_replicated_view<T>(
+    state: &State,
+    identity: &MasterIdentity,
+    read: impl FnOnce(&View<'_>) -> T,
+) -> T {
     read(&View {
         state,
         live: &LocalState::default(),
@@ -36,7 +40,7 @@ fn replicated<T>(state: &State, identity: &MasterIdentity, read: impl FnOnce(&Vi
 pub fn subscribed(state: Option<&State>, identity: &MasterIdentity) -> Event {
     let get_state = state.and_then(|state| {
         let read = |view: &View<'_>| super::answer(view, super::Type::GetState);
-        replicated(state, identity, read).get_state
+        with_replicated_view(state, identity, read).get_state
     });
     Event {
         subscribed: Some(event::Subscribed {
@@ -104,23 +108,14 @@ impl OperatorEvent {
             Self::TaskAdded { task, .. } | Self::TaskUpdated { task, .. } => {
                 task.key.framework.clone()
             }
-            Self::Event(event) => {
-                let added = event
-                    .framework_added
-                    .as_ref()
-                    .map(|e| &e.framework.framework_info);
-                let updated = event
-                    .framework_updated
-                    .as_ref()
-                    .map(|e| &e.framework.framework_info);
-                let removed = event.framework_removed.as_ref().map(|e| &e.framework_info);
-                FrameworkId::new(&added.or(updated).or(removed)?.id.as_ref()?.value).ok()?
-            }
+            Self::Event(event) => framework_id_of(event)?,
         };
         let framework = states.iter().find_map(|state| state.framework(&id));
         Some(EventOwner {
             framework: id,
-            user: framework.map(|f| f.spec.user.clone()).unwrap_or_default(),
+            user: framework
+                .map(|framework| framework.spec.user.clone())
+                .unwrap_or_default(),
             executor: states
                 .iter()
                 .find_map(|state| state.executor_of(self.task()?))
@@ -162,7 +157,9 @@ fn event_for_change(
     let capabilities = |task: &Task| {
         let id = &task.key.framework;
         let framework = after.framework(id).or_else(|| before.framework(id));
-        framework.map_or_else(Capabilities::default, |f| f.spec.capabilities)
+        framework.map_or_else(Capabilities::default, |framework| {
+            framework.spec.capabilities
+        })
     };
     let event = match change {
         Change::TaskAdded(task) => {
@@ -174,8 +171,8 @@ fn event_for_change(
             after: task,
         } => {
             let master_decision = match update_origin(&old, &task, after)? {
-                UpdateOrigin::Sent => None,
-                UpdateOrigin::Decided(reason) => Some((reason, after.wall())),
+                UpdateOrigin::Agent => None,
+                UpdateOrigin::Masters(reason) => Some((reason, after.wall())),
             };
             let capabilities = capabilities(&task);
             return Some(OperatorEvent::TaskUpdated {
@@ -189,7 +186,7 @@ fn event_for_change(
         {
             return Some(OperatorEvent::IdleAgentAdded(agent));
         }
-        Change::AgentAdded(agent) => agent_added(replicated(after, identity, |view| {
+        Change::AgentAdded(agent) => agent_added(with_replicated_view(after, identity, |view| {
             agents::encode(view, &agent)
         })),
         Change::AgentRemoved(id) => Event {
@@ -227,11 +224,23 @@ fn agent_added(agent: get_agents::Agent) -> Event {
     }
 }
 
+/// The id of the framework that an event adds, updates or removes.
+fn framework_id_of(event: &Event) -> Option<FrameworkId> {
+    let info = if let Some(added) = &event.framework_added {
+        &added.framework.framework_info
+    } else if let Some(updated) = &event.framework_updated {
+        &updated.framework.framework_info
+    } else {
+        &event.framework_removed.as_ref()?.framework_info
+    };
+    FrameworkId::new(&info.id.as_ref()?.value).ok()
+}
+
 /// A framework without its resources and offers, as Mesos sends it in events.
 fn framework_summary(framework: &Framework) -> get_frameworks::Framework {
     get_frameworks::Framework {
         // Zero in Mesos, too.
-        unregistered_time: Some(time(WallTime(0))),
+        unregistered_time: Some(time_info(WallTime(0))),
         ..frameworks::summary(framework, framework.is_subscribed())
     }
 }
@@ -239,9 +248,9 @@ fn framework_summary(framework: &Framework) -> get_frameworks::Framework {
 /// The origin of a task's new status.
 enum UpdateOrigin {
     /// An update sent by the task's agent.
-    Sent,
+    Agent,
     /// A state set by the masters, with the reason.
-    Decided(Option<StatusReason>),
+    Masters(Option<StatusReason>),
 }
 
 /// The origin of a task's change; `None` if it causes no event. As in Mesos, an agent's status is an event if it has
@@ -258,34 +267,29 @@ fn update_origin(old: &Task, new: &Task, after: &State) -> Option<UpdateOrigin> 
         let has_new_state = last_agent_status(old).is_none_or(|last| last.state != status.state);
         let is_reachable_again = old.state != new.state && old.state == TaskState::Unreachable;
         return (is_check_result || has_new_state || is_reachable_again)
-            .then_some(UpdateOrigin::Sent);
+            .then_some(UpdateOrigin::Agent);
     }
     if old.state == new.state {
         return None;
     }
     let framework = after.framework(&new.key.framework);
-    // The state changed without a new status from the agent. Below, `return None` means that there is no event, and a
-    // plain `None` that the event has no reason.
-    let reason = match new.state {
-        TaskState::Unreachable => Some(StatusReason::AgentRemoved),
-        TaskState::Killed if framework.is_none() => Some(StatusReason::FrameworkRemoved),
-        TaskState::GoneByOperator if new.lost => Some(StatusReason::AgentRemovedByOperator),
-        TaskState::Lost | TaskState::Gone | TaskState::Unknown => None,
-        _ if old.state == TaskState::Unreachable => Some(StatusReason::AgentReregistered),
+    // The state changed without a new status from the agent.
+    let set_by_masters = |reason| Some(UpdateOrigin::Masters(Some(reason)));
+    let set_by_masters_without_reason = Some(UpdateOrigin::Masters(None));
+    match new.state {
+        TaskState::Unreachable => set_by_masters(StatusReason::AgentRemoved),
+        TaskState::Killed if framework.is_none() => set_by_masters(StatusReason::FrameworkRemoved),
+        TaskState::GoneByOperator if new.lost => {
+            set_by_masters(StatusReason::AgentRemovedByOperator)
+        }
+        TaskState::Lost | TaskState::Gone | TaskState::Unknown => set_by_masters_without_reason,
+        _ if old.state == TaskState::Unreachable => set_by_masters(StatusReason::AgentReregistered),
+        TaskState::Error | TaskState::Dropped if new.unacked.is_none() => {
+            set_by_masters_without_reason
+        }
         // The agent reported this state ahead of its update, which will cause the event.
-        TaskState::Staging
-        | TaskState::Starting
-        | TaskState::Running
-        | TaskState::Killing
-        | TaskState::Finished
-        | TaskState::Failed
-        | TaskState::GoneByOperator
-        | TaskState::Killed => return None,
-        // The same holds for any other state while an update awaits its acknowledgement.
-        _ if new.unacked.is_some() => return None,
         _ => None,
-    };
-    Some(UpdateOrigin::Decided(reason))
+    }
 }
 
 impl OperatorEvent {
@@ -315,7 +319,7 @@ impl OperatorEvent {
     pub fn event(&self) -> Event {
         match self {
             Self::Event(event) => Event::clone(event),
-            Self::IdleAgentAdded(agent) => agent_added(agents::encode_with(
+            Self::IdleAgentAdded(agent) => agent_added(agents::encode_with_usage(
                 agent,
                 &ResourceUsage::default(),
                 !agent.deactivated,

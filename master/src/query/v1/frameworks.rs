@@ -7,7 +7,7 @@ use regency_wire::v1::FrameworkInfo;
 use regency_wire::v1::master::response::{GetFrameworks, get_frameworks};
 use regency_wire::v1::scheduler::OfferConstraints;
 
-use crate::query::status::time;
+use crate::query::status::time_info;
 use crate::query::usage::ResourceUsage;
 use crate::query::{View, maintenance, offer, resource};
 
@@ -36,7 +36,7 @@ fn encode(
     let usage = ResourceUsage::for_framework(view.state, framework);
     let connected = unregistered.is_none() && view.is_connected(framework);
     get_frameworks::Framework {
-        unregistered_time: unregistered.map(time),
+        unregistered_time: unregistered.map(time_info),
         offers: framework
             .offers
             .iter()
@@ -61,9 +61,11 @@ pub(super) fn summary(framework: &Framework, connected: bool) -> get_frameworks:
         active: connected,
         connected,
         recovered: framework.is_recovered(),
-        registered_time: Some(time(framework.registered)),
+        registered_time: Some(time_info(framework.registered)),
         // Without a resubscription, Mesos repeats the registration time.
-        reregistered_time: Some(time(framework.reregistered.unwrap_or(framework.registered))),
+        reregistered_time: Some(time_info(
+            framework.reregistered.unwrap_or(framework.registered),
+        )),
         offer_constraints: (!framework.spec.offer_constraints.is_empty())
             .then(|| offer_constraints(framework)),
         ..get_frameworks::Framework::default()

@@ -12,8 +12,8 @@ use regency_wire::{WireMessage, encode};
 use super::{agents, answer, executors, frameworks, tasks};
 use crate::query::View;
 
-/// The items of each list in one piece of protobuf.
-const PIECE_ITEMS: usize = 1_000;
+/// Maximum number of items of each list in one protobuf message.
+const ITEMS_PER_CHUNK: usize = 1_000;
 
 /// Writes the same message as [`answer`] gives.
 ///
@@ -30,7 +30,7 @@ pub(crate) fn write_answer(
             write_json(view, response_type, out)
         }
         (Type::GetState | Type::GetTasks | Type::GetAgents, ContentType::Protobuf) => {
-            write_protobuf(view, response_type, PIECE_ITEMS, out)
+            write_protobuf(view, response_type, ITEMS_PER_CHUNK, out)
         }
         _ => out.write_all(&encode(content, &answer(view, response_type))),
     }
@@ -162,7 +162,7 @@ mod tests {
                 write_json(&view, response_type, &mut json).expect("written");
                 let parse = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).expect("JSON");
                 assert_eq!(parse(&json), parse(&encode(ContentType::Json, &whole)));
-                for n_items in [1, 2, PIECE_ITEMS] {
+                for n_items in [1, 2, ITEMS_PER_CHUNK] {
                     let mut pieces = Vec::new();
                     write_protobuf(&view, response_type, n_items, &mut pieces).expect("written");
                     assert_eq!(Response::decode(&pieces[..]).expect("protobuf"), whole);

@@ -3,14 +3,14 @@
 use regency_wire::v1::master::response::{GetFlags, GetMaster, GetMetrics, GetVersion};
 use regency_wire::v1::{Flag, Metric, VersionInfo};
 
-use crate::query::master::{elected, leader};
+use crate::query::master::{leader, own_election_time};
 use crate::query::metrics::snapshot;
 use crate::query::{MESOS_VERSION, View};
 
 /// Describes the leader, whichever master responds. The times belong to the leader's process, and are omitted when
 /// another master responds.
 pub(super) fn get(view: &View<'_>) -> GetMaster {
-    let elected = elected(view);
+    let elected = own_election_time(view);
     GetMaster {
         master_info: leader(view),
         start_time: elected.map(|_| view.identity.started.as_secs_f64()),
