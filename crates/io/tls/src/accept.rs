@@ -8,10 +8,10 @@ use regency_runtime::net::{TcpStream, first_byte};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-use crate::handle::Shared;
+use crate::handle::SharedTlsState;
 use crate::metrics::REFUSED;
 use crate::trust::CertificateUsage;
-use crate::verifier::{refusal, tls_error};
+use crate::verifier::{certificate_refusal, tls_error};
 use crate::{Expected, Mode, Stream, Tls};
 
 /// The type of TLS' first record (RFC 8446, 5.1). No request of HTTP begins with it.
@@ -42,7 +42,7 @@ impl Port {
         }
     }
 
-    const fn expected(self) -> Option<Expected> {
+    const fn expected_peer(self) -> Option<Expected> {
         match self {
             Self::Raft => Some(Expected::Master),
             Self::Agent => Some(Expected::Agent),
@@ -78,13 +78,13 @@ impl Acceptor {
 
     /// Does the handshake, if the client begins one.
     pub async fn accept(&self, tcp: TcpStream, peer: SocketAddr) -> Accepted {
-        let Some(shared) = &self.tls.0 else {
+        let Some(shared) = &self.tls.shared else {
             return Accepted::Open(Stream::plain(tcp, None));
         };
         let accepted = timeout(shared.settings.handshake_timeout, async {
             match first_byte(&tcp).await {
                 Ok(Some(HANDSHAKE_RECORD)) => self.handshake(shared, tcp, peer).await,
-                Ok(Some(_)) => self.plain(shared, tcp, peer),
+                Ok(Some(_)) => self.accept_plain(shared, tcp, peer),
                 // Health checks, and masters that probe whether the leader is up, connect without sending anything.
                 Ok(None) | Err(_) => Accepted::Closed,
             }
@@ -100,7 +100,8 @@ impl Acceptor {
         })
     }
 
-    fn plain(&self, shared: &Shared, tcp: TcpStream, peer: SocketAddr) -> Accepted {
+    fn accept_plain(&self, shared: &SharedTlsState, tcp: TcpStream, peer: SocketAddr) -> Accepted {
+        // Executors have no TLS, so on this port only the request shows whether plaintext is allowed.
         if self.port == Port::AgentHttp {
             return Accepted::Open(Stream::plain(tcp, None));
         }
@@ -108,16 +109,20 @@ impl Acceptor {
             self.record_refusal(shared, peer, "plain", "it has no TLS, and --tls=require");
             return Accepted::NeedsTls(Stream::plain(tcp, None));
         }
-        // The connection is counted as plaintext until the guard is dropped.
-        let guard = shared.plain.incoming(self.port, peer.ip());
+        let guard = shared.plain_peers.track_incoming(self.port, peer.ip());
         Accepted::Open(Stream::plain(tcp, Some(guard)))
     }
 
-    async fn handshake(&self, shared: &Shared, tcp: TcpStream, peer: SocketAddr) -> Accepted {
+    async fn handshake(
+        &self,
+        shared: &SharedTlsState,
+        tcp: TcpStream,
+        peer: SocketAddr,
+    ) -> Accepted {
         let requires_certificate = shared.settings.requires_client_certificate;
         let accepted = match shared
             .material()
-            .server(self.port.expected(), requires_certificate)
+            .server_config(self.port.expected_peer(), requires_certificate)
         {
             Ok(config) => {
                 TlsAcceptor::from(std::sync::Arc::new(config))
@@ -133,17 +138,19 @@ impl Acceptor {
             }
             Err(failed) => failed,
         };
-        let (reason, detail) = match (refusal(&error), tls_error(&error)) {
-            (Some(refusal), _) => (refusal.reason(), format!("its certificate {refusal}")),
-            (_, Some(rustls::Error::NoCertificatesPresented)) => {
-                ("no_certificate", "it has no certificate".to_owned())
-            }
-            (_, Some(error)) => ("handshake", format!("TLS handshake failed: {error}")),
+        let Some(cause) = tls_error(&error) else {
             // The client went away.
-            (None, None) => return Accepted::Closed,
+            return Accepted::Closed;
+        };
+        let (reason, detail) = if let Some(refusal) = certificate_refusal(&error) {
+            (refusal.metric_label(), format!("its certificate {refusal}"))
+        } else if matches!(cause, rustls::Error::NoCertificatesPresented) {
+            ("no_certificate", "it has no certificate".to_owned())
+        } else {
+            ("handshake", format!("TLS handshake failed: {cause}"))
         };
         self.record_refusal(shared, peer, reason, &detail);
-        // However this ends, the connection is closed next.
+        // Discard the client's input until it has read the alert and closes. The connection ends in any case.
         let _ = timeout(
             ALERT_LINGER,
             tokio::io::copy(&mut tcp, &mut tokio::io::sink()),
@@ -154,14 +161,14 @@ impl Acceptor {
 
     fn record_refusal(
         &self,
-        shared: &Shared,
+        shared: &SharedTlsState,
         peer: SocketAddr,
         reason: &'static str,
         detail: &str,
     ) {
         metrics::counter!(REFUSED, "reason" => reason).increment(1);
-        if shared.may_log(reason) {
+        shared.log_rate_limited(reason, || {
             tracing::warn!(%peer, port = self.port.name(), "refused connection: {detail}");
-        }
+        });
     }
 }

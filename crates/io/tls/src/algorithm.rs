@@ -7,8 +7,10 @@ use x509_parser::public_key::PublicKey;
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 /// The supported algorithms, for error messages.
-pub(crate) const SUPPORTED: &str = "ECDSA P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA of 2048 to 8192 bits with SHA-256, SHA-384 or SHA-512";
+pub(crate) const SUPPORTED_ALGORITHMS: &str = "ECDSA P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA of 2048 to 8192 bits with SHA-256, SHA-384 or SHA-512";
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
+/// `id-ecPublicKey`: an ECDSA key, whose parameters name the curve.
+const EC_PUBLIC_KEY_OID: &str = "1.2.840.10045.2.1";
 /// The name of a signature whose parameters decide whether it can be verified.
 pub(crate) const RSA_PSS: &str = "RSA-PSS";
 
@@ -44,8 +46,8 @@ impl Algorithm {
         }
         let parameters = key.algorithm.parameters.as_ref();
         let curve = parameters.and_then(|it| Some(it.as_oid().ok()?.to_id_string()));
-        match (&*key.algorithm.algorithm.to_id_string(), curve.as_deref()) {
-            ("1.2.840.10045.2.1", curve) => match curve {
+        match &*key.algorithm.algorithm.to_id_string() {
+            EC_PUBLIC_KEY_OID => match curve.as_deref() {
                 Some("1.2.840.10045.3.1.7") => Self::supported("ECDSA P-256"),
                 Some("1.3.132.0.34") => Self::supported("ECDSA P-384"),
                 Some("1.3.132.0.35") => Self::unsupported("ECDSA P-521"),
@@ -53,11 +55,11 @@ impl Algorithm {
                 Some(other) => Self::unsupported(format!("ECDSA on the curve {other}")),
                 None => Self::unsupported("ECDSA with explicit curve parameters"),
             },
-            ("1.3.101.112", _) => Self::supported("Ed25519"),
-            ("1.3.101.113", _) => Self::unsupported("Ed448"),
-            ("1.2.840.113549.1.1.10", _) => Self::unsupported("RSA restricted to PSS"),
-            ("1.2.840.10040.4.1", _) => Self::unsupported("DSA"),
-            (other, _) => Self::unsupported(format!("OID {other}")),
+            "1.3.101.112" => Self::supported("Ed25519"),
+            "1.3.101.113" => Self::unsupported("Ed448"),
+            "1.2.840.113549.1.1.10" => Self::unsupported("RSA restricted to PSS"),
+            "1.2.840.10040.4.1" => Self::unsupported("DSA"),
+            other => Self::unsupported(format!("OID {other}")),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Parsing of X.509 certificates: identity, validity, constraints. They are verified in `trust`.
 //!
-//! Regency's certificates have URIs among their alternative names. `regency://CLUSTER/KIND/NAME` is the *name* of a
-//! master, agent or client. In a CA, `regency://CLUSTER/issuer/KIND` is a *scope*: a kind of name that it may sign.
+//! Regency's certificates have URIs among their alternative names. `regency://CLUSTER/KIND/NAME` is the *identity* of
+//! a master, agent or client. In a CA, `regency://CLUSTER/issuer/KIND` is a *scope*: a kind that the CA may sign.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -13,7 +13,7 @@ use x509_parser::x509::{X509Name, X509Version};
 
 use crate::algorithm::Algorithm;
 use crate::name::{self, ClusterIdentity, IssuerScope, Uri};
-use crate::trust::{CertificateUsage, PROVIDER};
+use crate::trust::{CRYPTO_PROVIDER, CertificateUsage};
 
 /// The last second of the year 9999, after which X.509 has no dates.
 const DATE_MAX: u64 = 253_402_300_799;
@@ -24,13 +24,13 @@ const QUOTED_CHARS_MAX: usize = 200;
 #[derive(Debug, Clone)]
 pub(crate) struct Certificate {
     pub(crate) der: CertificateDer<'static>,
-    pub(crate) name: Option<ClusterIdentity>,
+    pub(crate) cluster_identity: Option<ClusterIdentity>,
     /// The scopes that the certificate may sign for if it is a CA; unrestricted if empty.
     pub(crate) scopes: Vec<IssuerScope>,
     pub(crate) not_before: u64,
     pub(crate) not_after: u64,
-    pub(crate) subject: Signer,
-    pub(crate) issuer: Signer,
+    pub(crate) subject: NameAndKeyId,
+    pub(crate) issuer: NameAndKeyId,
     /// Big-endian, without leading zeros.
     pub(crate) serial: Vec<u8>,
     pub(crate) public_key: Vec<u8>,
@@ -39,13 +39,13 @@ pub(crate) struct Certificate {
     pub(crate) constraints: Constraints,
 }
 
-/// A CA as certificates and revocation lists refer to it.
+/// The distinguished name and key identifier of a subject or an issuer.
 #[derive(Debug, Clone)]
-pub(crate) struct Signer {
+pub(crate) struct NameAndKeyId {
     name: Vec<u8>,
     key_id: Option<Vec<u8>>,
     /// The name for people, in quotes.
-    pub(crate) text: String,
+    pub(crate) quoted_name: String,
 }
 
 /// The constraints in the extensions of a certificate. `None`: that extension is absent.
@@ -58,16 +58,16 @@ pub(crate) struct Constraints {
     server_auth: Option<bool>,
     client_auth: Option<bool>,
     /// The OID of a critical extension that is not known.
-    pub(crate) unknown_critical: Option<String>,
+    pub(crate) unknown_critical_oid: Option<String>,
 }
 
-impl Signer {
+impl NameAndKeyId {
     fn new(name: &X509Name<'_>, key_id: Option<&[u8]>) -> Self {
         let text: String = name.to_string().chars().take(QUOTED_CHARS_MAX).collect();
         Self {
             name: name.as_raw().to_vec(),
             key_id: key_id.map(<[u8]>::to_vec),
-            text: format!("'{}'", regency_telemetry::printable(&text)),
+            quoted_name: format!("'{}'", regency_telemetry::printable(&text)),
         }
     }
 
@@ -75,7 +75,7 @@ impl Signer {
     pub(crate) fn issuer(name: &X509Name<'_>, extensions: &[X509Extension<'_>]) -> Self {
         let key_id = extensions
             .iter()
-            .find_map(|it| match it.parsed_extension() {
+            .find_map(|extension| match extension.parsed_extension() {
                 ParsedExtension::AuthorityKeyIdentifier(id) => Some(id.key_identifier.as_ref()?.0),
                 _ => None,
             });
@@ -84,7 +84,7 @@ impl Signer {
 
     fn subject(certificate: &X509Certificate<'_>) -> Self {
         let mut extensions = certificate.iter_extensions();
-        let key_id = extensions.find_map(|it| match it.parsed_extension() {
+        let key_id = extensions.find_map(|extension| match extension.parsed_extension() {
             ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
             _ => None,
         });
@@ -93,8 +93,9 @@ impl Signer {
 
     /// Whether both have the same name, and no different key identifiers.
     pub(crate) fn matches(&self, other: &Self) -> bool {
-        let ids = self.key_id.as_ref().zip(other.key_id.as_ref());
-        self.name == other.name && ids.is_none_or(|(own, theirs)| own == theirs)
+        let key_ids_differ =
+            matches!((&self.key_id, &other.key_id), (Some(own), Some(theirs)) if own != theirs);
+        self.name == other.name && !key_ids_differ
     }
 }
 
@@ -121,7 +122,7 @@ impl Constraints {
                 | ParsedExtension::ParseError { .. }
                     if extension.critical =>
                 {
-                    constraints.unknown_critical = Some(extension.oid.to_id_string());
+                    constraints.unknown_critical_oid = Some(extension.oid.to_id_string());
                 }
                 _ => {}
             }
@@ -140,13 +141,18 @@ impl Constraints {
     /// Returns the reason why this certificate may not sign others, as in `check_ca` of OpenSSL's
     /// `crypto/x509/v3_purp.c`: only a root may omit basic constraints.
     pub(crate) fn ca_defect(&self, is_root: bool) -> Option<&'static str> {
-        match (self.is_ca, self.signs_certificates) {
-            (Some(false), _) => Some("is not a CA (basicConstraints CA:FALSE)"),
-            (_, Some(false)) => Some("may not sign certificates (keyUsage lacks keyCertSign)"),
-            (Some(true), _) => None,
-            (None, signs) if is_root && (self.is_version_1 || signs.is_some()) => None,
-            (None, _) => Some("is not a CA (no basicConstraints)"),
+        if self.is_ca == Some(false) {
+            return Some("is not a CA (basicConstraints CA:FALSE)");
         }
+        if self.signs_certificates == Some(false) {
+            return Some("may not sign certificates (keyUsage lacks keyCertSign)");
+        }
+        let may_omit_basic_constraints =
+            is_root && (self.is_version_1 || self.signs_certificates == Some(true));
+        if self.is_ca.is_none() && !may_omit_basic_constraints {
+            return Some("is not a CA (no basicConstraints)");
+        }
+        None
     }
 }
 
@@ -174,12 +180,12 @@ impl Certificate {
             .map_err(ParseError::AlternativeNames)?;
         let mut certificate = Self {
             der: der.clone().into_owned(),
-            name: None,
+            cluster_identity: None,
             scopes: Vec::new(),
-            not_before: seconds(parsed.validity().not_before),
-            not_after: seconds(parsed.validity().not_after),
-            subject: Signer::subject(&parsed),
-            issuer: Signer::issuer(parsed.issuer(), parsed.extensions()),
+            not_before: unix_seconds(parsed.validity().not_before),
+            not_after: unix_seconds(parsed.validity().not_after),
+            subject: NameAndKeyId::subject(&parsed),
+            issuer: NameAndKeyId::issuer(parsed.issuer(), parsed.extensions()),
             serial: parsed.serial.to_bytes_be(),
             public_key: parsed.public_key().subject_public_key.data.to_vec(),
             key_algorithm: Algorithm::from_key(parsed.public_key()),
@@ -187,11 +193,10 @@ impl Certificate {
             constraints: Constraints::from_certificate(&parsed),
         };
         for general in names.iter().flat_map(|names| &names.value.general_names) {
-            match general {
-                GeneralName::URI(uri) if uri.starts_with(name::SCHEME) => {
-                    certificate.add_uri(uri)?
-                }
-                _ => {}
+            if let GeneralName::URI(uri) = general
+                && uri.starts_with(name::SCHEME)
+            {
+                certificate.add_uri(uri)?;
             }
         }
         Ok(certificate)
@@ -200,8 +205,10 @@ impl Certificate {
     fn add_uri(&mut self, uri: &str) -> Result<(), ParseError> {
         match name::parse(uri) {
             Some(Uri::Scope(scope)) => self.scopes.push(scope),
-            Some(Uri::Name(name)) if self.name.is_none() => self.name = Some(name),
-            Some(Uri::Name(_)) => return Err(ParseError::SeveralIdentities),
+            Some(Uri::Identity(identity)) if self.cluster_identity.is_none() => {
+                self.cluster_identity = Some(identity)
+            }
+            Some(Uri::Identity(_)) => return Err(ParseError::SeveralIdentities),
             None => {
                 let uri: String = uri.chars().take(QUOTED_CHARS_MAX).collect();
                 return Err(ParseError::Uri(uri));
@@ -210,9 +217,10 @@ impl Certificate {
         Ok(())
     }
 
-    /// Whether this CA may sign a certificate with that name. A CA with scopes signs none without a name.
-    pub(crate) fn may_sign(&self, name: Option<&ClusterIdentity>) -> bool {
-        self.scopes.is_empty() || name.is_some_and(|name| self.scopes.contains(&name.scope()))
+    /// Whether this CA may sign a certificate for `identity`. A CA with scopes signs only certificates that have one.
+    pub(crate) fn may_sign(&self, identity: Option<&ClusterIdentity>) -> bool {
+        self.scopes.is_empty()
+            || identity.is_some_and(|identity| self.scopes.contains(&identity.scope()))
     }
 
     /// Whether it names itself as its issuer.
@@ -221,16 +229,16 @@ impl Certificate {
     }
 
     /// Whether its key made this signature. For the operator's files only: every algorithm is tried.
-    pub(crate) fn signed(&self, message: &[u8], signature: &[u8]) -> bool {
-        let mut algorithms = PROVIDER.signature_verification_algorithms.all.iter();
+    pub(crate) fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
+        let mut algorithms = CRYPTO_PROVIDER.signature_verification_algorithms.all.iter();
         algorithms.any(|it| (it.verify_signature(&self.public_key, message, signature)).is_ok())
     }
 
-    /// Whether it signed `other`; see [`Self::signed`].
-    pub(crate) fn issued(&self, other: &Self) -> bool {
+    /// Whether it signed `other`; see [`Self::has_signed`].
+    pub(crate) fn has_issued(&self, other: &Self) -> bool {
         other.issuer.matches(&self.subject)
             && x509_parser::parse_x509_certificate(&other.der).is_ok_and(|(_, parsed)| {
-                self.signed(
+                self.has_signed(
                     parsed.tbs_certificate.as_ref(),
                     &parsed.signature_value.data,
                 )
@@ -238,12 +246,12 @@ impl Certificate {
     }
 }
 
-pub(crate) fn seconds(time: ASN1Time) -> u64 {
+pub(crate) fn unix_seconds(time: ASN1Time) -> u64 {
     u64::try_from(time.timestamp()).unwrap_or(0)
 }
 
 /// Seconds since 1970 as RFC 3339.
-pub(crate) fn date(seconds: u64) -> String {
+pub(crate) fn format_date(seconds: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_secs(seconds.min(DATE_MAX));
     humantime::format_rfc3339_seconds(time).to_string()
 }

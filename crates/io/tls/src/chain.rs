@@ -11,9 +11,9 @@ use std::time::Duration;
 use rustls::pki_types::UnixTime;
 use webpki::{EndEntityCert, Error, KeyUsage, VerifiedPath};
 
-use crate::algorithm::{RSA_PSS, SUPPORTED};
-use crate::certificate::{Certificate, date};
-use crate::trust::{CertificateRefusal, CertificateUsage, PROVIDER};
+use crate::algorithm::{RSA_PSS, SUPPORTED_ALGORITHMS};
+use crate::certificate::{Certificate, format_date};
+use crate::trust::{CRYPTO_PROVIDER, CertificateRefusal, CertificateUsage};
 
 /// webpki takes no more (`MAX_SUB_CA_COUNT`).
 const INTERMEDIATES_MAX: usize = 6;
@@ -40,7 +40,7 @@ pub(crate) struct ChainSearch<'a> {
     steps: usize,
     pub(crate) chains: Vec<Chain<'a>>,
     /// The certificate that was reached last: if no chain is found, its issuer is missing.
-    pub(crate) last: &'a Certificate,
+    pub(crate) last_reached: &'a Certificate,
 }
 
 impl<'a> ChainSearch<'a> {
@@ -58,16 +58,16 @@ impl<'a> ChainSearch<'a> {
             path: Vec::new(),
             steps: 0,
             chains: Vec::new(),
-            last: leaf,
+            last_reached: leaf,
         };
-        search.extend(leaf);
+        search.search_issuers(leaf);
         search
     }
 
     /// Completes a chain with each anchor that `head` names as its issuer, then continues through each such candidate.
-    fn extend(&mut self, head: &'a Certificate) {
+    fn search_issuers(&mut self, head: &'a Certificate) {
         self.steps += 1;
-        self.last = head;
+        self.last_reached = head;
         let is_issuer = |it: &&Certificate| head.issuer.matches(&it.subject);
         let chains = self.anchors.iter().filter(is_issuer).map(|anchor| Chain {
             leaf: self.leaf,
@@ -81,7 +81,7 @@ impl<'a> ChainSearch<'a> {
             let is_loop = self.path.iter().any(|it| it.der == issuer.der);
             if !is_loop && self.path.len() < INTERMEDIATES_MAX && self.steps < STEPS_MAX {
                 self.path.push(issuer);
-                self.extend(issuer);
+                self.search_issuers(issuer);
                 self.path.pop();
             }
         }
@@ -111,14 +111,14 @@ impl<'a> Chain<'a> {
         grace: u64,
     ) -> Result<(), CertificateRefusal> {
         // webpki's errors say little, so the checks with more specific messages report first.
-        let result = self.verify_signatures(usage, now);
-        if result.is_err() {
+        let webpki_result = self.verify_signatures(usage, now);
+        if webpki_result.is_err() {
             self.check_algorithms()?;
         }
-        if let Err(Error::InvalidSignatureForPublicKey | Error::UnknownIssuer) = result {
-            return Err(CertificateRefusal::Issuer(format!(
+        if let Err(Error::InvalidSignatureForPublicKey | Error::UnknownIssuer) = webpki_result {
+            return Err(CertificateRefusal::UntrustedIssuer(format!(
                 "the CA {} there has another key",
-                self.anchor.subject.text
+                self.anchor.subject.quoted_name
             )));
         }
         self.check_leaf(usage)?;
@@ -126,7 +126,7 @@ impl<'a> Chain<'a> {
         if self.anchor.der != self.leaf.der {
             self.check_cas(usage, now, grace)?;
         }
-        result.map_err(|error| self.explain(&error))
+        webpki_result.map_err(|error| self.refusal_from_webpki(&error))
     }
 
     fn verify_signatures(&self, usage: CertificateUsage, now: u64) -> Result<(), Error> {
@@ -140,14 +140,18 @@ impl<'a> Chain<'a> {
         let is_this_chain = |path: &VerifiedPath<'_>| {
             let used = path.intermediate_certificates().map(webpki::Cert::der);
             let is_same = used.eq(intermediates.iter().cloned());
-            is_same.then_some(()).ok_or(Error::UnknownIssuer)
+            if is_same {
+                Ok(())
+            } else {
+                Err(Error::UnknownIssuer)
+            }
         };
         let usage = match usage {
             CertificateUsage::Server => KeyUsage::server_auth(),
             CertificateUsage::Client => KeyUsage::client_auth(),
         };
         leaf.verify_for_usage(
-            PROVIDER.signature_verification_algorithms.all,
+            CRYPTO_PROVIDER.signature_verification_algorithms.all,
             &anchors,
             &intermediates,
             UnixTime::since_unix_epoch(Duration::from_secs(verification_time)),
@@ -162,14 +166,16 @@ impl<'a> Chain<'a> {
         for (certificate, ca) in self.certificates().zip(self.cas()) {
             let key = &ca.key_algorithm;
             let signature = &certificate.signature_algorithm;
-            let cause = match (key.is_supported, signature.is_supported) {
-                (true, true) => continue,
-                (false, _) => format!("has the key type {}", key.name),
-                (true, false) => format!("signed with {}", signature.name),
+            let cause = if !key.is_supported {
+                format!("has the key type {}", key.name)
+            } else if !signature.is_supported {
+                format!("signed with {}", signature.name)
+            } else {
+                continue;
             };
             return Err(CertificateRefusal::Invalid(format!(
-                "has a CA, {}, that {cause}, which is not supported; add an intermediate CA to --tls-ca that uses {SUPPORTED}",
-                ca.subject.text
+                "has a CA, {}, that {cause}, which is not supported; add an intermediate CA to --tls-ca that uses {SUPPORTED_ALGORITHMS}",
+                ca.subject.quoted_name
             )));
         }
         Ok(())
@@ -183,7 +189,7 @@ impl<'a> Chain<'a> {
             "is that of a CA (basicConstraints CA:TRUE)".to_owned()
         } else if !constraints.allows(usage) {
             format!("lacks {usage} in extendedKeyUsage")
-        } else if let Some(oid) = &constraints.unknown_critical {
+        } else if let Some(oid) = &constraints.unknown_critical_oid {
             format!("has the unknown critical extension {oid}")
         } else {
             return Ok(());
@@ -203,9 +209,9 @@ impl<'a> Chain<'a> {
         let mut n_below = 0;
         for ca in self.cas() {
             let constraints = &ca.constraints;
-            let subject = &ca.subject.text;
-            if !ca.may_sign(self.leaf.name.as_ref()) {
-                return Err(CertificateRefusal::Issuer(format!(
+            let subject = &ca.subject.quoted_name;
+            if !ca.may_sign(self.leaf.cluster_identity.as_ref()) {
+                return Err(CertificateRefusal::UntrustedIssuer(format!(
                     "{subject} signs other kinds"
                 )));
             }
@@ -219,10 +225,10 @@ impl<'a> Chain<'a> {
                 format!("allows {max} CAs below itself (pathlen), not {n_below}")
             } else if !constraints.allows(usage) {
                 format!("lacks {usage} in extendedKeyUsage")
-            } else if let Some(oid) = &constraints.unknown_critical {
+            } else if let Some(oid) = &constraints.unknown_critical_oid {
                 format!("has the unknown critical extension {oid}")
             } else if now < ca.not_before {
-                format!("is not valid before {}", date(ca.not_before))
+                format!("is not valid before {}", format_date(ca.not_before))
             } else {
                 n_below += u32::from(!ca.is_self_issued());
                 continue;
@@ -234,19 +240,20 @@ impl<'a> Chain<'a> {
         Ok(())
     }
 
-    fn explain(&self, error: &Error) -> CertificateRefusal {
+    fn refusal_from_webpki(&self, error: &Error) -> CertificateRefusal {
         let has_pss = (self.certificates()).any(|it| it.signature_algorithm.name == RSA_PSS);
         CertificateRefusal::Invalid(match error {
-            // It was issued after an intermediate CA had expired.
+            // The leaf was issued after an intermediate CA had expired.
             Error::CertNotValidYet { .. } => return CertificateRefusal::IssuerExpired(self.ca_not_after()),
             Error::NameConstraintViolation => "has a name that the nameConstraints of its CA exclude, or these \
                  restrict URIs or directory names, which is not supported; use other names or another CA"
                 .to_owned(),
             Error::UnsupportedSignatureAlgorithmContext(_)
-            | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => match has_pss {
-                true => "is signed with RSA-PSS parameters that are not supported; sign with a salt as long as the \
-                     hash (rsa_pss_saltlen:digest)".to_owned(),
-                false => format!("has an unsupported signature in its chain; use {SUPPORTED}"),
+            | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => if has_pss {
+                "is signed with RSA-PSS parameters that are not supported; sign with a salt as long as the \
+                     hash (rsa_pss_saltlen:digest)".to_owned()
+            } else {
+                format!("has an unsupported signature in its chain; use {SUPPORTED_ALGORITHMS}")
             },
             Error::UnsupportedCriticalExtension => "has a critical extension in its chain that is not supported, \
                  such as certificatePolicies; issue it again without 'critical'"

@@ -9,9 +9,9 @@ use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, InvalidMessage};
 use tokio_rustls::TlsConnector;
 
-use crate::handle::Shared;
+use crate::handle::SharedTlsState;
 use crate::trust::CertificateUsage;
-use crate::verifier::{refusal, tls_error};
+use crate::verifier::{certificate_refusal, tls_error};
 use crate::{Expected, Mode, Stream, Tls};
 
 /// Makes connections to one kind of server. The default has no TLS.
@@ -31,7 +31,7 @@ pub enum ConnectError {
     /// The server's certificate is not accepted.
     #[error("its certificate {0}")]
     Certificate(String),
-    /// The server does not accept ours.
+    /// The server does not accept our certificate.
     #[error("it refused our certificate, or demands one; its log says why")]
     Rejected,
 }
@@ -44,7 +44,7 @@ impl ConnectError {
             .find_map(|error| error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())
     }
 
-    pub(crate) fn is_rejection(error: &io::Error) -> bool {
+    pub(crate) fn is_own_certificate_rejected(error: &io::Error) -> bool {
         use AlertDescription::{
             BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown, UnknownCA,
         };
@@ -61,7 +61,7 @@ impl ConnectError {
     }
 
     fn from_handshake(error: &io::Error) -> Option<Self> {
-        if let Some(refusal) = refusal(error) {
+        if let Some(refusal) = certificate_refusal(error) {
             return Some(Self::Certificate(refusal.to_string()));
         }
         match tls_error(error)? {
@@ -70,7 +70,8 @@ impl ConnectError {
             rustls::Error::InvalidCertificate(reason) => {
                 Some(Self::Certificate(format!("is invalid ({reason})")))
             }
-            _ => Self::is_rejection(error).then_some(Self::Rejected),
+            _ if Self::is_own_certificate_rejected(error) => Some(Self::Rejected),
+            _ => None,
         }
     }
 }
@@ -98,38 +99,45 @@ impl Connector {
         F: Future<Output = io::Result<TcpStream>>,
     {
         let tcp = dial().await?;
-        let Some(shared) = &self.tls.0 else {
+        let Some(shared) = &self.tls.shared else {
             return Ok(Stream::plain(tcp, None));
         };
         let error = match self.handshake(shared, address, tcp).await {
             Ok(stream) => return Ok(stream),
-            Err(error) => ConnectError::from_handshake(&error).ok_or(error)?,
+            Err(io_error) => match ConnectError::from_handshake(&io_error) {
+                Some(error) => error,
+                None => return Err(io_error),
+            },
         };
         if error == ConnectError::Plain && shared.settings.mode == Mode::Offer {
             let tcp = dial().await?;
-            return Ok(Stream::plain(tcp, Some(shared.plain.outgoing(address))));
+            return Ok(Stream::plain(
+                tcp,
+                Some(shared.plain_peers.track_outgoing(address)),
+            ));
         }
-        // Only masters and agents (`member`) log the failure, at a limited rate.
-        if shared.material().trust.member && shared.may_log("outgoing") {
-            tracing::warn!(peer = address, "cannot connect with TLS: {error}");
+        if shared.material().trust.is_master_or_agent {
+            shared.log_rate_limited("outgoing", || {
+                tracing::warn!(peer = address, "cannot connect with TLS: {error}");
+            });
         }
         Err(error.into())
     }
 
     async fn handshake(
         &self,
-        shared: &Shared,
+        shared: &SharedTlsState,
         address: &str,
         tcp: TcpStream,
     ) -> io::Result<Stream> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+        let server_name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(io::Error::other)?;
         let config = shared
             .material()
-            .client(self.expected)
+            .client_config(self.expected)
             .map_err(io::Error::other)?;
-        let handshake = TlsConnector::from(Arc::new(config)).connect(host, tcp);
+        let handshake = TlsConnector::from(Arc::new(config)).connect(server_name, tcp);
         let result = tokio::time::timeout(shared.settings.handshake_timeout, handshake).await;
         let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out");
         Ok(Stream::tls(

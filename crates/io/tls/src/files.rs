@@ -11,8 +11,8 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use crate::TlsError;
 use crate::certificate::Certificate;
 
-/// Blocks that hold certificates in another form, and what to do about them.
-const FOREIGN_BLOCKS: [(&str, &str); 3] = [
+/// The labels of PEM blocks that hold certificates in another form, each with advice for the operator.
+const UNSUPPORTED_BLOCKS: [(&str, &str); 3] = [
     (
         "TRUSTED CERTIFICATE",
         "convert it with `openssl x509 -in FILE`",
@@ -51,7 +51,7 @@ pub struct KeyFiles {
 
 /// The content of a file. Not `Debug`: it may be a key.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Pem {
+pub(crate) struct PemFile {
     pub(crate) path: PathBuf,
     pub(crate) text: String,
 }
@@ -59,11 +59,17 @@ pub(crate) struct Pem {
 /// The contents of all TLS files, read at one time.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct PemContents {
-    pub(crate) cas: Vec<Pem>,
+    pub(crate) cas: Vec<PemFile>,
     /// The file of `--tls-crl`.
-    pub(crate) crl: Option<Pem>,
-    /// Certificate and key.
-    pub(crate) own: Option<(Pem, Pem)>,
+    pub(crate) crl: Option<PemFile>,
+    pub(crate) own: Option<OwnPems>,
+}
+
+/// The contents of this process's [`KeyFiles`].
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct OwnPems {
+    pub(crate) cert: PemFile,
+    pub(crate) key: PemFile,
 }
 
 impl Files {
@@ -81,19 +87,23 @@ impl Files {
 
     pub(crate) fn read(&self, crl: Option<&Path>) -> Result<PemContents, TlsError> {
         let own = match &self.own {
-            Some(own) => Some((Pem::read(&own.cert)?, Pem::read(&own.key)?)),
+            Some(own) => Some(OwnPems {
+                cert: PemFile::read(&own.cert)?,
+                key: PemFile::read(&own.key)?,
+            }),
             None => None,
         };
         let cas = ca_files(&self.ca)?.into_iter().map(|path| {
-            match path.extension().is_some_and(|it| it == "crl") {
-                true => Pem::read_revocation_lists(&path),
-                false => Pem::read(&path),
+            if path.extension().is_some_and(|it| it == "crl") {
+                PemFile::read_revocation_lists(&path)
+            } else {
+                PemFile::read(&path)
             }
         });
-        let mut cas: Vec<Pem> = cas.collect::<Result<_, _>>()?;
+        let mut cas: Vec<PemFile> = cas.collect::<Result<_, _>>()?;
         // The directory of the CAs often holds our own certificate and key too. Skip them, as OpenSSL does, which finds
         // only CAs there, by the hash of their names.
-        if let Some((cert, key)) = &own
+        if let Some(OwnPems { cert, key }) = &own
             && self.ca.is_dir()
         {
             cas.retain(|file| file.text != cert.text && file.text != key.text);
@@ -104,7 +114,7 @@ impl Files {
                 "no *.pem or *.crt of a CA in this directory; put the certificates of the CAs there",
             ));
         }
-        let crl = crl.map(Pem::read_revocation_lists).transpose()?;
+        let crl = crl.map(PemFile::read_revocation_lists).transpose()?;
         Ok(PemContents { cas, crl, own })
     }
 }
@@ -116,16 +126,18 @@ fn ca_files(path: &Path) -> Result<Vec<PathBuf>, TlsError> {
     let listing = std::fs::read_dir(path)
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = listing.map_err(|error| unreadable(path, &error))?;
-    paths.retain(|path| {
-        let extension = path.extension().and_then(|it| it.to_str());
-        extension.is_some_and(|it| {
-            // `openssl rehash` names certificates HASH.N, and revocation lists HASH.rN.
-            let number = it.strip_prefix('r').unwrap_or(it);
-            matches!(it, "pem" | "crt" | "crl") || number.parse::<u8>().is_ok()
-        })
-    });
+    paths.retain(|path| has_ca_file_extension(path));
     paths.sort();
     Ok(paths)
+}
+
+fn has_ca_file_extension(path: &Path) -> bool {
+    let Some(extension) = path.extension().and_then(|it| it.to_str()) else {
+        return false;
+    };
+    // `openssl rehash` names certificates HASH.N, and revocation lists HASH.rN.
+    let number = extension.strip_prefix('r').unwrap_or(extension);
+    matches!(extension, "pem" | "crt" | "crl") || number.parse::<u8>().is_ok()
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> TlsError {
@@ -145,15 +157,16 @@ pub(crate) fn revocation_list_pem(der: &[u8]) -> String {
     format!("-----BEGIN {CRL_LABEL}-----\n{lines}-----END {CRL_LABEL}-----\n")
 }
 
-impl Pem {
+impl PemFile {
     pub(crate) fn read(path: &Path) -> Result<Self, TlsError> {
         let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
         let text = regency_runtime::text::decode_text(&bytes).or_else(|error| {
             // Blocks are ASCII, and any data may stand around them (RFC 7468, section 2).
             let text = String::from_utf8_lossy(&bytes);
-            match text.contains("-----BEGIN ") {
-                true => Ok(text.into_owned()),
-                false => Err(unreadable(path, &error)),
+            if text.contains("-----BEGIN ") {
+                Ok(text.into_owned())
+            } else {
+                Err(unreadable(path, &error))
             }
         })?;
         // Pasted blocks are indented. Concatenated files have byte-order marks in the middle, or no line end.
@@ -171,20 +184,22 @@ impl Pem {
     /// A file with at least one revocation list. CAs publish theirs as DER, which is taken too.
     pub(crate) fn read_revocation_lists(path: &Path) -> Result<Self, TlsError> {
         let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
-        // That byte is also the digit `0`, with which a text may begin.
+        // `DER_SEQUENCE` is also the digit `0`, with which a text may begin.
         let is_der = bytes.first() == Some(&DER_SEQUENCE) && str::from_utf8(&bytes).is_err();
-        let file = match is_der {
-            true => Self {
+        let file = if is_der {
+            Self {
                 path: path.to_owned(),
                 text: revocation_list_pem(&bytes),
-            },
-            false => Self::read(path)?,
+            }
+        } else {
+            Self::read(path)?
         };
-        match file.has_block(CRL_LABEL) {
-            true => Ok(file),
-            false => Err(file.error(
+        if file.has_block(CRL_LABEL) {
+            Ok(file)
+        } else {
+            Err(file.error(
                 "no revocation list in this file; give one in DER, or with a BEGIN X509 CRL block",
-            )),
+            ))
         }
     }
 
@@ -220,12 +235,15 @@ impl Pem {
                 self.error(format!("certificate {number} {reason}; replace it"))
             })?);
         }
-        for (label, advice) in FOREIGN_BLOCKS.iter().filter(|(it, _)| self.has_block(it)) {
+        for (label, advice) in UNSUPPORTED_BLOCKS
+            .iter()
+            .filter(|(label, _)| self.has_block(label))
+        {
             let problem = self.error(format!("a {label} block is not read; {advice}"));
-            match certificates.is_empty() {
-                true => return Err(problem),
-                false => tracing::warn!("{problem}"),
+            if certificates.is_empty() {
+                return Err(problem);
             }
+            tracing::warn!("{problem}");
         }
         if certificates.is_empty() && self.text.contains("CERTIFICATE REQUEST-----") {
             return Err(self

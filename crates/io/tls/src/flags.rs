@@ -8,6 +8,9 @@ use crate::handle::{HANDSHAKE_TIMEOUT, Settings};
 use crate::mesos_variables::MesosVariables;
 use crate::{Expected, Files, KeyFiles, Mode, Tls, TlsError};
 
+/// The permission bit `S_IROTH`.
+const WORLD_READABLE: u32 = 0o004;
+
 /// TLS settings of a master or agent.
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "TLS")]
@@ -40,7 +43,7 @@ pub struct TlsFlags {
     pub tls_require_client_cert: Option<bool>,
 
     /// Timeout of a TLS handshake.
-    #[arg(long, default_value = "5secs", value_parser = positive, value_name = "TIME")]
+    #[arg(long, default_value = "5secs", value_parser = parse_positive_duration, value_name = "TIME")]
     pub tls_handshake_timeout: Duration,
 }
 
@@ -58,7 +61,7 @@ impl Default for TlsFlags {
     }
 }
 
-fn positive(text: &str) -> Result<Duration, &'static str> {
+fn parse_positive_duration(text: &str) -> Result<Duration, &'static str> {
     let time = humantime::parse_duration(text)
         .ok()
         .filter(|time| !time.is_zero());
@@ -95,9 +98,11 @@ impl TlsFlags {
         self.load(Expected::Agent)
     }
 
-    fn load(&self, role: Expected) -> Result<Tls, TlsError> {
-        let variables = MesosVariables(|name: &str| std::env::var(name).ok());
-        let Some(settings) = self.resolve(role, &variables)? else {
+    fn load(&self, required_identity: Expected) -> Result<Tls, TlsError> {
+        let variables = MesosVariables {
+            lookup: |name: &str| std::env::var(name).ok(),
+        };
+        let Some(settings) = self.resolve(required_identity, &variables)? else {
             return Ok(Tls::default());
         };
         let own = settings.files.own.clone();
@@ -105,7 +110,7 @@ impl TlsFlags {
         if let Some(KeyFiles { key, .. }) = own
             && key
                 .metadata()
-                .is_ok_and(|it| it.permissions().mode() & 0o004 != 0)
+                .is_ok_and(|it| it.permissions().mode() & WORLD_READABLE != 0)
         {
             tracing::warn!(file = %key.display(), "TLS key is world-readable; chmod 600 it");
         }
@@ -121,9 +126,10 @@ impl TlsFlags {
             return Ok(mode);
         }
         if variables.is_true("ENABLED")? {
-            return Ok(match variables.is_true("SUPPORT_DOWNGRADE")? {
-                true => Mode::Offer,
-                false => Mode::Require,
+            return Ok(if variables.is_true("SUPPORT_DOWNGRADE")? {
+                Mode::Offer
+            } else {
+                Mode::Require
             });
         }
         let files = [&self.tls_cert, &self.tls_key, &self.tls_ca, &self.tls_crl];
@@ -137,7 +143,7 @@ impl TlsFlags {
     /// Combines the flags and the variables into settings; `None` if TLS is off.
     fn resolve(
         &self,
-        role: Expected,
+        required_identity: Expected,
         variables: &MesosVariables<impl Fn(&str) -> Option<String>>,
     ) -> Result<Option<Settings>, TlsError> {
         let mode = self.resolve_mode(variables)?;
@@ -151,12 +157,12 @@ impl TlsFlags {
             };
         }
         variables.check_restrictions()?;
-        // A required path: the flag's value, or else that of the first of these variables that is set.
-        let path = |value: &Option<PathBuf>, flag: &str, names: &[&str]| {
+        // The flag's value, or else that of the first of these variables that is set.
+        let required_path = |value: &Option<PathBuf>, flag: &str, names: &[&str]| {
             let from_env = || {
                 names
                     .iter()
-                    .find_map(|name| variables.text(name))
+                    .find_map(|name| variables.value(name))
                     .map(PathBuf::from)
             };
             value.clone().or_else(from_env).ok_or_else(|| {
@@ -164,10 +170,10 @@ impl TlsFlags {
             })
         };
         let own = Some(KeyFiles {
-            cert: path(&self.tls_cert, "--tls-cert", &["CERT_FILE"])?,
-            key: path(&self.tls_key, "--tls-key", &["KEY_FILE"])?,
+            cert: required_path(&self.tls_cert, "--tls-cert", &["CERT_FILE"])?,
+            key: required_path(&self.tls_key, "--tls-key", &["KEY_FILE"])?,
         });
-        let ca = path(&self.tls_ca, "--tls-ca", &["CA_FILE", "CA_DIR"])?;
+        let ca = required_path(&self.tls_ca, "--tls-ca", &["CA_FILE", "CA_DIR"])?;
         let requires_client_certificate = match self.tls_require_client_cert {
             Some(value) => value,
             None => {
@@ -178,7 +184,7 @@ impl TlsFlags {
             mode,
             files: Files { ca, own },
             crl: self.tls_crl.clone(),
-            role: Some(role),
+            required_identity: Some(required_identity),
             requires_client_certificate,
             handshake_timeout: self.tls_handshake_timeout,
         }))
@@ -197,7 +203,7 @@ mod tests {
                 .find_map(|it| it.strip_prefix(&name))
                 .map(str::to_owned)
         };
-        match flags.resolve(Expected::Agent, &MesosVariables(variable)) {
+        match flags.resolve(Expected::Agent, &MesosVariables { lookup: variable }) {
             Ok(Some(settings)) if settings.requires_client_certificate => "certificates".to_owned(),
             Ok(Some(settings)) => format!("{} {}", settings.mode, settings.files.flags().join(" ")),
             Ok(None) => "off".to_owned(),

@@ -8,10 +8,10 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, DistinguishedName, RootCertStore, ServerConfig};
 
 use crate::certificate::Certificate;
-use crate::files::{Pem, PemContents};
+use crate::files::{OwnPems, PemContents, PemFile};
 use crate::name::ClusterIdentity;
 use crate::revocation::RevocationList;
-use crate::trust::{CertificateRefusal, CertificateUsage, Expected, PROVIDER, TrustStore};
+use crate::trust::{CRYPTO_PROVIDER, CertificateRefusal, CertificateUsage, Expected, TrustStore};
 use crate::verifier::Verifier;
 use crate::{Identity, TlsError};
 
@@ -34,31 +34,27 @@ pub(crate) struct OwnCertificate {
 }
 
 impl TlsMaterial {
-    /// Validates the files. `role` is the identity that a master's or agent's certificate must have; `None` for
-    /// clients.
+    /// Validates the files. `required_identity` is `None` for clients.
     pub(crate) fn new(
         contents: &PemContents,
-        role: Option<Expected>,
+        required_identity: Option<Expected>,
         now: u64,
     ) -> Result<Self, TlsError> {
-        let is_cluster_member = role.is_some();
+        let is_master_or_agent = required_identity.is_some();
         let mut roots = RootCertStore::empty();
-        let cas = trusted_cas(contents, is_cluster_member, &mut roots)?;
-        let chain = contents.own.as_ref().map(|(cert, _)| cert.certificates());
-        let mut chain = chain.transpose()?.unwrap_or_default();
-        // Move our own certificate to the front: exports from key stores often begin with the root. Only ours has a
-        // `name`, which is an identity in a cluster.
-        if let Some(own) = chain.iter().position(|it| it.name.is_some()) {
-            chain[..=own].rotate_right(1);
-        }
+        let cas = trusted_cas(contents, is_master_or_agent, &mut roots)?;
+        let chain = match &contents.own {
+            Some(own) => chain_with_leaf_first(&own.cert)?,
+            None => Vec::new(),
+        };
         let issuers: Vec<_> = cas.iter().chain(&chain).collect();
         let revocations = revocation_lists(contents, &issuers)?;
-        let trust = TrustStore::new(cas, revocations, chain.first(), is_cluster_member);
+        let trust = TrustStore::new(cas, revocations, chain.first(), is_master_or_agent);
         let own = match &contents.own {
-            Some((cert, key)) => Some(OwnCertificate {
-                ca_not_after: check_own(&trust, &chain, role, now)
+            Some(OwnPems { cert, key }) => Some(OwnCertificate {
+                ca_not_after: verify_own_chain(&trust, &chain, required_identity, now)
                     .map_err(|refusal| cert.error(format!("the certificate {refusal}")))?,
-                key: Arc::new(certified_key(&chain, cert, key)?.into()),
+                key: Arc::new(load_matching_key(&chain, cert, key)?.into()),
                 certificate: chain[0].clone(),
             }),
             None => None,
@@ -68,7 +64,7 @@ impl TlsMaterial {
             ca_subjects: roots.subjects(),
             own,
         };
-        if is_cluster_member && let Some(kind) = material.kind_without_ca() {
+        if is_master_or_agent && let Some(kind) = material.kind_without_ca() {
             return Err(contents.cas[0].error(format!(
                 "no CA for {kind}s in it; give the bundle of all CAs, such as ca.pem"
             )));
@@ -76,8 +72,8 @@ impl TlsMaterial {
         Ok(material)
     }
 
-    pub(crate) fn name(&self) -> Option<&ClusterIdentity> {
-        self.own.as_ref()?.certificate.name.as_ref()
+    pub(crate) fn own_identity(&self) -> Option<&ClusterIdentity> {
+        self.own.as_ref()?.certificate.cluster_identity.as_ref()
     }
 
     /// Returns `master` or `agent` if no trusted CA may sign for that kind: both must be able to verify each other.
@@ -97,7 +93,7 @@ impl TlsMaterial {
     /// The configuration for one incoming handshake. Neither servers nor clients resume sessions: that would skip the
     /// verification against the current CAs. A client must present a certificate if an identity is `expected`, or with
     /// `requires_certificate`.
-    pub(crate) fn server(
+    pub(crate) fn server_config(
         self: Arc<Self>,
         expected: Option<Expected>,
         requires_certificate: bool,
@@ -105,12 +101,12 @@ impl TlsMaterial {
         let key = self.own.as_ref().map(|own| Arc::clone(&own.key));
         let key =
             key.ok_or_else(|| rustls::Error::General("a server needs a certificate".to_owned()))?;
-        let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
+        let mut config = ServerConfig::builder_with_provider(CRYPTO_PROVIDER.clone())
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(Arc::new(Verifier {
                 material: self,
                 expected,
-                is_optional: expected.is_none() && !requires_certificate,
+                is_certificate_optional: expected.is_none() && !requires_certificate,
             }))
             .with_cert_resolver(key);
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -118,18 +114,18 @@ impl TlsMaterial {
         Ok(config)
     }
 
-    pub(crate) fn client(
+    pub(crate) fn client_config(
         self: Arc<Self>,
         expected: Expected,
     ) -> Result<ClientConfig, rustls::Error> {
         let key = self.own.as_ref().map(|own| Arc::clone(&own.key));
-        let builder = ClientConfig::builder_with_provider(PROVIDER.clone())
+        let builder = ClientConfig::builder_with_provider(CRYPTO_PROVIDER.clone())
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(Verifier {
                 material: self,
                 expected: Some(expected),
-                is_optional: false,
+                is_certificate_optional: false,
             }));
         let mut config = match key {
             Some(key) => builder.with_client_cert_resolver(key),
@@ -140,10 +136,20 @@ impl TlsMaterial {
     }
 }
 
+/// Parses this process's certificate file. Exports from key stores often begin with the root, so the leaf is moved to
+/// the front.
+fn chain_with_leaf_first(file: &PemFile) -> Result<Vec<Certificate>, TlsError> {
+    let mut chain = file.certificates()?;
+    if let Some(leaf_index) = chain.iter().position(|it| it.cluster_identity.is_some()) {
+        chain[..=leaf_index].rotate_right(1);
+    }
+    Ok(chain)
+}
+
 /// Parses the certificates of `--tls-ca`, and adds each to `roots`.
 fn trusted_cas(
     contents: &PemContents,
-    is_cluster_member: bool,
+    is_master_or_agent: bool,
     roots: &mut RootCertStore,
 ) -> Result<Vec<Certificate>, TlsError> {
     let mut cas = Vec::new();
@@ -154,18 +160,18 @@ fn trusted_cas(
         }
         for ca in file.certificates()? {
             // As a trust anchor, this certificate could sign for any identity.
-            if let Some(name) = &ca.name {
+            if let Some(name) = &ca.cluster_identity {
                 return Err(file.error(format!(
                     "holds the certificate of {}; --tls-ca takes only those of CAs, such as ca.pem",
                     name.identity
                 )));
             }
             let is_root = true;
-            if is_cluster_member && let Some(reason) = ca.constraints.ca_defect(is_root) {
+            if is_master_or_agent && let Some(reason) = ca.constraints.ca_defect(is_root) {
                 tracing::warn!(
                     file = %file.path.display(),
                     "{} in --tls-ca {reason}; nothing that it signed is trusted",
-                    ca.subject.text
+                    ca.subject.quoted_name
                 );
             }
             let added = roots.add(ca.der.clone());
@@ -197,33 +203,33 @@ fn revocation_lists(
 
 /// Verifies this process's certificate as its peers will, and returns when its CA expires; `None` for a client that
 /// does not know that CA.
-fn check_own(
+fn verify_own_chain(
     trust: &TrustStore,
     chain: &[Certificate],
-    role: Option<Expected>,
+    required_identity: Option<Expected>,
     now: u64,
 ) -> Result<Option<u64>, CertificateRefusal> {
     let leaf = &chain[0];
     let intermediates = &chain[1..];
-    if let Some(role) = role {
-        role.check(leaf)?;
+    if let Some(required_identity) = required_identity {
+        required_identity.check(leaf)?;
         trust.verify(leaf, intermediates, CertificateUsage::Server, now)?;
     }
     match trust.verify(leaf, intermediates, CertificateUsage::Client, now) {
         // A client need not trust the CA of its own certificate.
-        Err(CertificateRefusal::Issuer(_)) if role.is_none() => Ok(None),
+        Err(CertificateRefusal::UntrustedIssuer(_)) if required_identity.is_none() => Ok(None),
         verified => verified.map(Some),
     }
 }
 
-pub(crate) fn certified_key(
+pub(crate) fn load_matching_key(
     chain: &[Certificate],
-    cert: &Pem,
-    key: &Pem,
+    cert: &PemFile,
+    key: &PemFile,
 ) -> Result<CertifiedKey, TlsError> {
     let algorithm = &chain[0].key_algorithm.name;
     let chain = chain.iter().map(|it| it.der.clone()).collect();
-    CertifiedKey::from_der(chain, key.key()?, &PROVIDER).map_err(|error| match error {
+    CertifiedKey::from_der(chain, key.key()?, &CRYPTO_PROVIDER).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => key.error(format!(
             "not the key of the certificate {}; give the two files that were made together",
             cert.path.display()

@@ -2,38 +2,48 @@
 
 use crate::TlsError;
 
-/// Variables that restrict TLS in ways that Regency does not support: the name, a harmless value, and what Regency does
-/// instead.
-const UNSUPPORTED: [(&str, Option<&str>, &str); 3] = [
-    (
-        "CIPHERS",
-        None,
-        "only ECDHE with AES-GCM or ChaCha20 is used",
-    ),
-    (
-        "ECDH_CURVES",
-        Some("auto"),
-        "X25519, P-256 and P-384 are used",
-    ),
-    (
-        "VERIFY_DEPTH",
-        None,
-        "chains are limited by pathlen in the certificates of CAs",
-    ),
+/// A variable that restricts TLS in a way that Regency does not support.
+struct UnsupportedVariable {
+    name: &'static str,
+    /// A value that restricts nothing, and is accepted.
+    harmless_value: Option<&'static str>,
+    /// What Regency does instead, for the error message.
+    actual_behavior: &'static str,
+}
+
+const UNSUPPORTED: [UnsupportedVariable; 3] = [
+    UnsupportedVariable {
+        name: "CIPHERS",
+        harmless_value: None,
+        actual_behavior: "only ECDHE with AES-GCM or ChaCha20 is used",
+    },
+    UnsupportedVariable {
+        name: "ECDH_CURVES",
+        harmless_value: Some("auto"),
+        actual_behavior: "X25519, P-256 and P-384 are used",
+    },
+    UnsupportedVariable {
+        name: "VERIFY_DEPTH",
+        harmless_value: None,
+        actual_behavior: "chains are limited by pathlen in the certificates of CAs",
+    },
 ];
 
-/// The environment of a process.
-pub(crate) struct MesosVariables<F>(pub(crate) F);
+/// The variables of a process. Methods take their names without `LIBPROCESS_SSL_`.
+pub(crate) struct MesosVariables<F> {
+    /// Reads an environment variable by its full name.
+    pub(crate) lookup: F,
+}
 
 impl<F: Fn(&str) -> Option<String>> MesosVariables<F> {
-    /// The value of `LIBPROCESS_SSL_` and `name`, unless it is empty.
-    pub(crate) fn text(&self, name: &str) -> Option<String> {
-        let value = self.0(&format!("LIBPROCESS_SSL_{name}"));
+    /// The value of `LIBPROCESS_SSL_{name}`, unless it is empty.
+    pub(crate) fn value(&self, name: &str) -> Option<String> {
+        let value = (self.lookup)(&format!("LIBPROCESS_SSL_{name}"));
         regency_runtime::text::non_blank(value.as_deref()).map(str::to_owned)
     }
 
-    pub(crate) fn switch(&self, name: &str) -> Result<Option<bool>, TlsError> {
-        match self.text(name).as_deref() {
+    pub(crate) fn boolean(&self, name: &str) -> Result<Option<bool>, TlsError> {
+        match self.value(name).as_deref() {
             Some("true" | "1") => Ok(Some(true)),
             Some("false" | "0") => Ok(Some(false)),
             None => Ok(None),
@@ -44,35 +54,38 @@ impl<F: Fn(&str) -> Option<String>> MesosVariables<F> {
     }
 
     pub(crate) fn is_true(&self, name: &str) -> Result<bool, TlsError> {
-        Ok(self.switch(name)? == Some(true))
+        Ok(self.boolean(name)? == Some(true))
     }
 
-    /// Refuses to run without TLS where Mesos would use it because of the prefix that it deprecated.
+    /// Refuses to run without TLS if the deprecated variable `SSL_ENABLED` would turn TLS on in Mesos.
     pub(crate) fn check_deprecated_prefix(&self) -> Result<(), TlsError> {
-        let is_enabled = matches!(self.0("SSL_ENABLED").as_deref(), Some("true" | "1"));
-        match is_enabled && self.text("ENABLED").is_none() {
-            true => Err(TlsError::Setting(
+        let is_enabled = matches!((self.lookup)("SSL_ENABLED").as_deref(), Some("true" | "1"));
+        if is_enabled && self.value("ENABLED").is_none() {
+            Err(TlsError::Setting(
                 "SSL_ENABLED is set, and the SSL_* variables of Mesos are not read; rename them to \
                  LIBPROCESS_SSL_*, or give --tls=off"
                     .to_owned(),
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
     /// Refuses restrictions that would be ignored.
     pub(crate) fn check_restrictions(&self) -> Result<(), TlsError> {
-        let refuse = |name: &str, fact: &str| {
+        let refuse = |name: &str, actual_behavior: &str| {
             Err(TlsError::Setting(format!(
-                "LIBPROCESS_SSL_{name} is not supported: {fact}; unset it"
+                "LIBPROCESS_SSL_{name} is not supported: {actual_behavior}; unset it"
             )))
         };
-        for (name, harmless, fact) in UNSUPPORTED {
-            if self.text(name).is_some_and(|it| Some(&*it) != harmless) {
-                return refuse(name, fact);
+        for variable in UNSUPPORTED {
+            if let Some(value) = self.value(variable.name)
+                && Some(value.as_str()) != variable.harmless_value
+            {
+                return refuse(variable.name, variable.actual_behavior);
             }
         }
-        match self.switch("ENABLE_TLS_V1_2")? {
+        match self.boolean("ENABLE_TLS_V1_2")? {
             Some(false) => refuse("ENABLE_TLS_V1_2", "TLS 1.2 and 1.3 are always accepted"),
             Some(true) | None => Ok(()),
         }

@@ -32,7 +32,8 @@ regency_telemetry::catalogue! {
 /// are ignored.
 pub(crate) fn report(status: &Status, is_server: bool) {
     static HAS_SERVER: AtomicBool = AtomicBool::new(false);
-    if HAS_SERVER.fetch_or(is_server, Ordering::Relaxed) && !is_server {
+    let has_server_reported = HAS_SERVER.fetch_or(is_server, Ordering::Relaxed);
+    if has_server_reported && !is_server {
         return;
     }
     gauge!(MODE).set(match status.mode {

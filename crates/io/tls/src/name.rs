@@ -33,7 +33,7 @@ pub(crate) struct IssuerScope {
 /// A parsed `regency://` URI.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Uri {
-    Name(ClusterIdentity),
+    Identity(ClusterIdentity),
     Scope(IssuerScope),
 }
 
@@ -47,7 +47,7 @@ impl Identity {
     }
 
     /// Its name as one segment of a URI or of a path.
-    pub(crate) fn segment(&self) -> String {
+    pub(crate) fn percent_encoded_name(&self) -> String {
         match self {
             Self::Master(node) => node.to_string(),
             Self::Agent(name) | Self::Client(name) => utf8_percent_encode(name, ESCAPED).collect(),
@@ -58,7 +58,7 @@ impl Identity {
 impl ClusterIdentity {
     pub(crate) fn uri(&self) -> String {
         let kind = self.identity.kind();
-        let name = self.identity.segment();
+        let name = self.identity.percent_encoded_name();
         format!("{SCHEME}{}/{kind}/{name}", self.cluster)
     }
 
@@ -77,7 +77,7 @@ impl IssuerScope {
     }
 }
 
-pub(crate) fn is_cluster(name: &str) -> bool {
+pub(crate) fn is_valid_cluster_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     (1..=63).contains(&name.len()) && name.bytes().all(allowed)
 }
@@ -86,7 +86,7 @@ pub(crate) fn parse(uri: &str) -> Option<Uri> {
     let (cluster, rest) = uri.strip_prefix(SCHEME)?.split_once('/')?;
     let (kind, name) = rest.split_once('/')?;
     let name = percent_decode_str(name).decode_utf8().ok()?;
-    if !is_cluster(cluster) || name.is_empty() || name.contains(char::is_control) {
+    if !is_valid_cluster_name(cluster) || name.is_empty() || name.contains(char::is_control) {
         return None;
     }
     let cluster = cluster.to_owned();
@@ -100,7 +100,7 @@ pub(crate) fn parse(uri: &str) -> Option<Uri> {
         }
         _ => return None,
     };
-    Some(Uri::Name(ClusterIdentity { cluster, identity }))
+    Some(Uri::Identity(ClusterIdentity { cluster, identity }))
 }
 
 #[cfg(test)]
@@ -114,8 +114,8 @@ mod tests {
                 cluster: "prod".to_owned(),
                 identity: Identity::Client(principal.to_owned()),
             };
-            assert!(!name.identity.segment().contains('/'));
-            assert_eq!(parse(&name.uri()), Some(Uri::Name(name)));
+            assert!(!name.identity.percent_encoded_name().contains('/'));
+            assert_eq!(parse(&name.uri()), Some(Uri::Identity(name)));
         }
     }
 

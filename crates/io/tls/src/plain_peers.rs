@@ -9,17 +9,21 @@ use crate::{PlainPeer, Port};
 
 /// Addresses that are listed for each port; further ones are counted together.
 const LISTED_MAX: usize = 64;
-const OTHERS: &str = "others";
+const OVERFLOW_ADDRESS: &str = "others";
 /// Times for which a peer stays listed after its last connection. Masters and agents reconnect immediately; clients
 /// such as Prometheus connect only occasionally.
 const MEMBER_RETENTION: Duration = Duration::from_secs(3);
 const CLIENT_RETENTION: Duration = Duration::from_mins(5);
 
-/// Port and address.
-type Key = (&'static str, String);
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct PeerKey {
+    /// The name of the port that the peer connected to, or `outgoing`.
+    port: &'static str,
+    address: String,
+}
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PlainPeers(Arc<Mutex<BTreeMap<Key, PlainPeerEntry>>>);
+pub(crate) struct PlainPeers(Arc<Mutex<BTreeMap<PeerKey, PlainPeerEntry>>>);
 
 /// The open connections of one plaintext peer, and how long it stays listed after the last.
 #[derive(Debug, Default)]
@@ -32,29 +36,40 @@ struct PlainPeerEntry {
 #[derive(Debug)]
 pub(crate) struct PlainConnectionGuard {
     peers: PlainPeers,
-    key: Key,
+    key: PeerKey,
     retention: Duration,
 }
 
 impl PlainPeers {
-    pub(crate) fn incoming(&self, port: Port, peer: IpAddr) -> PlainConnectionGuard {
+    pub(crate) fn track_incoming(&self, port: Port, peer: IpAddr) -> PlainConnectionGuard {
         let retention = match port {
             Port::Raft | Port::Agent => MEMBER_RETENTION,
             Port::Http | Port::AgentHttp => CLIENT_RETENTION,
         };
-        self.open((port.name(), peer.to_canonical().to_string()), retention)
+        self.track(
+            PeerKey {
+                port: port.name(),
+                address: peer.to_canonical().to_string(),
+            },
+            retention,
+        )
     }
 
-    pub(crate) fn outgoing(&self, address: &str) -> PlainConnectionGuard {
-        self.open(("outgoing", address.to_owned()), MEMBER_RETENTION)
+    pub(crate) fn track_outgoing(&self, address: &str) -> PlainConnectionGuard {
+        self.track(
+            PeerKey {
+                port: "outgoing",
+                address: address.to_owned(),
+            },
+            MEMBER_RETENTION,
+        )
     }
 
-    fn open(&self, mut key: Key, retention: Duration) -> PlainConnectionGuard {
+    fn track(&self, mut key: PeerKey, retention: Duration) -> PlainConnectionGuard {
         let mut peers = self.lock();
-        let (port, _) = key;
-        let listed_at_port = peers.keys().filter(|(other_port, _)| *other_port == port);
+        let listed_at_port = peers.keys().filter(|other| other.port == key.port);
         if !peers.contains_key(&key) && listed_at_port.count() >= LISTED_MAX {
-            key = (port, OTHERS.to_owned());
+            key.address = OVERFLOW_ADDRESS.to_owned();
         }
         peers.entry(key.clone()).or_default().connections += 1;
         PlainConnectionGuard {
@@ -67,16 +82,18 @@ impl PlainPeers {
     /// Returns the peers that are still listed at `now`, and removes older ones.
     pub(crate) fn list(&self, now: Instant) -> Vec<PlainPeer> {
         let mut peers = self.lock();
-        peers.retain(|_, entry| entry.connections > 0 || entry.listed_until > Some(now));
-        let listed = peers.iter().map(|((port, address), entry)| PlainPeer {
-            port: (*port).to_owned(),
-            address: address.clone(),
+        peers.retain(|_, entry| {
+            entry.connections > 0 || entry.listed_until.is_some_and(|until| until > now)
+        });
+        let listed = peers.iter().map(|(key, entry)| PlainPeer {
+            port: key.port.to_owned(),
+            address: key.address.clone(),
             connections: entry.connections,
         });
         listed.collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, PlainPeerEntry>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PeerKey, PlainPeerEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -98,9 +115,9 @@ mod tests {
     fn many_clients_neither_grow_the_list_nor_hide_a_master() {
         let peers = PlainPeers::default();
         let clients: Vec<_> = (0..200)
-            .map(|n| peers.incoming(Port::Http, [10, 0, 0, n].into()))
+            .map(|n| peers.track_incoming(Port::Http, [10, 0, 0, n].into()))
             .collect();
-        let _master = peers.incoming(Port::Raft, [10, 0, 1, 1].into());
+        let _master = peers.track_incoming(Port::Raft, [10, 0, 1, 1].into());
         let list = peers.list(Instant::now());
         assert_eq!(list.len(), LISTED_MAX + 2);
         assert_eq!(list.iter().map(|it| it.connections).sum::<usize>(), 201);

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use x509_parser::x509::ReasonCode;
 
 use crate::algorithm::Algorithm;
-use crate::certificate::{Certificate, Signer, seconds};
+use crate::certificate::{Certificate, NameAndKeyId, unix_seconds};
 
 /// The certificates that one CA has revoked. Times are seconds since 1970.
 #[derive(Debug)]
 pub(crate) struct RevocationList {
-    pub(crate) issuer: Signer,
+    pub(crate) issuer: NameAndKeyId,
     /// The revocation time of each serial number.
     pub(crate) revoked: BTreeMap<Vec<u8>, u64>,
     pub(crate) next_update: Option<u64>,
@@ -34,29 +34,36 @@ impl RevocationList {
     /// peers send cannot be verified.
     pub(crate) fn parse(der: &[u8], cas: &[&Certificate]) -> Result<Self, ParseError> {
         let (_, list) = x509_parser::parse_x509_crl(der).map_err(ParseError::Malformed)?;
-        let issuer = Signer::issuer(list.issuer(), list.extensions());
+        let issuer = NameAndKeyId::issuer(list.issuer(), list.extensions());
         let mut issuers = cas.iter().filter(|ca| issuer.matches(&ca.subject));
         let message = list.tbs_cert_list.as_ref();
         let signature = &list.signature_value.data;
         let is_issuer_known = issuers.clone().next().is_some();
-        if is_issuer_known && !issuers.any(|ca| ca.signed(message, signature)) {
+        if is_issuer_known && !issuers.any(|ca| ca.has_signed(message, signature)) {
             let algorithm = Algorithm::from_signature(&list.signature_algorithm);
-            return Err(match algorithm.is_supported {
-                true => ParseError::Signature {
-                    issuer: issuer.text.clone(),
-                },
-                false => ParseError::Algorithm(algorithm.name),
+            return Err(if algorithm.is_supported {
+                ParseError::Signature {
+                    issuer: issuer.quoted_name.clone(),
+                }
+            } else {
+                ParseError::Algorithm(algorithm.name)
             });
         }
+        // An entry with the reason `removeFromCRL` is not a revocation.
         let revoked = list
             .iter_revoked_certificates()
-            .filter(|it| {
-                it.reason_code().map(|(_, reason)| reason) != Some(ReasonCode::RemoveFromCRL)
+            .filter(|entry| {
+                entry.reason_code().map(|(_, reason)| reason) != Some(ReasonCode::RemoveFromCRL)
             })
-            .map(|it| (it.serial().to_bytes_be(), seconds(it.revocation_date)));
+            .map(|entry| {
+                (
+                    entry.serial().to_bytes_be(),
+                    unix_seconds(entry.revocation_date),
+                )
+            });
         Ok(Self {
             revoked: revoked.collect(),
-            next_update: list.next_update().map(seconds),
+            next_update: list.next_update().map(unix_seconds),
             issuer,
         })
     }
@@ -64,6 +71,9 @@ impl RevocationList {
     /// Returns the time at which this list revoked the certificate, if it did.
     pub(crate) fn revoked_at(&self, certificate: &Certificate) -> Option<u64> {
         let at = self.revoked.get(&certificate.serial)?;
-        self.issuer.matches(&certificate.issuer).then_some(*at)
+        if !self.issuer.matches(&certificate.issuer) {
+            return None;
+        }
+        Some(*at)
     }
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::certificate::date;
+use crate::certificate::format_date;
 use crate::{EXPIRY_GRACE, EXPIRY_WARNING, Mode};
 
 /// The TLS status of a process.
@@ -61,45 +61,64 @@ impl Status {
     /// Returns the notices for operators at `now_ms`, each with the name of its runbook.
     #[must_use]
     pub fn notices(&self, now_ms: u64) -> Vec<(&'static str, String)> {
-        let mut ends = [self.expires_ms, self.ca_expires_ms].into_iter().flatten();
-        let expiry = match ends.any(|end| end < now_ms) {
-            true => "certificate-expired",
-            false => "certificate-expires",
-        };
-        let expiry = self.expiry_warning(now_ms).map(|text| (expiry, text));
-        let invalid = self.files_invalid.as_ref();
-        let invalid =
-            invalid.map(|reason| ("file-invalid", format!("TLS files not reloaded: {reason}")));
-        expiry.into_iter().chain(invalid).collect()
+        let mut notices = Vec::new();
+        if let Some(warning) = self.expiry_warning(now_ms) {
+            let is_past = |end_ms: u64| end_ms < now_ms;
+            let has_expired =
+                self.expires_ms.is_some_and(is_past) || self.ca_expires_ms.is_some_and(is_past);
+            let runbook = if has_expired {
+                "certificate-expired"
+            } else {
+                "certificate-expires"
+            };
+            notices.push((runbook, warning));
+        }
+        if let Some(reason) = &self.files_invalid {
+            notices.push(("file-invalid", format!("TLS files not reloaded: {reason}")));
+        }
+        notices
     }
 
     /// The warning for operators at `now_ms` about a certificate or CA that expires soon or has expired, or about an
     /// outdated revocation list.
     #[must_use]
     pub fn expiry_warning(&self, now_ms: u64) -> Option<String> {
-        // Whichever of the two expires first.
-        let (end_ms, subject) = (self.expires_ms?, "certificate").min((self.ca_expires_ms?, "CA"));
+        let own_end_ms = self.expires_ms?;
+        let ca_end_ms = self.ca_expires_ms?;
+        let (end_ms, subject) = if own_end_ms < ca_end_ms {
+            (own_end_ms, "certificate")
+        } else {
+            (ca_end_ms, "CA")
+        };
         let end = end_ms / 1000;
         let now = now_ms / 1000;
         if now > end {
             return Some(format!(
                 "{subject} expired at {}: clients refuse it, masters and agents from {}; replace it now",
-                date(end),
-                date(end + EXPIRY_GRACE.as_secs())
+                format_date(end),
+                format_date(end + EXPIRY_GRACE.as_secs())
             ));
         }
         let (end, subject) = match &self.renewal {
             RenewalStatus::Manual => (end, subject),
-            RenewalStatus::Automatic => (self.ca_expires_ms? / 1000, "CA"),
+            // The process replaces its own certificate, so only the CA needs an operator.
+            RenewalStatus::Automatic => (ca_end_ms / 1000, "CA"),
             RenewalStatus::Overdue(warning) => return Some(warning.clone()),
         };
         if now + EXPIRY_WARNING.as_secs() > end {
-            return Some(format!("{subject} expires at {}; replace it", date(end)));
+            return Some(format!(
+                "{subject} expires at {}; replace it",
+                format_date(end)
+            ));
         }
+        self.outdated_crl_warning(now_ms)
+    }
+
+    fn outdated_crl_warning(&self, now_ms: u64) -> Option<String> {
         let due = self.crl_next_update_ms.filter(|due| now_ms > *due)? / 1000;
         Some(format!(
             "revocation list is outdated since {} and still in force; install a newer one",
-            date(due)
+            format_date(due)
         ))
     }
 }

@@ -10,40 +10,44 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsStream;
 
 use crate::certificate::Certificate;
-use crate::handle::Shared;
+use crate::handle::SharedTlsState;
 use crate::plain_peers::PlainConnectionGuard;
 use crate::trust::CertificateUsage;
 use crate::{ConnectError, Transport};
 
 /// An established connection.
 #[derive(Debug)]
-pub struct Stream(Inner);
+pub struct Stream(Connection);
 
 #[derive(Debug)]
-enum Inner {
+enum Connection {
     Plain {
         tcp: TcpStream,
         /// Counts this as a plaintext connection until it is dropped.
-        _listed: Option<PlainConnectionGuard>,
+        _guard: Option<PlainConnectionGuard>,
     },
-    Tls(Box<TlsStream<TcpStream>>, Revocation),
+    Tls(Box<TlsStream<TcpStream>>, RevocationState),
 }
 
 /// Whether the certificate of the peer was revoked after the handshake.
 #[derive(Debug)]
-enum Revocation {
+pub(crate) enum RevocationState {
     Unwatched,
     Watched(oneshot::Receiver<()>),
     Revoked,
 }
 
-impl Revocation {
+impl RevocationState {
     /// Fails if the certificate is revoked. Otherwise a later revocation wakes the task of `cx`.
-    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+    fn fail_if_revoked(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if let Self::Watched(revoked) = self
             && let Poll::Ready(message) = Pin::new(revoked).poll(cx)
         {
-            *self = message.map_or(Self::Unwatched, |()| Self::Revoked);
+            *self = match message {
+                Ok(()) => Self::Revoked,
+                // The sender was dropped with the last `Tls` handle.
+                Err(_) => Self::Unwatched,
+            };
         }
         match self {
             Self::Revoked => Err(io::Error::new(
@@ -56,56 +60,46 @@ impl Revocation {
 }
 
 impl Stream {
-    pub(crate) const fn plain(tcp: TcpStream, listed: Option<PlainConnectionGuard>) -> Self {
-        Self(Inner::Plain {
-            tcp,
-            _listed: listed,
-        })
+    pub(crate) const fn plain(tcp: TcpStream, guard: Option<PlainConnectionGuard>) -> Self {
+        Self(Connection::Plain { tcp, _guard: guard })
     }
 
-    /// `usage` is that of the peer's certificate.
     pub(crate) fn tls(
         stream: impl Into<TlsStream<TcpStream>>,
-        shared: &Shared,
-        usage: CertificateUsage,
+        shared: &SharedTlsState,
+        peer_usage: CertificateUsage,
     ) -> Self {
         let stream = Box::new(stream.into());
         let revocation = match stream.get_ref().1.peer_certificates() {
-            // `watch` returns `None` if the certificate is revoked already.
-            Some(chain) => shared
-                .watch(chain, usage)
-                .map_or(Revocation::Revoked, Revocation::Watched),
-            None => Revocation::Unwatched,
+            Some(chain) => shared.watch_revocation(chain, peer_usage),
+            None => RevocationState::Unwatched,
         };
-        Self(Inner::Tls(stream, revocation))
+        Self(Connection::Tls(stream, revocation))
     }
 
     /// Whether it is encrypted.
     #[must_use]
     pub const fn is_tls(&self) -> bool {
-        matches!(self.0, Inner::Tls(..))
+        matches!(self.0, Connection::Tls(..))
     }
 
     /// Returns the transport with the peer's identity. This parses a certificate, so call it once per connection.
     #[must_use]
     pub fn transport(&self) -> Transport {
-        let Inner::Tls(stream, _) = &self.0 else {
+        let Connection::Tls(stream, _) = &self.0 else {
             return Transport::Plain;
         };
-        let leaf = stream
-            .get_ref()
-            .1
-            .peer_certificates()
-            .and_then(<[_]>::first);
-        let name = leaf.and_then(|leaf| Certificate::parse(leaf).ok()?.name);
-        Transport::Tls(name.map(|name| name.identity))
+        let (_, session) = stream.get_ref();
+        let leaf = session.peer_certificates().and_then(|chain| chain.first());
+        let peer = leaf.and_then(|leaf| Certificate::parse(leaf).ok()?.cluster_identity);
+        Transport::Tls(peer.map(|peer| peer.identity))
     }
 
     fn writer(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut (dyn AsyncWrite + Unpin)>> {
         match &mut self.0 {
-            Inner::Plain { tcp, .. } => Ok(Pin::new(tcp)),
-            Inner::Tls(stream, revocation) => {
-                revocation.check(cx)?;
+            Connection::Plain { tcp, .. } => Ok(Pin::new(tcp)),
+            Connection::Tls(stream, revocation) => {
+                revocation.fail_if_revoked(cx)?;
                 Ok(Pin::new(stream))
             }
         }
@@ -119,9 +113,9 @@ impl AsyncRead for Stream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let stream = match &mut self.0 {
-            Inner::Plain { tcp, .. } => return Pin::new(tcp).poll_read(cx, buf),
-            Inner::Tls(stream, revocation) => {
-                revocation.check(cx)?;
+            Connection::Plain { tcp, .. } => return Pin::new(tcp).poll_read(cx, buf),
+            Connection::Tls(stream, revocation) => {
+                revocation.fail_if_revoked(cx)?;
                 stream
             }
         };
@@ -129,7 +123,9 @@ impl AsyncRead for Stream {
             // A killed process sends no `close_notify`. HTTP finds truncated messages by their framing.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
             // In TLS 1.3 a client learns only now that its certificate was refused.
-            Err(error) if ConnectError::is_rejection(&error) => Err(ConnectError::Rejected.into()),
+            Err(error) if ConnectError::is_own_certificate_rejected(&error) => {
+                Err(ConnectError::Rejected.into())
+            }
             read => read,
         })
     }
@@ -154,8 +150,8 @@ impl AsyncWrite for Stream {
 
     fn is_write_vectored(&self) -> bool {
         match &self.0 {
-            Inner::Plain { tcp, .. } => tcp.is_write_vectored(),
-            Inner::Tls(stream, _) => stream.is_write_vectored(),
+            Connection::Plain { tcp, .. } => tcp.is_write_vectored(),
+            Connection::Tls(stream, _) => stream.is_write_vectored(),
         }
     }
 

@@ -11,7 +11,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 
 use crate::Identity;
-use crate::certificate::{Certificate, date};
+use crate::certificate::{Certificate, format_date};
 use crate::chain::{Chain, ChainSearch};
 use crate::revocation::RevocationList;
 
@@ -20,7 +20,7 @@ pub const EXPIRY_GRACE: Duration = Duration::from_hours(30 * 24);
 /// Time before a certificate's expiry at which warnings begin.
 pub const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
 
-pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+pub(crate) static CRYPTO_PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 
 /// The identity that the peer's certificate must have.
@@ -38,13 +38,13 @@ pub enum Expected {
 impl Expected {
     pub(crate) fn check(self, certificate: &Certificate) -> Result<(), CertificateRefusal> {
         let name = certificate
-            .name
+            .cluster_identity
             .as_ref()
-            .ok_or(CertificateRefusal::Unnamed)?;
+            .ok_or(CertificateRefusal::NoIdentity)?;
         match (self, &name.identity) {
             (Self::Master, Identity::Master(_)) | (Self::Agent, Identity::Agent(_)) => Ok(()),
             (Self::Node(expected_node), Identity::Master(node)) if expected_node == *node => Ok(()),
-            (expected, found) => Err(CertificateRefusal::Identity {
+            (expected, found) => Err(CertificateRefusal::WrongIdentity {
                 expected,
                 found: found.clone(),
             }),
@@ -68,31 +68,30 @@ pub(crate) enum CertificateRefusal {
     #[error("{0}")]
     Invalid(String),
     #[error("has no URI regency://CLUSTER/KIND/NAME; make one with `regency tls cert`")]
-    Unnamed,
+    NoIdentity,
     #[error("is that of {found}; one of {expected} is needed here")]
-    Identity { expected: Expected, found: Identity },
+    WrongIdentity { expected: Expected, found: Identity },
     #[error("is for cluster '{theirs}'; one for cluster '{own}' is needed here")]
-    Cluster { theirs: String, own: String },
+    WrongCluster { theirs: String, own: String },
     #[error("is not signed by a CA that is trusted for its kind: {0}; check --tls-ca")]
-    Issuer(String),
-    #[error("is revoked: {subject} is on a revocation list since {}; make a new one", date(*at))]
+    UntrustedIssuer(String),
+    #[error("is revoked: {subject} is on a revocation list since {}; make a new one", format_date(*at))]
     Revoked { subject: String, at: u64 },
-    #[error("expired at {}; make a new one with `regency tls cert`", date(*.0))]
+    #[error("expired at {}; make a new one with `regency tls cert`", format_date(*.0))]
     Expired(u64),
-    #[error("has a CA that expired at {}; change the CA", date(*.0))]
+    #[error("has a CA that expired at {}; change the CA", format_date(*.0))]
     IssuerExpired(u64),
-    #[error("is not valid before {}; check the clocks", date(*.0))]
-    Early(u64),
+    #[error("is not valid before {}; check the clocks", format_date(*.0))]
+    NotYetValid(u64),
 }
 
 impl CertificateRefusal {
-    /// The label of a metric.
-    pub(crate) const fn reason(&self) -> &'static str {
+    pub(crate) const fn metric_label(&self) -> &'static str {
         match self {
-            Self::Invalid(_) | Self::Issuer(_) => "untrusted",
+            Self::Invalid(_) | Self::UntrustedIssuer(_) => "untrusted",
             Self::Revoked { .. } => "revoked",
-            Self::Unnamed | Self::Identity { .. } | Self::Cluster { .. } => "identity",
-            Self::Expired(_) | Self::IssuerExpired(_) | Self::Early(_) => "date",
+            Self::NoIdentity | Self::WrongIdentity { .. } | Self::WrongCluster { .. } => "identity",
+            Self::Expired(_) | Self::IssuerExpired(_) | Self::NotYetValid(_) => "date",
         }
     }
 }
@@ -119,13 +118,13 @@ impl fmt::Display for CertificateUsage {
 pub(crate) struct TrustStore {
     /// The trust anchors, latest expiry first, so that a renewed CA takes precedence over its expired certificate.
     anchors: Vec<Certificate>,
-    /// CAs that another one of the trusted has signed: they stay subject to its constraints and revocations.
+    /// Trusted CAs that another trusted CA has signed: they stay subject to that CA's constraints and revocations.
     intermediates: Vec<Certificate>,
     pub(crate) revocations: Vec<RevocationList>,
     /// The cluster; unknown only to a client that has no certificate and whose CAs do not identify it.
     pub(crate) cluster: Option<String>,
     /// Whether this process is a master or an agent.
-    pub(crate) member: bool,
+    pub(crate) is_master_or_agent: bool,
 }
 
 impl TrustStore {
@@ -133,25 +132,21 @@ impl TrustStore {
         mut cas: Vec<Certificate>,
         revocations: Vec<RevocationList>,
         own: Option<&Certificate>,
-        member: bool,
+        is_master_or_agent: bool,
     ) -> Self {
         cas.sort_by_key(|ca| std::cmp::Reverse(ca.not_after));
-        // The cluster is the one that all scopes agree on, or else that of our own certificate.
-        let mut clusters = cas.iter().flat_map(|ca| &ca.scopes).map(|it| &it.cluster);
-        let ca_cluster = clusters
-            .next()
-            .filter(|first| clusters.all(|it| it == *first));
-        let own = own.and_then(|own| own.name.as_ref()).map(|it| &it.cluster);
-        let cluster = ca_cluster.or(own).cloned();
+        let own_identity = own.and_then(|own| own.cluster_identity.as_ref());
+        let own_cluster = own_identity.map(|identity| &identity.cluster);
+        let cluster = only_cluster_in_scopes(&cas).or(own_cluster).cloned();
         let is_anchor =
-            |ca: &Certificate| ca.is_self_issued() || !cas.iter().any(|it| it.issued(ca));
+            |ca: &Certificate| ca.is_self_issued() || !cas.iter().any(|other| other.has_issued(ca));
         let (anchors, intermediates) = cas.iter().cloned().partition(is_anchor);
         Self {
             anchors,
             intermediates,
             revocations,
             cluster,
-            member,
+            is_master_or_agent,
         }
     }
 
@@ -167,29 +162,31 @@ impl TrustStore {
         usage: CertificateUsage,
         now: u64,
     ) -> Result<u64, CertificateRefusal> {
-        let name = leaf.name.as_ref();
+        let name = leaf.cluster_identity.as_ref();
         if let (Some(name), Some(own)) = (name, &self.cluster)
             && name.cluster != *own
         {
-            return Err(CertificateRefusal::Cluster {
+            return Err(CertificateRefusal::WrongCluster {
                 theirs: name.cluster.clone(),
                 own: own.clone(),
             });
         }
         let grace = match name.map(|name| &name.identity) {
-            Some(Identity::Master(_) | Identity::Agent(_)) if self.member => EXPIRY_GRACE.as_secs(),
+            Some(Identity::Master(_) | Identity::Agent(_)) if self.is_master_or_agent => {
+                EXPIRY_GRACE.as_secs()
+            }
             _ => 0,
         };
         if now < leaf.not_before {
-            return Err(CertificateRefusal::Early(leaf.not_before));
+            return Err(CertificateRefusal::NotYetValid(leaf.not_before));
         }
         if now > leaf.not_after + grace {
             return Err(CertificateRefusal::Expired(leaf.not_after));
         }
-        let peer_certificates = intermediates.iter();
-        let peer_certificates =
-            peer_certificates.filter(|it| self.cas().all(|ca| ca.der != it.der));
-        let candidates = peer_certificates.chain(&self.intermediates).collect();
+        let not_in_store = intermediates
+            .iter()
+            .filter(|sent| self.cas().all(|ca| ca.der != sent.der));
+        let candidates = not_in_store.chain(&self.intermediates).collect();
         let search = ChainSearch::run(leaf, candidates, &self.anchors);
         self.verify_chains(&search, usage, now, grace)
     }
@@ -211,29 +208,34 @@ impl TrustStore {
                 Ok(()) if now <= chain.ca_not_after() => return Ok(chain.ca_not_after()),
                 Ok(()) => expiry_in_grace = expiry_in_grace.max(Some(chain.ca_not_after())),
                 Err(reason @ CertificateRefusal::Revoked { .. }) => refusal = Some(reason),
-                Err(reason) if matches!(refusal, None | Some(CertificateRefusal::Issuer(_))) => {
+                Err(reason)
+                    if matches!(refusal, None | Some(CertificateRefusal::UntrustedIssuer(_))) =>
+                {
                     refusal = Some(reason)
                 }
                 Err(_) => {}
             }
         }
-        expiry_in_grace.ok_or_else(|| {
-            refusal.unwrap_or_else(|| {
-                CertificateRefusal::Issuer(format!(
-                    "{} is neither among the trusted CAs nor an intermediate CA in the certificate's file",
-                    search.last.issuer.text
-                ))
-            })
-        })
+        if let Some(expiry) = expiry_in_grace {
+            return Ok(expiry);
+        }
+        if let Some(refusal) = refusal {
+            return Err(refusal);
+        }
+        Err(CertificateRefusal::UntrustedIssuer(format!(
+            "{} is neither among the trusted CAs nor an intermediate CA in the certificate's file",
+            search.last_reached.issuer.quoted_name
+        )))
     }
 
     fn check_revocations(&self, chain: &Chain<'_>) -> Result<(), CertificateRefusal> {
-        let revoked = chain.certificates().find_map(|certificate| {
-            let at = self.revoked_at(certificate)?;
-            let subject = certificate.subject.text.clone();
-            Some(CertificateRefusal::Revoked { subject, at })
-        });
-        revoked.map_or(Ok(()), Err)
+        for certificate in chain.certificates() {
+            if let Some(at) = self.revoked_at(certificate) {
+                let subject = certificate.subject.quoted_name.clone();
+                return Err(CertificateRefusal::Revoked { subject, at });
+            }
+        }
+        Ok(())
     }
 
     fn revoked_at(&self, certificate: &Certificate) -> Option<u64> {
@@ -242,7 +244,7 @@ impl TrustStore {
     }
 
     /// Whether a handshake with these certificates at that time would be refused because of a revocation.
-    pub(crate) fn revokes(
+    pub(crate) fn is_revoked(
         &self,
         peer_certificates: &[CertificateDer<'_>],
         usage: CertificateUsage,
@@ -265,4 +267,14 @@ impl TrustStore {
                 Err(CertificateRefusal::Revoked { .. })
             )
     }
+}
+
+/// The cluster that the scopes of these CAs name; `None` if they name none, or several.
+fn only_cluster_in_scopes(cas: &[Certificate]) -> Option<&String> {
+    let mut scopes = cas.iter().flat_map(|ca| &ca.scopes);
+    let first = scopes.next()?;
+    if scopes.any(|scope| scope.cluster != first.cluster) {
+        return None;
+    }
+    Some(&first.cluster)
 }

@@ -1,7 +1,4 @@
 //! The rustls verifiers of server and client certificates, which apply the rules of `trust`.
-//!
-//! The `name` of a certificate is its identity within a cluster, written as a URI; it is not a host name.
-//! `trust.member` says that this process is a master or an agent, and not a client.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +16,7 @@ use rustls::{
 use crate::certificate::Certificate;
 use crate::material::TlsMaterial;
 use crate::metrics::EXPIRED_ACCEPTED;
-use crate::trust::{CertificateRefusal, CertificateUsage, Expected, PROVIDER};
+use crate::trust::{CRYPTO_PROVIDER, CertificateRefusal, CertificateUsage, Expected};
 
 /// Verifies the other side of a connection.
 #[derive(Debug)]
@@ -28,7 +25,7 @@ pub(crate) struct Verifier {
     /// `None` on HTTP ports, where a certificate may be of any kind.
     pub(crate) expected: Option<Expected>,
     /// Whether a client may connect without a certificate.
-    pub(crate) is_optional: bool,
+    pub(crate) is_certificate_optional: bool,
 }
 
 impl Verifier {
@@ -45,14 +42,14 @@ impl Verifier {
         let intermediates: Result<Vec<_>, _> =
             intermediates.iter().map(Certificate::parse).collect();
         let intermediates = intermediates.map_err(invalid)?;
-        let ca_end = trust.verify(&leaf, &intermediates, usage, now.as_secs())?;
+        let ca_not_after = trust.verify(&leaf, &intermediates, usage, now.as_secs())?;
         // Clients also talk to load balancers and to Mesos, whose certificates have only host names.
-        let checks_identity = trust.member || leaf.name.is_some();
+        let checks_identity = trust.is_master_or_agent || leaf.cluster_identity.is_some();
         if checks_identity && let Some(expected) = self.expected {
             expected.check(&leaf)?;
         }
-        // The certificate or one of its CAs has expired, and `trust` accepted it all the same.
-        if now.as_secs() > leaf.not_after.min(ca_end) {
+        // The certificate or one of its CAs has expired, and `trust` accepted it within the grace period.
+        if now.as_secs() > leaf.not_after.min(ca_not_after) {
             metrics::counter!(EXPIRED_ACCEPTED).increment(1);
         }
         Ok(leaf)
@@ -71,7 +68,7 @@ pub(crate) fn tls_error(error: &io::Error) -> Option<&Error> {
 }
 
 /// The refusal that ended a handshake, if one did.
-pub(crate) fn refusal(error: &io::Error) -> Option<&CertificateRefusal> {
+pub(crate) fn certificate_refusal(error: &io::Error) -> Option<&CertificateRefusal> {
     match tls_error(error)? {
         Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
         _ => None,
@@ -91,7 +88,7 @@ macro_rules! verify_signatures {
                 message,
                 cert,
                 signed,
-                &PROVIDER.signature_verification_algorithms,
+                &CRYPTO_PROVIDER.signature_verification_algorithms,
             )
         }
 
@@ -105,12 +102,12 @@ macro_rules! verify_signatures {
                 message,
                 cert,
                 signed,
-                &PROVIDER.signature_verification_algorithms,
+                &CRYPTO_PROVIDER.signature_verification_algorithms,
             )
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            PROVIDER
+            CRYPTO_PROVIDER
                 .signature_verification_algorithms
                 .supported_schemes()
         }
@@ -128,7 +125,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let verified = self.verify(leaf, intermediates, CertificateUsage::Server, now)?;
         // The host name counts wherever the URI could not be compared with a known cluster.
-        if verified.name.is_none() || self.material.trust.cluster.is_none() {
+        if verified.cluster_identity.is_none() || self.material.trust.cluster.is_none() {
             verify_server_name(&ParsedCertificate::try_from(leaf)?, host)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -139,7 +136,7 @@ impl ServerCertVerifier for Verifier {
 
 impl ClientCertVerifier for Verifier {
     fn client_auth_mandatory(&self) -> bool {
-        !self.is_optional
+        !self.is_certificate_optional
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {

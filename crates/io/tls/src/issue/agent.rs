@@ -10,10 +10,13 @@ use regency_runtime::files::OWNER_FILE;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::ServerName;
 
-use super::{Authority, DAY, SigningCa, Validity, leaf_params, write};
-use crate::files::Pem;
+use super::{Authority, BACKDATING, SigningCa, Validity, leaf_params, write_file};
+use crate::files::PemFile;
 use crate::name::{AGENT, ClusterIdentity};
 use crate::{Identity, KeyFiles, TlsError};
+
+/// The bytes of a key's digest that become part of a derived name.
+const NAME_DIGEST_BYTES: usize = 12;
 
 /// A request whose signature was verified.
 #[derive(Debug)]
@@ -65,7 +68,7 @@ impl SigningRequest {
     /// A name that no holder of another key can get: its first host, and a digest of its key.
     #[must_use]
     pub fn derived_name(&self) -> String {
-        let digits: String = digest(&SHA256, self.key.der_bytes()).as_ref()[..12]
+        let digits: String = digest(&SHA256, self.key.der_bytes()).as_ref()[..NAME_DIGEST_BYTES]
             .iter()
             .map(|it| format!("{it:02x}"))
             .collect();
@@ -77,14 +80,15 @@ impl SigningRequest {
 }
 
 /// The CA of agents, with its key.
-pub struct AgentSigner(SigningCa);
+pub struct AgentSigner {
+    ca: SigningCa,
+}
 
 impl AgentSigner {
     /// # Errors
     /// When `dir` has no usable CA of agents, or one that can sign more than agents.
     pub fn open(dir: &Path) -> Result<Self, TlsError> {
-        // Only the kind of the identity selects the CA, so the name is left empty.
-        let ca = Authority::at(dir).signing_ca(&Identity::Agent(String::new()))?;
+        let ca = Authority::at(dir).signing_ca(AGENT)?;
         match ca.certificate.scopes.iter().find(|it| it.kind != AGENT) {
             Some(scope) => Err(TlsError::file(
                 dir,
@@ -93,7 +97,7 @@ impl AgentSigner {
                     scope.kind
                 ),
             )),
-            None => Ok(Self(ca)),
+            None => Ok(Self { ca }),
         }
     }
 
@@ -108,23 +112,23 @@ impl AgentSigner {
         lifetime: Duration,
         serial: [u8; 16],
     ) -> Result<String, TlsError> {
-        let name = ClusterIdentity {
-            cluster: self.0.cluster.clone(),
+        let identity = ClusterIdentity {
+            cluster: self.ca.cluster.clone(),
             identity: Identity::Agent(name.to_owned()),
         };
         let now = SystemTime::now();
         let mut params = leaf_params(
-            &name,
+            &identity,
             &request.hosts,
             Validity {
-                not_before: now - DAY,
+                not_before: now - BACKDATING,
                 not_after: now + lifetime,
             },
         )
         .map_err(TlsError::internal)?;
         params.serial_number = Some(serial.to_vec().into());
         Ok(params
-            .signed_by(&request.key, &self.0.issuer)
+            .signed_by(&request.key, &self.ca.issuer)
             .map_err(TlsError::internal)?
             .pem())
     }
@@ -137,7 +141,7 @@ impl KeyFiles {
     /// When the key cannot be written or used.
     pub fn signing_request(&self, hosts: &[String]) -> Result<String, TlsError> {
         if !self.key.exists() {
-            write(
+            write_file(
                 &self.key,
                 &KeyPair::generate()
                     .map_err(TlsError::internal)?
@@ -145,7 +149,7 @@ impl KeyFiles {
                 OWNER_FILE,
             )?;
         }
-        let file = Pem::read(&self.key)?;
+        let file = PemFile::read(&self.key)?;
         let request = KeyPair::from_pem(&file.text).and_then(|key| {
             CertificateParams::new(hosts)?
                 .serialize_request(&key)?

@@ -26,13 +26,15 @@ use rustls::pki_types::ServerName;
 
 pub use self::agent::{AgentSigner, SigningRequest, SigningRequestError};
 pub use self::renewal::{OwnCertificate, RenewalReason};
-use crate::certificate::{Certificate, date};
-use crate::files::Pem;
+use crate::certificate::{Certificate, format_date};
+use crate::files::PemFile;
 use crate::name::{self, AGENT, CLIENT, ClusterIdentity, IssuerScope, MASTER};
 use crate::{Files, Identity, KeyFiles, TlsError};
 
 const DAY: Duration = Duration::from_hours(24);
-const PUBLIC_FILE: u32 = 0o644;
+/// Certificates and revocation lists are valid from this long before they are made, for clocks that are behind.
+const BACKDATING: Duration = DAY;
+const PUBLIC_FILE_MODE: u32 = 0o644;
 /// RFC 5280, `ub-common-name`.
 const COMMON_NAME_MAX: usize = 64;
 
@@ -51,7 +53,7 @@ impl Validity {
     pub fn days(days: u16) -> Self {
         let now = SystemTime::now();
         Self {
-            not_before: now - DAY,
+            not_before: now - BACKDATING,
             not_after: now + DAY * u32::from(days),
         }
     }
@@ -76,7 +78,7 @@ impl Authority {
     /// # Errors
     /// When `cluster` is not a word, `dir` has CAs already, or cannot be written.
     pub fn create(dir: &Path, cluster: &str, validity: Validity) -> Result<Self, TlsError> {
-        if !name::is_cluster(cluster) {
+        if !name::is_valid_cluster_name(cluster) {
             return Err(TlsError::Setting(format!(
                 "invalid cluster name {cluster:?}; use 1 to 63 letters, digits, '-', '.' and '_'"
             )));
@@ -84,8 +86,8 @@ impl Authority {
         let authority = Self::at(dir);
         let paths = [
             authority.bundle(),
-            authority.ca(MASTER).key,
-            authority.ca(AGENT).key,
+            authority.ca_files(MASTER).key,
+            authority.ca_files(AGENT).key,
         ];
         if let Some(path) = paths.iter().find(|path| path.exists()) {
             return Err(TlsError::file(
@@ -102,10 +104,10 @@ impl Authority {
         // Each CA signs for a list of kinds, and is named after the first.
         for kinds in [&[MASTER, CLIENT][..], &[AGENT]] {
             let (cert, key) = make_ca(cluster, kinds, validity).map_err(TlsError::internal)?;
-            write_pair(&authority.ca(kinds[0]), &cert, &key)?;
+            write_pair(&authority.ca_files(kinds[0]), &cert, &key)?;
             bundle.push_str(&cert);
         }
-        write(&authority.bundle(), &bundle, PUBLIC_FILE)?;
+        write_file(&authority.bundle(), &bundle, PUBLIC_FILE_MODE)?;
         Ok(authority)
     }
 
@@ -128,7 +130,7 @@ impl Authority {
     pub fn files(&self, identity: &Identity) -> Files {
         Files {
             ca: self.bundle(),
-            own: Some(self.own(identity)),
+            own: Some(self.identity_files(identity)),
         }
     }
 
@@ -152,17 +154,17 @@ impl Authority {
         }
         let SigningCa {
             cluster, issuer, ..
-        } = self.signing_ca(identity)?;
+        } = self.signing_ca(identity.kind())?;
         let name = ClusterIdentity {
             cluster,
             identity: identity.clone(),
         };
-        let own = self.own(identity);
-        if name::parse(&name.uri()).is_none() || own == self.ca(AGENT) {
+        let own = self.identity_files(identity);
+        if name::parse(&name.uri()).is_none() || own == self.ca_files(AGENT) {
             return Err(TlsError::Setting(format!(
                 "invalid {} name '{}'; it cannot be empty, hold control characters, or be that of the CA",
                 identity.kind(),
-                identity.segment()
+                identity.percent_encoded_name()
             )));
         }
         let (cert, key) = make_leaf(&name, hosts, validity, &issuer).map_err(TlsError::internal)?;
@@ -170,26 +172,24 @@ impl Authority {
         Ok(self.files(identity))
     }
 
-    /// The CA that signs for `identity`.
-    fn signing_ca(&self, identity: &Identity) -> Result<SigningCa, TlsError> {
-        let kind = identity.kind();
-        let files = self.ca(if kind == AGENT { AGENT } else { MASTER });
+    /// The CA that signs identities of this kind.
+    fn signing_ca(&self, kind: &str) -> Result<SigningCa, TlsError> {
+        let files = self.ca_files(if kind == AGENT { AGENT } else { MASTER });
         if !files.cert.exists() {
             return Err(TlsError::file(
                 &files.cert,
                 "not found; make the CAs with `regency tls ca`, or name their directory",
             ));
         }
-        let cert = Pem::read(&files.cert)?;
-        let key = Pem::read(&files.key)?;
+        let cert = PemFile::read(&files.cert)?;
+        let key = PemFile::read(&files.key)?;
         let chain = cert.certificates()?;
-        // Checks that the key belongs to the certificate.
-        crate::material::certified_key(&chain, &cert, &key)?;
+        crate::material::load_matching_key(&chain, &cert, &key)?;
         let ca = &chain[0];
-        if ca.not_after < crate::handle::now() {
+        if ca.not_after < crate::handle::now_seconds() {
             return Err(cert.error(format!(
                 "expired at {}; make new CAs with `regency tls ca`",
-                date(ca.not_after)
+                format_date(ca.not_after)
             )));
         }
         let scope = ca.scopes.iter().find(|scope| scope.kind == kind);
@@ -208,15 +208,15 @@ impl Authority {
         })
     }
 
-    fn ca(&self, kind: &str) -> KeyFiles {
-        self.pair(kind, "ca")
+    fn ca_files(&self, kind: &str) -> KeyFiles {
+        self.key_files(kind, "ca")
     }
 
-    fn own(&self, identity: &Identity) -> KeyFiles {
-        self.pair(identity.kind(), &identity.segment())
+    fn identity_files(&self, identity: &Identity) -> KeyFiles {
+        self.key_files(identity.kind(), &identity.percent_encoded_name())
     }
 
-    fn pair(&self, kind: &str, name: &str) -> KeyFiles {
+    fn key_files(&self, kind: &str, name: &str) -> KeyFiles {
         KeyFiles {
             cert: self.dir.join(format!("{kind}-{name}.pem")),
             key: self.dir.join(format!("{kind}-{name}.key")),
@@ -231,9 +231,9 @@ fn make_ca(
 ) -> Result<(String, KeyPair), rcgen::Error> {
     let key = KeyPair::generate()?;
     // Old and new CAs are both trusted during a rotation, and operators must be able to distinguish them.
-    let id = CertificateParams::default().key_identifier(&key);
-    let id = u32::from_be_bytes([id[0], id[1], id[2], id[3]]);
-    let mut params = params(
+    let key_id = CertificateParams::default().key_identifier(&key);
+    let id = u32::from_be_bytes([key_id[0], key_id[1], key_id[2], key_id[3]]);
+    let mut params = base_params(
         cluster,
         &format!("Regency {} CA {id:08x}", kinds[0]),
         &[],
@@ -274,7 +274,7 @@ fn leaf_params(
     hosts: &[String],
     validity: Validity,
 ) -> Result<CertificateParams, rcgen::Error> {
-    let mut params = params(&name.cluster, &name.identity.to_string(), hosts, validity)?;
+    let mut params = base_params(&name.cluster, &name.identity.to_string(), hosts, validity)?;
     params
         .subject_alt_names
         .push(SanType::URI(name.uri().try_into()?));
@@ -291,7 +291,7 @@ fn leaf_params(
     Ok(params)
 }
 
-fn params(
+fn base_params(
     cluster: &str,
     subject: &str,
     hosts: &[String],
@@ -310,11 +310,11 @@ fn params(
 }
 
 fn write_pair(files: &KeyFiles, cert: &str, key: &KeyPair) -> Result<(), TlsError> {
-    write(&files.key, &key.serialize_pem(), OWNER_FILE)?;
-    write(&files.cert, cert, PUBLIC_FILE)
+    write_file(&files.key, &key.serialize_pem(), OWNER_FILE)?;
+    write_file(&files.cert, cert, PUBLIC_FILE_MODE)
 }
 
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
+fn write_file(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
     write_atomically(path, text.as_bytes(), mode)
         .map_err(|error| TlsError::file(path, format!("cannot write: {error}")))
 }

@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustls::pki_types::ServerName;
 use x509_parser::extensions::GeneralName;
 
-use super::{DAY, PUBLIC_FILE, write};
-use crate::certificate::{Certificate, date};
-use crate::files::Pem;
+use super::{BACKDATING, PUBLIC_FILE_MODE, write_file};
+use crate::certificate::{Certificate, format_date};
+use crate::files::PemFile;
 use crate::trust::{CertificateRefusal, CertificateUsage, TrustStore};
 use crate::{Files, KeyFiles, TlsError};
 
@@ -29,7 +29,7 @@ pub enum RenewalReason {
     #[error("lacks the host {0}")]
     MissingHost(String),
     /// Half of its life is over; with its end in seconds since 1970.
-    #[error("expires at {}", date(*.0))]
+    #[error("expires at {}", format_date(*.0))]
     Age(u64),
 }
 
@@ -53,10 +53,10 @@ pub struct OwnCertificate {
 }
 
 impl OwnCertificate {
-    fn new(file: &Pem, own: &KeyFiles, ca: &Path) -> Result<Self, TlsError> {
+    fn new(file: &PemFile, own: &KeyFiles, ca: &Path) -> Result<Self, TlsError> {
         let mut chain = file.certificates()?;
         // Move the agent's certificate, the one with an identity, to the front.
-        chain.sort_by_key(|it| it.name.is_none());
+        chain.sort_by_key(|it| it.cluster_identity.is_none());
         let files = Files {
             ca: ca.to_owned(),
             // Named so that they are skipped if they are in the directory of the CAs.
@@ -69,7 +69,7 @@ impl OwnCertificate {
             }
         }
         Ok(Self {
-            hosts: hosts(&chain[0])?,
+            hosts: certificate_hosts(&chain[0])?,
             chain,
             cas,
         })
@@ -79,33 +79,26 @@ impl OwnCertificate {
     #[must_use]
     pub fn renewal_reason(&self, hosts: &[String], now: SystemTime) -> Option<RenewalReason> {
         let own = &self.chain[0];
-        // The built-in CA backdates its certificates by a day.
-        let after_backdating = own.not_before + DAY.as_secs();
-        let issued_at = if after_backdating < own.not_after {
-            after_backdating
-        } else {
-            own.not_before
-        };
-        let renew_at = UNIX_EPOCH + Duration::from_secs(issued_at.midpoint(own.not_after));
+        let renew_at = middle_of_lifetime(own);
         let expires_at = UNIX_EPOCH + Duration::from_secs(own.not_after);
         if expires_at < now {
             return Some(RenewalReason::Expired);
         }
-        if let Some(untrusted) = self.distrust() {
+        if let Some(untrusted) = self.untrusted_reason() {
             return Some(untrusted);
         }
         if renew_at <= now {
             return Some(RenewalReason::Age(own.not_after));
         }
         if let Some(ca) = self.newer_ca() {
-            return Some(RenewalReason::NewerCa(ca.subject.text.clone()));
+            return Some(RenewalReason::NewerCa(ca.subject.quoted_name.clone()));
         }
         self.missing_hosts(hosts)
             .pop()
             .map(RenewalReason::MissingHost)
     }
 
-    /// Those of `hosts` that it lacks, and that a certificate can have.
+    /// The `hosts` that the certificate lacks. Texts that are neither a DNS name nor an IP address are left out.
     #[must_use]
     pub fn missing_hosts(&self, hosts: &[String]) -> Vec<String> {
         let parse = |host: &String| ServerName::try_from(host.clone()).ok();
@@ -115,43 +108,53 @@ impl OwnCertificate {
     }
 
     /// Returns [`RenewalReason::Untrusted`] if no valid trusted CA has signed it.
-    fn distrust(&self) -> Option<RenewalReason> {
+    fn untrusted_reason(&self) -> Option<RenewalReason> {
         let (own, intermediates) = self.chain.split_first()?;
-        let is_cluster_member = true;
-        let trust = TrustStore::new(self.cas.clone(), Vec::new(), Some(own), is_cluster_member);
+        let is_master_or_agent = true;
+        let trust = TrustStore::new(self.cas.clone(), Vec::new(), Some(own), is_master_or_agent);
         let refusal = trust
             .verify(
                 own,
                 intermediates,
                 CertificateUsage::Client,
-                crate::handle::now(),
+                crate::handle::now_seconds(),
             )
             .err()?;
-        matches!(
-            refusal,
-            CertificateRefusal::Issuer(_)
-                | CertificateRefusal::IssuerExpired(_)
-                | CertificateRefusal::Cluster { .. }
-        )
-        .then(|| RenewalReason::Untrusted(own.issuer.text.clone()))
+        match refusal {
+            CertificateRefusal::UntrustedIssuer(_)
+            | CertificateRefusal::IssuerExpired(_)
+            | CertificateRefusal::WrongCluster { .. } => {
+                Some(RenewalReason::Untrusted(own.issuer.quoted_name.clone()))
+            }
+            _ => None,
+        }
     }
 
     /// The newest CA that signs only agents, unless the issuer of this certificate is that CA or a newer one.
     fn newer_ca(&self) -> Option<&Certificate> {
         let own = &self.chain[0];
         let is_issuer = |ca: &Certificate| own.issuer.matches(&ca.subject);
-        // A scope is a kind of certificate that a CA may sign. Here the only scope is the one that covers this agent.
-        let is_for_agents =
-            |ca: &Certificate| ca.scopes.len() == 1 && ca.may_sign(own.name.as_ref());
+        let signs_only_agents =
+            |ca: &Certificate| ca.scopes.len() == 1 && ca.may_sign(own.cluster_identity.as_ref());
         let all = self.chain[1..].iter().chain(&self.cas);
-        let candidates = all.filter(|it| is_issuer(it) || is_for_agents(it));
+        let candidates = all.filter(|it| is_issuer(it) || signs_only_agents(it));
         candidates
             .max_by_key(|it| it.not_before)
             .filter(|it| !is_issuer(it))
     }
 }
 
-fn hosts(own: &Certificate) -> Result<Vec<String>, TlsError> {
+fn middle_of_lifetime(certificate: &Certificate) -> SystemTime {
+    let after_backdating = certificate.not_before + BACKDATING.as_secs();
+    let issued_at = if after_backdating < certificate.not_after {
+        after_backdating
+    } else {
+        certificate.not_before
+    };
+    UNIX_EPOCH + Duration::from_secs(issued_at.midpoint(certificate.not_after))
+}
+
+fn certificate_hosts(own: &Certificate) -> Result<Vec<String>, TlsError> {
     let (_, parsed) = x509_parser::parse_x509_certificate(&own.der).map_err(TlsError::internal)?;
     let names = parsed
         .subject_alternative_name()
@@ -179,33 +182,34 @@ impl KeyFiles {
     /// # Errors
     /// When the certificate or the CAs in `ca` cannot be read.
     pub fn read_certificate(&self, ca: &Path) -> Result<OwnCertificate, TlsError> {
-        OwnCertificate::new(&Pem::read(&self.cert)?, self, ca)
+        OwnCertificate::new(&PemFile::read(&self.cert)?, self, ca)
     }
 
     /// Writes the certificate in one step.
     ///
     /// # Errors
-    /// When it cannot be written, or would replace one although `ca` lacks its CA: the agent could not start again.
+    /// When it cannot be written, or if a certificate exists and `ca` lacks the CA of the new one: the agent could not
+    /// start again.
     pub fn write_certificate(&self, pem: &str, ca: &Path) -> Result<(), TlsError> {
-        let file = Pem {
+        let file = PemFile {
             path: self.cert.clone(),
             text: pem.to_owned(),
         };
         if self.cert.exists()
-            && let Some(reason) = OwnCertificate::new(&file, self, ca)?.distrust()
+            && let Some(reason) = OwnCertificate::new(&file, self, ca)?.untrusted_reason()
         {
             return Err(file.error(format!(
                 "not replaced, because the new certificate {reason}"
             )));
         }
-        write(&self.cert, pem, PUBLIC_FILE)
+        write_file(&self.cert, pem, PUBLIC_FILE_MODE)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::issue::{AgentSigner, Authority, SigningRequest, Validity};
+    use crate::issue::{AgentSigner, Authority, DAY, SigningRequest, Validity};
     use crate::{Identity, Mode, RenewalStatus, TlsFlags};
 
     fn agent_files(dir: &Path) -> Files {
@@ -277,7 +281,7 @@ mod tests {
         let tls = TlsFlags::new(Mode::Require, agent_files(dir.path()))
             .for_agent()
             .unwrap();
-        let notices = || tls.status().notices(crate::handle::now() * 1000);
+        let notices = || tls.status().notices(crate::handle::now_seconds() * 1000);
         assert_eq!(notices().len(), 1);
         tls.set_renewal(RenewalStatus::Automatic);
         assert_eq!(notices(), []);

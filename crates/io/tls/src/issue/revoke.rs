@@ -7,9 +7,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams};
 use time::OffsetDateTime;
 
-use super::{Authority, DAY, PUBLIC_FILE, SigningCa, write};
-use crate::files::{Pem, revocation_list_pem};
-use crate::handle::now;
+use super::{Authority, BACKDATING, PUBLIC_FILE_MODE, SigningCa, write_file};
+use crate::files::{PemFile, revocation_list_pem};
+use crate::handle::now_seconds;
 use crate::revocation::RevocationList;
 use crate::{Identity, TlsError};
 
@@ -26,15 +26,15 @@ impl Authority {
     /// # Errors
     /// When these CAs did not sign it, or a file cannot be used.
     pub fn revoke(&self, file: &Path) -> Result<Identity, TlsError> {
-        let certificate = Pem::read(file)?.certificates()?.swap_remove(0);
-        let Some(name) = &certificate.name else {
+        let certificate = PemFile::read(file)?.certificates()?.swap_remove(0);
+        let Some(name) = &certificate.cluster_identity else {
             return Err(TlsError::file(
                 file,
                 "not the certificate of a master, agent or client; a CA is replaced, not revoked",
             ));
         };
-        let ca = self.signing_ca(&name.identity)?;
-        if !ca.certificate.issued(&certificate) {
+        let ca = self.signing_ca(name.identity.kind())?;
+        if !ca.certificate.has_issued(&certificate) {
             return Err(TlsError::file(
                 file,
                 format!(
@@ -44,33 +44,39 @@ impl Authority {
             ));
         }
         let path = self.revocation_lists();
-        let earlier = match path.exists() {
-            true => Pem::read_revocation_lists(&path)?.revocation_lists()?,
-            false => Vec::new(),
+        let existing_lists = if path.exists() {
+            PemFile::read_revocation_lists(&path)?.revocation_lists()?
+        } else {
+            Vec::new()
         };
         let mut text = String::new();
-        let mut revoked = BTreeMap::from([(certificate.serial.clone(), now())]);
-        for der in earlier {
+        let mut revoked = BTreeMap::from([(certificate.serial.clone(), now_seconds())]);
+        for der in existing_lists {
             let list = RevocationList::parse(&der, &[&ca.certificate]).map_err(|reason| {
                 TlsError::file(
                     &path,
                     format!("a revocation list {reason}; restore the file"),
                 )
             })?;
-            match list.issuer.matches(&ca.certificate.subject) {
-                true => revoked.extend(list.revoked),
-                false => text += &revocation_list_pem(&der),
+            if list.issuer.matches(&ca.certificate.subject) {
+                revoked.extend(list.revoked);
+            } else {
+                // The list of another CA is copied unchanged.
+                text += &revocation_list_pem(&der);
             }
         }
-        text += &sign(&ca, revoked).map_err(TlsError::internal)?;
-        write(&path, &text, PUBLIC_FILE)?;
+        text += &sign_revocation_list(&ca, revoked).map_err(TlsError::internal)?;
+        write_file(&path, &text, PUBLIC_FILE_MODE)?;
         Ok(name.identity.clone())
     }
 }
 
-fn sign(ca: &SigningCa, revoked: BTreeMap<Vec<u8>, u64>) -> Result<String, rcgen::Error> {
+fn sign_revocation_list(
+    ca: &SigningCa,
+    revoked: BTreeMap<Vec<u8>, u64>,
+) -> Result<String, rcgen::Error> {
     let time = |seconds| OffsetDateTime::from(UNIX_EPOCH + Duration::from_secs(seconds));
-    // The list only grows, and so does this number.
+    // A CA's CRL numbers must rise. Entries are never removed, so their count serves as the number.
     let crl_number = (revoked.len() as u64).into();
     let entries = revoked.into_iter().map(|(serial, at)| RevokedCertParams {
         serial_number: serial.into(),
@@ -79,7 +85,7 @@ fn sign(ca: &SigningCa, revoked: BTreeMap<Vec<u8>, u64>) -> Result<String, rcgen
         invalidity_date: None,
     });
     let params = CertificateRevocationListParams {
-        this_update: time(now()) - DAY,
+        this_update: time(now_seconds()) - BACKDATING,
         next_update: time(ca.certificate.not_after),
         crl_number,
         issuing_distribution_point: None,
