@@ -7,9 +7,9 @@
 //! attempt of a job is `JOB_RUN_INDEX_LAUNCH`. In any other id, a word of six or more hex digits counts as *generated*,
 //! and the text before it as the *chosen name*: `cache` in `cache.1a2b3c`.
 
-use crate::short_id;
+use crate::short_id::{self, INSTANCE_SEPARATOR};
 
-/// The least length of a word of hex digits that counts as generated, which is that of `regency run`.
+/// The least length of a word of hex digits that counts as generated. `regency run` generates this many.
 const GENERATED_CHARS_MIN: usize = 6;
 
 /// The way in which a text names an object, the closest first.
@@ -42,7 +42,7 @@ pub fn resolve<T>(
         .collect()
 }
 
-/// Matches an agent by its id, the end of that, or its host name.
+/// Matches an agent by its id, its short id such as `S3`, or its host name.
 #[must_use]
 pub fn match_agent(input: &str, id: &str, hostname: &str) -> Option<NameMatch> {
     match_whole(input, id, &[short_id::agent(id), hostname])
@@ -58,52 +58,65 @@ fn match_whole(input: &str, id: &str, names: &[&str]) -> Option<NameMatch> {
     if input == id {
         return Some(NameMatch::Id);
     }
-    (!input.is_empty() && names.contains(&input)).then_some(NameMatch::Name)
+    if !input.is_empty() && names.contains(&input) {
+        return Some(NameMatch::Name);
+    }
+    None
 }
 
 /// Matches a task by its id, the name of its app or job, or an abbreviation.
 #[must_use]
 pub fn match_task(input: &str, id: &str) -> Option<NameMatch> {
-    if let Some((app, uuid)) = id.rsplit_once(".instance-") {
-        let input = flat_app_id(input);
-        let is_prefix = input.len() > app.len()
-            && (id.starts_with(&input) || short_id::task(id).starts_with(&input));
-        let abbreviates = is_prefix || short_id::abbreviates_uuid(&input, uuid);
-        return match_whole(&input, id, &[app]).or(abbreviates.then_some(NameMatch::Abbreviation));
-    }
-    if let Some(job) = job_of_task(id) {
-        let abbreviates = input.len() > job.len() && is_cut_safely(input, id);
-        return match_whole(input, id, &[job]).or(abbreviates.then_some(NameMatch::Abbreviation));
-    }
-    let abbreviates = match chosen_name(id) {
-        "" => short_id::abbreviates_uuid(input, id),
-        name => input.len() >= name.len() && is_cut_safely(input, id),
+    let (whole_match, is_abbreviation) = if let Some((app, uuid)) =
+        id.rsplit_once(INSTANCE_SEPARATOR)
+    {
+        let flat_input = flat_app_id(input);
+        let is_prefix = flat_input.len() > app.len()
+            && (id.starts_with(&flat_input) || short_id::task(id).starts_with(&flat_input));
+        let is_abbreviation = is_prefix || short_id::abbreviates_uuid(&flat_input, uuid);
+        (match_whole(&flat_input, id, &[app]), is_abbreviation)
+    } else if let Some(job) = job_of_task(id) {
+        let is_abbreviation = input.len() > job.len() && is_prefix_keeping_short_words(input, id);
+        (match_whole(input, id, &[job]), is_abbreviation)
+    } else {
+        let is_abbreviation = match chosen_name(id) {
+            "" => short_id::abbreviates_uuid(input, id),
+            name => input.len() >= name.len() && is_prefix_keeping_short_words(input, id),
+        };
+        (match_whole(input, id, &[]), is_abbreviation)
     };
-    match_whole(input, id, &[]).or(abbreviates.then_some(NameMatch::Abbreviation))
+    if whole_match.is_none() && is_abbreviation {
+        return Some(NameMatch::Abbreviation);
+    }
+    whole_match
 }
 
 /// As [`match_task`], for commands that only read. They also take any other prefix of the id, as earlier releases did.
 /// For an app or job the prefix must not end before a separator: `cache` would select `cache-prod`.
 #[must_use]
 pub fn match_task_or_prefix(input: &str, id: &str) -> Option<NameMatch> {
-    match_task(input, id).or_else(|| {
-        let rest = id.strip_prefix(input)?;
-        let has_owner = id.contains(".instance-") || job_of_task(id).is_some();
-        (!has_owner || rest.starts_with(char::is_alphanumeric)).then_some(NameMatch::Prefix)
-    })
+    if let Some(name_match) = match_task(input, id) {
+        return Some(name_match);
+    }
+    let rest = id.strip_prefix(input)?;
+    let is_app_or_job = id.contains(INSTANCE_SEPARATOR) || job_of_task(id).is_some();
+    if is_app_or_job && !rest.starts_with(char::is_alphanumeric) {
+        return None;
+    }
+    Some(NameMatch::Prefix)
 }
 
 /// Whether a task is an instance of an app below this group.
 #[must_use]
 pub fn is_in_group(input: &str, id: &str) -> bool {
     let group = flat_app_id(input);
-    id.contains(".instance-") && (group.is_empty() || id.starts_with(&format!("{group}_")))
+    id.contains(INSTANCE_SEPARATOR) && (group.is_empty() || id.starts_with(&format!("{group}_")))
 }
 
 /// The name of a task's app or job, or else the part of its id that a person chose.
 #[must_use]
 pub fn task_owner(id: &str) -> String {
-    match id.rsplit_once(".instance-") {
+    match id.rsplit_once(INSTANCE_SEPARATOR) {
         Some((app, _)) => app.replace('_', "/"),
         None => job_of_task(id)
             .unwrap_or_else(|| chosen_name(id))
@@ -121,16 +134,19 @@ fn job_of_task(id: &str) -> Option<&str> {
     let [job, run, index, launch] = id.split('_').collect::<Vec<_>>()[..] else {
         return None;
     };
-    [run.get(..14)?, index, launch]
-        .into_iter()
-        .all(is_number)
-        .then_some(job)
+    let run_time = run.get(..14)?;
+    if is_number(run_time) && is_number(index) && is_number(launch) {
+        Some(job)
+    } else {
+        None
+    }
 }
 
-/// The part of any other id before its generated digits, or before a final number such as `.3`.
+/// For a task of neither an app nor a job: the part of its id before the generated digits, or before a final number
+/// such as `.3`. Empty if the id begins with generated digits.
 fn chosen_name(id: &str) -> &str {
     let before_generated = |separators: &[char]| {
-        let mut positions = id.match_indices(separators).map(|it| it.0);
+        let mut positions = id.match_indices(separators).map(|(at, _)| at);
         positions
             .find(|at| is_generated(first_word(&id[at + 1..])))
             .map(|at| &id[..at])
@@ -151,7 +167,7 @@ fn chosen_name(id: &str) -> &str {
 }
 
 /// Whether `input` begins `id`, and does not end within a short word: `.1` is not `.10`.
-fn is_cut_safely(input: &str, id: &str) -> bool {
+fn is_prefix_keeping_short_words(input: &str, id: &str) -> bool {
     id.strip_prefix(input).is_some_and(|rest| {
         // The lengths of the two parts of the word in which `input` ends.
         let n_before = input.len() - input.trim_end_matches(char::is_alphanumeric).len();

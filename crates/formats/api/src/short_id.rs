@@ -1,12 +1,18 @@
 //! The short forms of ids, which people read and type.
 
+/// The text between the app and the UUID in the task id of an instance.
+pub(crate) const INSTANCE_SEPARATOR: &str = ".instance-";
+const SHORT_UUID_CHARS: usize = 8;
+
 /// `web.1a2b3c4d` for an instance of an app; any other id as it is.
 #[must_use]
 pub fn task(id: &str) -> String {
-    let parts = id
-        .rsplit_once(".instance-")
-        .and_then(|(app, uuid)| Some((app, uuid.get(..8)?)));
-    parts.map_or_else(|| id.to_owned(), |(app, digits)| format!("{app}.{digits}"))
+    if let Some((app, uuid)) = id.rsplit_once(INSTANCE_SEPARATOR)
+        && let Some(digits) = uuid.get(..SHORT_UUID_CHARS)
+    {
+        return format!("{app}.{digits}");
+    }
+    id.to_owned()
 }
 
 /// Whether `input` is a prefix of `uuid` of at least four characters, so that a mistyped name such as `db` selects
@@ -16,7 +22,7 @@ pub fn abbreviates_uuid(input: &str, uuid: &str) -> bool {
     input.len() >= 4 && uuid.starts_with(input)
 }
 
-/// `S3`: the id of an agent without that of its cluster.
+/// `S3`: the id of an agent without the cluster id before it.
 #[must_use]
 pub fn agent(id: &str) -> &str {
     id.rsplit_once('-').map_or(id, |(_, number)| number)
