@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use crate::names;
-use crate::schema::{Field, Kind, Message, Presence, Schema};
+use crate::schema::{Cardinality, Field, FieldType, Message, Schema};
 
 /// Optional fields whose default value is not written although the schema has one: both are
 /// deprecated, and real masters leave them out.
-const SILENT_DEFAULTS: [(&str, &str); 2] = [
+const UNWRITTEN_DEFAULTS: [(&str, &str); 2] = [
     ("mesos.v1.FrameworkInfo", "role"),
     ("mesos.v1.Resource", "role"),
 ];
@@ -36,7 +36,7 @@ const WRITTEN_WHEN_EMPTY: [(&str, &str); 8] = [
 
 /// The generated source.
 pub(crate) fn generate(schema: &Schema) -> String {
-    for (message, field) in SILENT_DEFAULTS.iter().chain(&WRITTEN_WHEN_EMPTY) {
+    for (message, field) in UNWRITTEN_DEFAULTS.iter().chain(&WRITTEN_WHEN_EMPTY) {
         assert!(
             schema.messages[*message]
                 .fields
@@ -62,8 +62,8 @@ pub(crate) fn generate(schema: &Schema) -> String {
             message,
             out: &mut out,
         };
-        generator.message(shape_ids[message.full_name.as_str()]);
-        generator.shape(&shape_ids, &with_required);
+        generator.emit_trait_impls(shape_ids[message.full_name.as_str()]);
+        generator.emit_shape(&shape_ids, &with_required);
     }
     out
 }
@@ -72,7 +72,7 @@ pub(crate) fn generate(schema: &Schema) -> String {
 pub(crate) fn every_message(schema: &Schema) -> String {
     let mut out = String::from("macro_rules! every_message { ($to:ident) => { $to! {\n");
     for message in schema.messages.values().filter(|m| !m.is_map_entry) {
-        let path = names::path(&message.package, &message.nested);
+        let path = names::path(&message.package, &message.nested_name);
         let path = path.replacen("crate::", "regency_wire::", 1);
         let _ = writeln!(out, "\"{}\" => {path},", message.full_name);
     }
@@ -87,59 +87,63 @@ struct Generator<'a> {
 }
 
 impl Generator<'_> {
-    fn line(&mut self, text: &str) {
+    fn emit_line(&mut self, text: &str) {
         self.out.push_str(text);
         self.out.push('\n');
     }
 
-    fn message(&mut self, shape_id: usize) {
+    fn emit_trait_impls(&mut self, shape_id: usize) {
         let message = self.message;
-        let path = names::path(&message.package, &message.nested);
-        let short = message.nested.rsplit('.').next().unwrap_or(&message.nested);
-        self.line(&format!("json_message!({path});"));
-        self.line(&format!("impl WireMessage for {path} {{"));
-        self.line(&format!("const NAME: &'static str = \"{short}\";"));
-        self.line(&format!(
+        let path = names::path(&message.package, &message.nested_name);
+        let short = message
+            .nested_name
+            .rsplit('.')
+            .next()
+            .unwrap_or(&message.nested_name);
+        self.emit_line(&format!("json_message!({path});"));
+        self.emit_line(&format!("impl WireMessage for {path} {{"));
+        self.emit_line(&format!("const NAME: &'static str = \"{short}\";"));
+        self.emit_line(&format!(
             "fn shape() -> &'static Shape {{ &SHAPE_{shape_id} }}"
         ));
-        self.read();
-        self.write();
-        self.line("}");
+        self.emit_read_field();
+        self.emit_write_fields();
+        self.emit_line("}");
     }
 
     /// Generates `read_field`, with one match arm for each field and one for its older name.
-    fn read(&mut self) {
+    fn emit_read_field(&mut self) {
         let message = self.message;
-        self.line(
+        self.emit_line(
             "fn read_field<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A, \
-             seen: &mut SeenFields, cx: &mut Context) -> Result<(), A::Error> {",
+             seen: &mut SeenFields, cx: &mut ReadContext) -> Result<(), A::Error> {",
         );
         if message.fields.is_empty() {
-            return self.line("let _ = (key, seen, cx); read::unknown(map) }");
+            return self.emit_line("let _ = (key, seen, cx); read::skip_value(map) }");
         }
-        self.line("let _ = (&mut *seen, &mut *cx); match key {");
+        self.emit_line("let _ = (&mut *seen, &mut *cx); match key {");
         let mut bit = 0;
         for field in &message.fields {
-            let read = self.read_one(field, bit);
-            self.line(&format!("\"{}\" => {read},", field.name));
+            let read = self.read_expression(field, bit);
+            self.emit_line(&format!("\"{}\" => {read},", field.name));
             if let Some(alias) = self.older_name(&field.name) {
-                let unset = match field.presence {
-                    Presence::Required => format!("!seen.contains({bit})"),
-                    Presence::Optional if field.oneof.is_none() => {
+                let unset = match field.cardinality {
+                    Cardinality::Required => format!("!seen.contains({bit})"),
+                    Cardinality::Optional if field.oneof.is_none() => {
                         format!("self.{}.is_none()", names::field(&field.name))
                     }
                     _ => format!("self.{}.is_empty()", names::field(&field.name)),
                 };
-                self.line(&format!("\"{alias}\" if {unset} => {read},"));
+                self.emit_line(&format!("\"{alias}\" if {unset} => {read},"));
             }
-            bit += usize::from(field.presence == Presence::Required);
+            bit += usize::from(field.cardinality == Cardinality::Required);
         }
         assert!(
             bit <= 64,
             "{} has too many required fields",
             message.full_name
         );
-        self.line("_ => read::unknown(map), } }");
+        self.emit_line("_ => read::skip_value(map), } }");
     }
 
     /// Returns the field's name in the older API, which uses "slave" for "agent".
@@ -150,12 +154,12 @@ impl Generator<'_> {
     }
 
     /// The expression that reads one field.
-    fn read_one(&self, field: &Field, bit: usize) -> String {
+    fn read_expression(&self, field: &Field, bit: usize) -> String {
         let name = &field.name;
-        let slot = names::field(&field.name);
-        let kind = self.kind_type(&field.kind);
+        let rust_field = names::field(&field.name);
+        let codec = self.codec_type(&field.kind);
         if let Some(oneof) = &field.oneof {
-            let path = names::oneof_path(&self.message.package, &self.message.nested, oneof);
+            let path = names::oneof_path(&self.message.package, &self.message.nested_name, oneof);
             let variant = names::camel(name);
             let value = if field.boxed {
                 "Box::new(value)"
@@ -163,123 +167,128 @@ impl Generator<'_> {
                 "value"
             };
             return format!(
-                "{{ if let Some(value) = read::value::<{kind}, A>(\"{name}\", false, map, cx)? \
+                "{{ if let Some(value) = read::value::<{codec}, A>(\"{name}\", false, map, cx)? \
                  {{ self.{} = Some({path}::{variant}({value})); }} Ok(()) }}",
                 names::field(oneof)
             );
         }
-        match field.presence {
-            Presence::Required => format!(
-                "read::required::<{kind}, A>(&mut self.{slot}, {bit}, seen, \"{name}\", map, cx)"
+        match field.cardinality {
+            Cardinality::Required => format!(
+                "read::required::<{codec}, A>(&mut self.{rust_field}, {bit}, seen, \"{name}\", map, cx)"
             ),
-            Presence::Implicit => {
-                format!("read::implicit::<{kind}, A>(&mut self.{slot}, \"{name}\", map, cx)")
+            Cardinality::Implicit => {
+                format!("read::implicit::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
             }
-            Presence::Optional if field.boxed => {
-                format!("read::boxed::<{kind}, A>(&mut self.{slot}, \"{name}\", map, cx)")
+            Cardinality::Optional if field.boxed => {
+                format!("read::boxed::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
             }
-            Presence::Optional => {
-                format!("read::optional::<{kind}, A>(&mut self.{slot}, \"{name}\", map, cx)")
+            Cardinality::Optional => {
+                format!("read::optional::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
             }
-            Presence::List => {
-                format!("read::list::<{kind}, A>(&mut self.{slot}, \"{name}\", map, cx)")
+            Cardinality::List => {
+                format!("read::list::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
             }
-            Presence::Map => {
-                format!("read::table::<{kind}, A>(&mut self.{slot}, \"{name}\", map, cx)")
+            Cardinality::Map => {
+                format!(
+                    "read::map_field::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)"
+                )
             }
         }
     }
 
-    fn write(&mut self) {
+    fn emit_write_fields(&mut self) {
         let message = self.message;
-        self.line("fn write_fields<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error> {");
+        self.emit_line(
+            "fn write_fields<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error> {",
+        );
         for field in &message.fields {
-            let line = self.write_one(field);
-            self.line(&line);
+            let line = self.write_statement(field);
+            self.emit_line(&line);
         }
-        self.line("let _ = map; Ok(()) }");
+        self.emit_line("let _ = map; Ok(()) }");
     }
 
     /// The statement that writes one field.
-    fn write_one(&self, field: &Field) -> String {
+    fn write_statement(&self, field: &Field) -> String {
         let name = &field.name;
-        let slot = names::field(&field.name);
-        let kind = self.kind_type(&field.kind);
+        let rust_field = names::field(&field.name);
+        let codec = self.codec_type(&field.kind);
         let key = (self.message.full_name.as_str(), name.as_str());
         if let Some(oneof) = &field.oneof {
-            let path = names::oneof_path(&self.message.package, &self.message.nested, oneof);
+            let path = names::oneof_path(&self.message.package, &self.message.nested_name, oneof);
             return format!(
                 "if let Some({path}::{}(value)) = &self.{} \
-                 {{ write::value::<{kind}, M>(\"{name}\", value, map)?; }}",
+                 {{ write::value::<{codec}, M>(\"{name}\", value, map)?; }}",
                 names::camel(name),
                 names::field(oneof)
             );
         }
-        match field.presence {
-            Presence::Required => {
-                format!("write::value::<{kind}, M>(\"{name}\", &self.{slot}, map)?;")
+        match field.cardinality {
+            Cardinality::Required => {
+                format!("write::value::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?;")
             }
-            Presence::Implicit => {
-                format!("write::implicit::<{kind}, M>(\"{name}\", &self.{slot}, map)?;")
+            Cardinality::Implicit => {
+                format!("write::implicit::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?;")
             }
-            Presence::Optional if field.has_default && !SILENT_DEFAULTS.contains(&key) => {
+            Cardinality::Optional if field.has_default && !UNWRITTEN_DEFAULTS.contains(&key) => {
                 // The accessor of the generated type, named as the field, gives the value or the default.
-                let access = &slot;
+                let access = &rust_field;
                 match &field.kind {
-                    Kind::Enum(_) => format!(
-                        "write::value::<{kind}, M>(\"{name}\", &(self.{access}() as i32), map)?;"
+                    FieldType::Enum(_) => format!(
+                        "write::value::<{codec}, M>(\"{name}\", &(self.{access}() as i32), map)?;"
                     ),
-                    Kind::Scalar("Text") => {
+                    FieldType::Scalar("Text") => {
                         format!("map.serialize_entry(\"{name}\", self.{access}())?;")
                     }
-                    _ => format!("write::value::<{kind}, M>(\"{name}\", &self.{access}(), map)?;"),
+                    _ => format!("write::value::<{codec}, M>(\"{name}\", &self.{access}(), map)?;"),
                 }
             }
-            Presence::Optional => format!(
-                "if let Some(value) = &self.{slot} \
-                 {{ write::value::<{kind}, M>(\"{name}\", value, map)?; }}"
+            Cardinality::Optional => format!(
+                "if let Some(value) = &self.{rust_field} \
+                 {{ write::value::<{codec}, M>(\"{name}\", value, map)?; }}"
             ),
-            Presence::List => {
-                let write = format!("write::list::<{kind}, M>(\"{name}\", &self.{slot}, map)?;");
+            Cardinality::List => {
+                let write =
+                    format!("write::list::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?;");
                 if WRITTEN_WHEN_EMPTY.contains(&key) {
                     write
                 } else {
-                    format!("if !self.{slot}.is_empty() {{ {write} }}")
+                    format!("if !self.{rust_field}.is_empty() {{ {write} }}")
                 }
             }
-            Presence::Map => format!(
-                "if !self.{slot}.is_empty() \
-                 {{ write::table::<{kind}, M>(\"{name}\", &self.{slot}, map)?; }}"
+            Cardinality::Map => format!(
+                "if !self.{rust_field}.is_empty() \
+                 {{ write::map_field::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?; }}"
             ),
         }
     }
 
     /// Generates the static `SHAPE_n`, with a row for each field that is required or contains a required one.
-    fn shape(&mut self, ids: &BTreeMap<&str, usize>, with_required: &BTreeSet<String>) {
+    fn emit_shape(&mut self, ids: &BTreeMap<&str, usize>, with_required: &BTreeSet<String>) {
         let message = self.message;
         // The rows are sorted by field number, because `crate::required` does a binary search in them.
         let mut rows: Vec<(i32, String)> = Vec::new();
         let mut bit = 0;
         for field in &message.fields {
-            let required = field.presence == Presence::Required;
+            let required = field.cardinality == Cardinality::Required;
             let nested = match &field.kind {
-                Kind::Message(name) if with_required.contains(name) => {
+                FieldType::Message(name) if with_required.contains(name) => {
                     format!("Some(&SHAPE_{})", ids[name.as_str()])
                 }
                 _ => "None".to_owned(),
             };
             if required || nested != "None" {
                 let is_known = match &field.kind {
-                    Kind::Enum(name) if required => {
+                    FieldType::Enum(name) if required => {
                         format!("Some(<{} as WireEnum>::is_known)", self.schema.enums[name])
                     }
                     _ => "None".to_owned(),
                 };
-                let occurs = match field.presence {
-                    Presence::Required => format!("Occurs::Required({bit})"),
-                    Presence::List => "Occurs::List".to_owned(),
-                    Presence::Map => "Occurs::Map".to_owned(),
-                    Presence::Optional | Presence::Implicit => "Occurs::Optional".to_owned(),
+                let occurs = match field.cardinality {
+                    Cardinality::Required => format!("Occurs::Required({bit})"),
+                    Cardinality::List => "Occurs::List".to_owned(),
+                    Cardinality::Map => "Occurs::Map".to_owned(),
+                    Cardinality::Optional | Cardinality::Implicit => "Occurs::Optional".to_owned(),
                 };
                 rows.push((
                     field.number,
@@ -296,29 +305,29 @@ impl Generator<'_> {
         let required: Vec<String> = message
             .fields
             .iter()
-            .filter(|field| field.presence == Presence::Required)
+            .filter(|field| field.cardinality == Cardinality::Required)
             .map(|field| format!("\"{}\"", field.name))
             .collect();
-        self.line(&format!(
+        self.emit_line(&format!(
             "static SHAPE_{}: Shape = Shape {{ required: &[{}], fields: &[",
             ids[message.full_name.as_str()],
             required.join(", ")
         ));
         for (_, row) in rows {
-            self.line(&row);
+            self.emit_line(&row);
         }
-        self.line("] };");
+        self.emit_line("] };");
     }
 
-    fn kind_type(&self, kind: &Kind) -> String {
+    fn codec_type(&self, kind: &FieldType) -> String {
         match kind {
-            Kind::Scalar(name) => (*name).to_owned(),
-            Kind::Enum(name) => format!("EnumOf<{}>", self.schema.enums[name]),
-            Kind::Message(name) => {
+            FieldType::Scalar(name) => (*name).to_owned(),
+            FieldType::Enum(name) => format!("EnumOf<{}>", self.schema.enums[name]),
+            FieldType::Message(name) => {
                 let message = &self.schema.messages[name];
                 format!(
                     "MessageOf<{}>",
-                    names::path(&message.package, &message.nested)
+                    names::path(&message.package, &message.nested_name)
                 )
             }
         }

@@ -12,7 +12,7 @@ use crate::names;
 
 /// The cardinality of a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Presence {
+pub(crate) enum Cardinality {
     /// `required` of proto2.
     Required,
     /// `optional`, or a member of a oneof.
@@ -27,8 +27,8 @@ pub(crate) enum Presence {
 
 /// The type of a field's values.
 #[derive(Clone)]
-pub(crate) enum Kind {
-    /// A number, string, bytes or boolean; the name of its kind in `crate::json`.
+pub(crate) enum FieldType {
+    /// A number, string, bytes or boolean; the name of its codec in `crate::json`.
     Scalar(&'static str),
     /// An enum, by full name.
     Enum(String),
@@ -40,8 +40,8 @@ pub(crate) enum Kind {
 pub(crate) struct Field {
     pub(crate) name: String,
     pub(crate) number: i32,
-    pub(crate) presence: Presence,
-    pub(crate) kind: Kind,
+    pub(crate) cardinality: Cardinality,
+    pub(crate) kind: FieldType,
     pub(crate) oneof: Option<String>,
     /// Whether the `.proto` file gives it a default value.
     pub(crate) has_default: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Message {
     pub(crate) full_name: String,
     pub(crate) package: String,
     /// Name within the package, such as `Offer.Operation`.
-    pub(crate) nested: String,
+    pub(crate) nested_name: String,
     pub(crate) fields: Vec<Field>,
     /// Whether it is the hidden message behind an entry of a map.
     pub(crate) is_map_entry: bool,
@@ -90,19 +90,19 @@ impl Schema {
     }
 
     fn add_message(&mut self, file: &FileDescriptorProto, parent: &str, message: &DescriptorProto) {
-        let nested = format!("{parent}{}", message.name());
+        let nested_name = format!("{parent}{}", message.name());
         for child in &message.nested_type {
-            self.add_message(file, &format!("{nested}."), child);
+            self.add_message(file, &format!("{nested_name}."), child);
         }
         for descriptor in &message.enum_type {
-            self.add_enum(file, &format!("{nested}."), descriptor);
+            self.add_enum(file, &format!("{nested_name}."), descriptor);
         }
         let map_entries: BTreeMap<String, &DescriptorProto> = message
             .nested_type
             .iter()
             .filter(|child| child.options.as_ref().is_some_and(|o| o.map_entry()))
             .map(|child| {
-                let name = format!(".{}.{nested}.{}", file.package(), child.name());
+                let name = format!(".{}.{nested_name}.{}", file.package(), child.name());
                 (name, child)
             })
             .collect();
@@ -114,13 +114,13 @@ impl Schema {
                 convert_field(file, message, field, entry)
             })
             .collect();
-        let full_name = format!("{}.{nested}", file.package());
+        let full_name = format!("{}.{nested_name}", file.package());
         self.messages.insert(
             full_name.clone(),
             Message {
                 full_name,
                 package: file.package().to_owned(),
-                nested,
+                nested_name,
                 fields,
                 is_map_entry: message.options.as_ref().is_some_and(|o| o.map_entry()),
             },
@@ -133,24 +133,25 @@ impl Schema {
         parent: &str,
         descriptor: &EnumDescriptorProto,
     ) {
-        let nested = format!("{parent}{}", descriptor.name());
+        let nested_name = format!("{parent}{}", descriptor.name());
         self.enums.insert(
-            format!("{}.{nested}", file.package()),
-            names::path(file.package(), &nested),
+            format!("{}.{nested_name}", file.package()),
+            names::path(file.package(), &nested_name),
         );
     }
 
-    /// Messages reached from `from` through fields that hold the message itself.
-    fn reached_inline(&self, from: &str) -> BTreeSet<String> {
+    /// The messages that `from` contains at any depth, not counting those in lists and maps.
+    fn messages_contained_inline(&self, from: &str) -> BTreeSet<String> {
         let mut visited = BTreeSet::new();
         let mut todo = vec![from.to_owned()];
         while let Some(name) = todo.pop() {
             for field in &self.messages[&name].fields {
-                let is_inline = !matches!(field.presence, Presence::List | Presence::Map);
-                if let Kind::Message(next) = &field.kind
+                let is_inline = !matches!(field.cardinality, Cardinality::List | Cardinality::Map);
+                if let FieldType::Message(next) = &field.kind
                     && is_inline
-                    && visited.insert(next.clone())
+                    && !visited.contains(next)
                 {
+                    visited.insert(next.clone());
                     todo.push(next.clone());
                 }
             }
@@ -173,10 +174,12 @@ impl Schema {
         let mut boxed = Vec::new();
         for message in self.messages.values() {
             for (i, field) in message.fields.iter().enumerate() {
-                if let Kind::Message(target) = &field.kind
-                    && !matches!(field.presence, Presence::List | Presence::Map)
+                if let FieldType::Message(target) = &field.kind
+                    && !matches!(field.cardinality, Cardinality::List | Cardinality::Map)
                     && (*target == message.full_name
-                        || self.reached_inline(target).contains(&message.full_name))
+                        || self
+                            .messages_contained_inline(target)
+                            .contains(&message.full_name))
                 {
                     boxed.push((message.full_name.clone(), i));
                 }
@@ -196,8 +199,8 @@ impl Schema {
             let before = found.len();
             for message in self.messages.values() {
                 let has_required = message.fields.iter().any(|field| {
-                    field.presence == Presence::Required
-                        || matches!(&field.kind, Kind::Message(name) if found.contains(name))
+                    field.cardinality == Cardinality::Required
+                        || matches!(&field.kind, FieldType::Message(name) if found.contains(name))
                 });
                 if has_required {
                     found.insert(message.full_name.clone());
@@ -216,43 +219,44 @@ fn convert_field(
     field: &FieldDescriptorProto,
     map_entry: Option<&DescriptorProto>,
 ) -> Field {
+    // The entry of a map has two fields: the key, then the value.
     let value = map_entry.map_or(field, |entry| &entry.field[1]);
     let type_name = value.type_name().trim_start_matches('.').to_owned();
     let kind = match value.r#type() {
-        Type::Message => Kind::Message(type_name),
-        Type::Enum => Kind::Enum(type_name),
-        Type::String => Kind::Scalar("Text"),
-        Type::Bytes => Kind::Scalar("Blob"),
-        Type::Bool => Kind::Scalar("Bool"),
-        Type::Double => Kind::Scalar("F64"),
-        Type::Int32 => Kind::Scalar("I32"),
-        Type::Int64 => Kind::Scalar("I64"),
-        Type::Uint32 => Kind::Scalar("U32"),
-        Type::Uint64 => Kind::Scalar("U64"),
+        Type::Message => FieldType::Message(type_name),
+        Type::Enum => FieldType::Enum(type_name),
+        Type::String => FieldType::Scalar("Text"),
+        Type::Bytes => FieldType::Scalar("Blob"),
+        Type::Bool => FieldType::Scalar("Bool"),
+        Type::Double => FieldType::Scalar("F64"),
+        Type::Int32 => FieldType::Scalar("I32"),
+        Type::Int64 => FieldType::Scalar("I64"),
+        Type::Uint32 => FieldType::Scalar("U32"),
+        Type::Uint64 => FieldType::Scalar("U64"),
         other => panic!("no JSON mapping for {other:?} of field {}", field.name()),
     };
     let oneof = field
         .oneof_index
         .filter(|_| !field.proto3_optional())
         .map(|i| message.oneof_decl[i as usize].name().to_owned());
-    let presence = match field.label() {
-        Label::Required => Presence::Required,
-        Label::Repeated if map_entry.is_some() => Presence::Map,
-        Label::Repeated => Presence::List,
+    let cardinality = match field.label() {
+        Label::Required => Cardinality::Required,
+        Label::Repeated if map_entry.is_some() => Cardinality::Map,
+        Label::Repeated => Cardinality::List,
         Label::Optional
             if file.syntax() == "proto3"
                 && oneof.is_none()
                 && !field.proto3_optional()
-                && !matches!(kind, Kind::Message(_)) =>
+                && !matches!(kind, FieldType::Message(_)) =>
         {
-            Presence::Implicit
+            Cardinality::Implicit
         }
-        Label::Optional => Presence::Optional,
+        Label::Optional => Cardinality::Optional,
     };
     Field {
         name: field.name().to_owned(),
         number: field.number(),
-        presence,
+        cardinality,
         kind,
         oneof,
         has_default: field.default_value.is_some(),

@@ -94,39 +94,40 @@ impl Ability {
         }
     }
 
-    /// The part of a task that needs it, and the flags that give it to an agent; `None` if no agent of this release has
-    /// it.
-    const fn explanation(self) -> (&'static str, Option<&'static str>) {
+    /// The part of a task that needs this ability, for error messages.
+    const fn task_feature(self) -> &'static str {
         match self {
-            Self::Docker => ("a Docker container", Some(WITH_DOCKER)),
-            Self::DockerExecutors => (
-                "a Docker container for its executor",
-                Some(WITH_NEWER_DOCKER),
-            ),
-            Self::Images => ("a container image", Some(WITH_NEWER_DOCKER)),
-            Self::ImageVolumes => (
-                "an image as a volume, or for an executor of the type DEFAULT",
-                None,
-            ),
-            Self::Networks => (
-                "a named network in 'network_infos' of a task or executor that has no image itself (with one, it joins Docker's network of that name)",
-                None,
-            ),
-            Self::Volumes => ("volumes", Some("'filesystem/linux' in --isolation")),
-            Self::Limits => ("'limits'", Some("'cgroups/cpu,cgroups/mem' in --isolation")),
-            Self::Rlimits => ("'rlimit_info'", Some("'posix/rlimits' in --isolation")),
-            Self::Capabilities => (
-                "capabilities in 'linux_info'",
-                Some("'linux/capabilities' in --isolation"),
-            ),
-            Self::Seccomp => ("'linux_info.seccomp'", None),
-            Self::SecretFiles => ("a secret as a file", Some("a newer release")),
-            Self::ConfigFiles => ("'files'", Some("a newer release")),
-            Self::Members => ("'init' or 'sidecars'", Some("a newer release")),
-            Self::Ipc => (
-                "'ipc_mode' PRIVATE or 'shm_size' in 'linux_info'",
-                Some("'namespaces/ipc' in --isolation"),
-            ),
+            Self::Docker => "a Docker container",
+            Self::DockerExecutors => "a Docker container for its executor",
+            Self::Images => "a container image",
+            Self::ImageVolumes => "an image as a volume, or for an executor of the type DEFAULT",
+            Self::Networks => {
+                "a named network in 'network_infos' of a task or executor that has no image itself (with one, it joins Docker's network of that name)"
+            }
+            Self::Volumes => "volumes",
+            Self::Limits => "'limits'",
+            Self::Rlimits => "'rlimit_info'",
+            Self::Capabilities => "capabilities in 'linux_info'",
+            Self::Seccomp => "'linux_info.seccomp'",
+            Self::Ipc => "'ipc_mode' PRIVATE or 'shm_size' in 'linux_info'",
+            Self::SecretFiles => "a secret as a file",
+            Self::ConfigFiles => "'files'",
+            Self::Members => "'init' or 'sidecars'",
+        }
+    }
+
+    /// The flags or release that give an agent this ability; `None` if no agent of this release has it.
+    const fn agent_requirement(self) -> Option<&'static str> {
+        match self {
+            Self::Docker => Some(WITH_DOCKER),
+            Self::DockerExecutors | Self::Images => Some(WITH_NEWER_DOCKER),
+            Self::Volumes => Some("'filesystem/linux' in --isolation"),
+            Self::Limits => Some("'cgroups/cpu,cgroups/mem' in --isolation"),
+            Self::Rlimits => Some("'posix/rlimits' in --isolation"),
+            Self::Capabilities => Some("'linux/capabilities' in --isolation"),
+            Self::Ipc => Some("'namespaces/ipc' in --isolation"),
+            Self::SecretFiles | Self::ConfigFiles | Self::Members => Some("a newer release"),
+            Self::ImageVolumes | Self::Networks | Self::Seccomp => None,
         }
     }
 }
@@ -138,8 +139,8 @@ pub fn to_names(abilities: &BTreeSet<Ability>) -> Vec<String> {
     names.collect()
 }
 
-/// The abilities of an agent that announced these names. Those of a later release are left out: no task of this one
-/// needs them.
+/// The abilities of an agent that announced these names. Names from a later release are left out: no task
+/// of this release needs them.
 #[must_use]
 pub fn from_names(names: &[String]) -> BTreeSet<Ability> {
     // An agent of the first release. It accepts the fields that it ignores, so these count as its abilities.
@@ -166,9 +167,12 @@ pub fn needed_by_task(task: &TaskInfo) -> BTreeSet<Ability> {
     if !has_custom_executor && let Some(container) = &task.container {
         needed.extend(needed_by_container(container, Ability::Docker));
         // No mount is needed for a secret within the sandbox (a relative path), or for a directory that a group shares.
-        let is_mounted = |volume: &Volume| match is_secret(volume) {
-            true => volume.container_path.starts_with('/'),
-            false => !is_in_group || !is_parent_sandbox_path(volume),
+        let is_mounted = |volume: &Volume| {
+            if is_secret(volume) {
+                volume.container_path.starts_with('/')
+            } else {
+                !is_in_group || !is_parent_sandbox_path(volume)
+            }
         };
         if !has_image(container) && container.volumes.iter().any(is_mounted) {
             needed.insert(Ability::Volumes);
@@ -222,45 +226,50 @@ pub fn has_image(container: &ContainerInfo) -> bool {
             .is_some_and(|it| it.image.is_some())
 }
 
-/// The abilities that a container needs, except for mounting volumes. `docker` is the one that it needs if its type is
-/// DOCKER.
-fn needed_by_container(container: &ContainerInfo, docker: Ability) -> BTreeSet<Ability> {
+/// The abilities that a container needs, except for mounting volumes.
+fn needed_by_container(container: &ContainerInfo, ability_if_docker: Ability) -> BTreeSet<Ability> {
     let mut needed = BTreeSet::new();
     if container.volumes.iter().any(is_secret) {
         needed.insert(Ability::SecretFiles);
     }
     if is_docker(container) {
         // Mesos' Docker containerizer also ignores the other fields.
-        needed.insert(docker);
+        needed.insert(ability_if_docker);
         return needed;
     }
-    let mut need = |condition: bool, ability| {
-        if condition {
-            needed.insert(ability);
-        }
-    };
-    need(has_image(container), Ability::Images);
-    let has_image_volume = container.volumes.iter().any(|one| one.image.is_some());
-    need(has_image_volume, Ability::ImageVolumes);
+    if has_image(container) {
+        needed.insert(Ability::Images);
+    }
+    let has_image_volume = container
+        .volumes
+        .iter()
+        .any(|volume| volume.image.is_some());
+    if has_image_volume {
+        needed.insert(Ability::ImageVolumes);
+    }
     let mut networks = container.network_infos.iter();
     let has_named_network = networks.any(|network| !network.name().is_empty());
-    need(
-        has_named_network && !has_image(container),
-        Ability::Networks,
-    );
+    if has_named_network && !has_image(container) {
+        needed.insert(Ability::Networks);
+    }
     let rlimits = container.rlimit_info.as_ref();
-    need(
-        rlimits.is_some_and(|info| !info.rlimits.is_empty()),
-        Ability::Rlimits,
-    );
+    if rlimits.is_some_and(|info| !info.rlimits.is_empty()) {
+        needed.insert(Ability::Rlimits);
+    }
     if let Some(linux) = &container.linux_info {
-        need(limits_capabilities(linux), Ability::Capabilities);
+        if limits_capabilities(linux) {
+            needed.insert(Ability::Capabilities);
+        }
         let seccomp = linux.seccomp.as_ref();
         // Unconfined is the default, and needs no ability.
         let has_filter = seccomp.is_some_and(|seccomp| seccomp.unconfined != Some(true));
-        need(has_filter, Ability::Seccomp);
+        if has_filter {
+            needed.insert(Ability::Seccomp);
+        }
         let private = linux.ipc_mode == Some(IpcMode::Private as i32);
-        need(private || linux.shm_size.is_some(), Ability::Ipc);
+        if private || linux.shm_size.is_some() {
+            needed.insert(Ability::Ipc);
+        }
     }
     needed
 }
@@ -294,9 +303,9 @@ pub fn missing(needed: &BTreeSet<Ability>, available: &BTreeSet<Ability>) -> Opt
     let mut text = String::new();
     for ability in needed.difference(available) {
         let separator = if text.is_empty() { "" } else { ". " };
-        let (feature, flag) = ability.explanation();
-        let remedy = match flag {
-            Some(flag) => format!("start its agent with {flag}"),
+        let feature = ability.task_feature();
+        let remedy = match ability.agent_requirement() {
+            Some(requirement) => format!("start its agent with {requirement}"),
             None => "no agent of this release can give it".to_owned(),
         };
         // Writing to a string cannot fail.

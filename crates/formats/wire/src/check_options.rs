@@ -13,7 +13,7 @@ pub const LABEL: &str = "regency.service.checks";
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CheckOptions {
-    /// Health checks after that of the task. It is healthy when all pass.
+    /// Health checks in addition to the task's `health_check`. The task is healthy when all pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub more_health_checks: Vec<HealthCheck>,
     /// Indices of the external health checks; the task's own health check has index 0.
@@ -54,7 +54,9 @@ impl CheckOptions {
     /// Key and value of the label; `None` if no option is set.
     #[must_use]
     pub fn label(&self) -> Option<(String, String)> {
-        let value = || serde_json::json!(self).to_string();
-        (*self != Self::default()).then(|| (LABEL.to_owned(), value()))
+        if *self == Self::default() {
+            return None;
+        }
+        Some((LABEL.to_owned(), serde_json::json!(self).to_string()))
     }
 }

@@ -62,12 +62,17 @@ pub fn parse_path(text: &str, has_image: bool) -> Result<PathBuf, PathError> {
     {
         return Err(PathError::Malformed);
     }
-    match path.is_absolute() {
-        true if !has_image => Err(PathError::Absolute),
-        true if overlap(&path, Path::new(IMAGE_SANDBOX)) => Err(PathError::SandboxMount),
-        false if is_reserved(&path) => Err(PathError::Reserved),
-        _ => Ok(path),
+    if path.is_absolute() {
+        if !has_image {
+            return Err(PathError::Absolute);
+        }
+        if overlap(&path, Path::new(IMAGE_SANDBOX)) {
+            return Err(PathError::SandboxMount);
+        }
+    } else if is_reserved(&path) {
+        return Err(PathError::Reserved);
     }
+    Ok(path)
 }
 
 /// Whether one of two normalized paths lies at or below the other.
@@ -130,6 +135,8 @@ fn split_variable(text: &str) -> Option<(&str, &str)> {
     let end = inner.find(|it: char| !it.is_ascii_alphanumeric() && it != '_')?;
     let name = &inner[..end];
     let rest = inner[end..].strip_prefix('}')?;
-    name.starts_with(|it: char| !it.is_ascii_digit())
-        .then_some((name, rest))
+    if name.is_empty() || name.starts_with(|it: char| it.is_ascii_digit()) {
+        return None;
+    }
+    Some((name, rest))
 }

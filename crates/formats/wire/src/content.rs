@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::json::{self, JsonError, missing_text};
+use crate::json::{self, JsonError, missing_fields_text};
 use crate::message::WireMessage;
 use crate::required::{self, RequiredFieldsError};
 
@@ -67,10 +67,10 @@ impl ContentType {
     pub fn acceptable<'a>(
         headers: impl IntoIterator<Item = &'a str>,
     ) -> Result<Self, NotAcceptable> {
-        let ranges: Vec<Range<'a>> = headers
+        let ranges: Vec<MediaRange<'a>> = headers
             .into_iter()
             .flat_map(|header| header.split(','))
-            .filter_map(Range::parse)
+            .filter_map(MediaRange::parse)
             .collect();
         if ranges.is_empty() || admits(&ranges, APPLICATION_JSON) {
             Ok(Self::Json)
@@ -91,45 +91,52 @@ impl ContentType {
     }
 }
 
+/// The closeness of a match between a media range and a media type, the loosest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Specificity {
+    AnyType,
+    AnySubtype,
+    Exact,
+}
+
 /// One media range of an `Accept` header.
-struct Range<'a> {
+struct MediaRange<'a> {
     media: &'a str,
     /// False when its weight is zero.
     is_accepted: bool,
 }
 
-impl<'a> Range<'a> {
+impl<'a> MediaRange<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         let mut parts = text.split(';').map(str::trim);
         let media = parts.next().filter(|media| !media.is_empty())?;
         let weight = parts
             .filter_map(|part| part.split_once('='))
-            .find_map(|(key, value)| {
-                key.trim()
-                    .eq_ignore_ascii_case("q")
-                    .then(|| value.trim().parse::<f32>().ok())
-            });
+            .find(|(key, _)| key.trim().eq_ignore_ascii_case("q"))
+            .and_then(|(_, value)| value.trim().parse::<f32>().ok());
         Some(Self {
             media,
             // A weight that is absent or is no number counts as accepted.
-            is_accepted: weight.flatten() != Some(0.0),
+            is_accepted: weight != Some(0.0),
         })
     }
 
     /// Returns how specifically this range matches the media type; `None` if it does not match.
-    fn specificity(&self, media_type: &str) -> Option<u8> {
+    fn specificity(&self, media_type: &str) -> Option<Specificity> {
         if self.media.eq_ignore_ascii_case(media_type) {
-            Some(2)
+            Some(Specificity::Exact)
         } else if self.media.eq_ignore_ascii_case("application/*") {
-            Some(1)
+            Some(Specificity::AnySubtype)
+        } else if self.media == "*/*" {
+            Some(Specificity::AnyType)
         } else {
-            (self.media == "*/*").then_some(0)
+            None
         }
     }
 }
 
 /// Whether the most specific range that matches the media type accepts it.
-fn admits(ranges: &[Range<'_>], media_type: &str) -> bool {
+fn admits(ranges: &[MediaRange<'_>], media_type: &str) -> bool {
     ranges
         .iter()
         .filter_map(|range| Some((range.specificity(media_type)?, range.is_accepted)))
@@ -191,30 +198,26 @@ pub fn decode<M: WireMessage>(content_type: ContentType, bytes: &[u8]) -> Result
                 reason,
             },
         }),
-        ContentType::Protobuf => {
-            let malformed = DecodeError::NotProtobuf { message: M::NAME };
-            match required::check(M::shape(), bytes) {
-                Ok(()) => M::decode(bytes).map_err(|error| {
-                    bad_field(&error).map_or(malformed, |(field, reason)| DecodeError::BadField {
-                        message: M::NAME,
-                        field,
-                        reason,
-                    })
-                }),
-                Err(RequiredFieldsError::Malformed) => Err(malformed),
-                Err(RequiredFieldsError::Missing(paths)) => Err(DecodeError::Incomplete {
-                    message: M::NAME,
-                    reason: missing_text(&paths),
-                }),
-            }
-        }
+        ContentType::Protobuf => decode_protobuf(bytes),
     }
 }
 
-/// The path of the field that a binary message could not be decoded for, and what is wrong with it;
-/// `None` when it is no field's fault. The decoder reports both as text only, innermost field first:
-/// `…: Inner.field: Outer.field: what is wrong`.
-fn bad_field(error: &prost::DecodeError) -> Option<(String, String)> {
+fn decode_protobuf<M: WireMessage>(bytes: &[u8]) -> Result<M, DecodeError> {
+    required::check(M::shape(), bytes).map_err(|error| match error {
+        RequiredFieldsError::Malformed => DecodeError::NotProtobuf { message: M::NAME },
+        RequiredFieldsError::Missing(paths) => DecodeError::Incomplete {
+            message: M::NAME,
+            reason: missing_fields_text(&paths),
+        },
+    })?;
+    M::decode(bytes).map_err(|error| {
+        bad_field_error(M::NAME, &error).unwrap_or(DecodeError::NotProtobuf { message: M::NAME })
+    })
+}
+
+/// Converts an error of prost to [`DecodeError::BadField`]; `None` if it names no field. prost reports the path only
+/// as text, innermost field first: `…: Inner.field: Outer.field: reason`.
+fn bad_field_error(message: &'static str, error: &prost::DecodeError) -> Option<DecodeError> {
     let text = error.to_string();
     let mut rest = text.split_once(": ")?.1;
     let mut fields = Vec::new();
@@ -225,8 +228,15 @@ fn bad_field(error: &prost::DecodeError) -> Option<(String, String)> {
         fields.push(field.trim_start_matches("r#"));
         rest = more;
     }
+    if fields.is_empty() {
+        return None;
+    }
     fields.reverse();
-    (!fields.is_empty()).then(|| (fields.join("."), rest.to_owned()))
+    Some(DecodeError::BadField {
+        message,
+        field: fields.join("."),
+        reason: rest.to_owned(),
+    })
 }
 
 /// Writes a message as a body, or as one record of a stream (see [`crate::recordio::frame`]).

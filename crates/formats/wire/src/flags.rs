@@ -29,11 +29,12 @@ pub fn domain(json: &str) -> Result<DomainInfo, InvalidFlag> {
     let has_names = domain.fault_domain.as_ref().is_some_and(|fault_domain| {
         !fault_domain.region.name.is_empty() && !fault_domain.zone.name.is_empty()
     });
-    match has_names {
-        true => Ok(domain),
-        false => Err(InvalidFlag(format!(
+    if has_names {
+        Ok(domain)
+    } else {
+        Err(InvalidFlag(format!(
             "region and zone must have names, as in {EXAMPLE}"
-        ))),
+        )))
     }
 }
 

@@ -27,10 +27,12 @@ const AGENT_CAPABILITIES: [AgentCapability; 7] = [
 /// The `AgentInfo.Capability` values of an agent with these abilities.
 #[must_use]
 pub fn agent_capabilities(abilities: &BTreeSet<Ability>) -> Vec<AgentCapability> {
-    let limits = abilities
-        .contains(&Ability::Limits)
-        .then_some(AgentCapability::TaskResourceLimits);
-    AGENT_CAPABILITIES.into_iter().chain(limits).collect()
+    let mut capabilities = Vec::with_capacity(AGENT_CAPABILITIES.len() + 1);
+    capabilities.extend(AGENT_CAPABILITIES);
+    if abilities.contains(&Ability::Limits) {
+        capabilities.push(AgentCapability::TaskResourceLimits);
+    }
+    capabilities
 }
 
 /// Resources as one object of sums: the four well-known scalars always, other scalars as
@@ -51,21 +53,20 @@ impl Serialize for ResourceTotals {
             // A shared resource counts once, however many tasks use it.
             let copies = if entry.key.shared { 1 } else { entry.copies };
             let value = match &entry.value {
-                Value::Scalar(one) => {
-                    let sum = Milli(one.0.saturating_mul(i64::from(copies)));
-                    match STANDARD_SCALARS
-                        .iter()
-                        .position(|n| *n == name && !entry.key.revocable)
-                    {
-                        Some(at) => {
-                            standard_totals[at] += sum;
-                            continue;
-                        }
-                        None => Value::Scalar(sum),
-                    }
+                Value::Scalar(amount) => {
+                    Value::Scalar(Milli(amount.0.saturating_mul(i64::from(copies))))
                 }
                 other => other.clone(),
             };
+            if let Value::Scalar(amount) = &value
+                && !entry.key.revocable
+                && let Some(at) = STANDARD_SCALARS
+                    .iter()
+                    .position(|standard| *standard == name)
+            {
+                standard_totals[at] += *amount;
+                continue;
+            }
             others
                 .entry((name, entry.key.revocable))
                 .and_modify(|total| *total = merge_values(total, &value))
@@ -88,8 +89,8 @@ impl Serialize for ResourceTotals {
     }
 }
 
-/// The sum of two values of one kind. Of two kinds under one name the first is shown; the state
-/// keeps them apart, and Mesos refuses such agents.
+/// The sum of two values of the same type. If the types differ, the first value is returned: Mesos refuses an agent
+/// that has two types under one resource name.
 fn merge_values(value: &Value, other: &Value) -> Value {
     match (value, other) {
         (Value::Scalar(a), Value::Scalar(b)) => Value::Scalar(*a + *b),
@@ -116,9 +117,10 @@ pub struct Limits(pub BTreeMap<String, value::Scalar>);
 impl Serialize for Limits {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter().map(|(name, limit)| {
-            let json_value = match limit.value.is_finite() {
-                true => NumberOrText::Number(limit.value),
-                false => NumberOrText::Text("Infinity".to_owned()),
+            let json_value = if limit.value.is_finite() {
+                NumberOrText::Number(limit.value)
+            } else {
+                NumberOrText::Text("Infinity".to_owned())
             };
             (name, json_value)
         }))
@@ -142,24 +144,19 @@ impl Attributes {
     /// Attributes as an agent gives them.
     #[must_use]
     pub fn new(attributes: Vec<Attribute>) -> Self {
-        Self(
-            attributes
-                .into_iter()
-                .map(|attribute| {
-                    let text = match (attribute.scalar, attribute.ranges, attribute.set) {
-                        (Some(scalar), _, _) => NumberOrText::Number(scalar.value),
-                        (_, Some(ranges), _) => NumberOrText::Text(ranges_text(&ranges)),
-                        (_, _, Some(set)) => {
-                            NumberOrText::Text(format!("{{{}}}", set.item.join(", ")))
-                        }
-                        (None, None, None) => {
-                            NumberOrText::Text(attribute.text.unwrap_or_default().value)
-                        }
-                    };
-                    (attribute.name, text)
-                })
-                .collect(),
-        )
+        let entries = attributes.into_iter().map(|attribute| {
+            let value = if let Some(scalar) = attribute.scalar {
+                NumberOrText::Number(scalar.value)
+            } else if let Some(ranges) = attribute.ranges {
+                NumberOrText::Text(ranges_text(&ranges))
+            } else if let Some(set) = attribute.set {
+                NumberOrText::Text(format!("{{{}}}", set.item.join(", ")))
+            } else {
+                NumberOrText::Text(attribute.text.unwrap_or_default().value)
+            };
+            (attribute.name, value)
+        });
+        Self(entries.collect())
     }
 }
 

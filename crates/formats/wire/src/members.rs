@@ -38,9 +38,10 @@ pub fn parse_name(text: &str) -> Result<String, NameError> {
         && text
             .bytes()
             .all(|it| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_'));
-    match is_valid {
-        true => Ok(text.to_owned()),
-        false => Err(NameError(text.to_owned())),
+    if is_valid {
+        Ok(text.to_owned())
+    } else {
+        Err(NameError(text.to_owned()))
     }
 }
 

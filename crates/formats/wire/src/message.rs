@@ -3,7 +3,7 @@
 use serde::de::MapAccess;
 use serde::ser::SerializeMap;
 
-use crate::json::{Context, SeenFields};
+use crate::json::{ReadContext, SeenFields};
 use crate::required::Shape;
 
 /// A message of the Mesos v1 API.
@@ -27,7 +27,7 @@ pub trait WireMessage:
         key: &str,
         map: &mut A,
         seen: &mut SeenFields,
-        cx: &mut Context,
+        cx: &mut ReadContext,
     ) -> Result<(), A::Error>;
 
     /// Writes the fields into a JSON object.

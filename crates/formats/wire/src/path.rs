@@ -28,8 +28,8 @@ pub fn normalize_target(target: &str) -> Option<String> {
     Some(normalized)
 }
 
-/// A relative path of something below a directory, without `.` and `..`; `None` for one that leads out of
-/// the directory, or names none.
+/// Resolves `.` and `..` in a path relative to a directory. `None` if the path is absolute, leaves the directory, or
+/// names the directory itself.
 #[must_use]
 pub fn normalize_relative(path: &Path) -> Option<PathBuf> {
     let mut normalized = PathBuf::new();
@@ -37,11 +37,19 @@ pub fn normalize_relative(path: &Path) -> Option<PathBuf> {
         match component {
             Component::Normal(name) => normalized.push(name),
             Component::CurDir => {}
-            Component::ParentDir if normalized.pop() => {}
-            Component::ParentDir | Component::RootDir | Component::Prefix(_) => return None,
+            Component::ParentDir => {
+                let had_parent = normalized.pop();
+                if !had_parent {
+                    return None;
+                }
+            }
+            Component::RootDir | Component::Prefix(_) => return None,
         }
     }
-    (!normalized.as_os_str().is_empty()).then_some(normalized)
+    if normalized.as_os_str().is_empty() {
+        return None;
+    }
+    Some(normalized)
 }
 
 #[cfg(test)]

@@ -78,12 +78,11 @@ impl Decoder {
     /// When the bytes are not records, or a record is too long; the decoder then keeps its position and returns the
     /// same error again.
     pub fn next_record(&mut self) -> Result<Option<Bytes>, RecordError> {
-        let length = match self.length {
-            Some(length) => length,
-            None => match self.read_length()? {
-                Some(length) => *self.length.insert(length),
-                None => return Ok(None),
-            },
+        if self.length.is_none() {
+            self.length = self.read_length()?;
+        }
+        let Some(length) = self.length else {
+            return Ok(None);
         };
         if self.buffer.len() < length {
             return Ok(None);
@@ -104,6 +103,7 @@ impl Decoder {
         }
     }
 
+    /// Takes a length and its newline off the buffer; `None` if the newline has not arrived yet.
     fn read_length(&mut self) -> Result<Option<usize>, RecordError> {
         let mut length = 0_usize;
         for (i, &byte) in self.buffer.iter().enumerate() {

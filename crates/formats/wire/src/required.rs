@@ -4,7 +4,7 @@
 //! bytes are scanned, looking only at fields that are required or contain required ones. The scan runs before decoding,
 //! because an element of two bytes can take a kilobyte once decoded: a message refused here costs no memory.
 
-use crate::json::{MISSING_REPORTED_MAX, Path};
+use crate::json::{FieldPath, MISSING_REPORTED_MAX, SeenFields};
 
 /// The required fields of a message, and the fields that lead to nested ones.
 #[derive(Debug)]
@@ -45,11 +45,11 @@ pub enum Occurs {
 }
 
 /// Number of the value within an entry of a map.
-const MAP_VALUE: u32 = 2;
+const MAP_VALUE_FIELD_NUMBER: u32 = 2;
 
 /// Maximum nesting depth of groups, protobuf's legacy way to group fields. None of our messages has any; a few are
 /// skipped as unknown fields.
-const GROUPS_MAX: u32 = 8;
+const GROUP_DEPTH_MAX: u32 = 8;
 
 /// The reason why a binary message fails the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,17 +68,17 @@ pub(crate) enum RequiredFieldsError {
 /// When required fields are missing, or the bytes are not a message.
 pub(crate) fn check(shape: &'static Shape, bytes: &[u8]) -> Result<(), RequiredFieldsError> {
     let mut missing = Vec::new();
-    match walk(shape, bytes, &mut Path::default(), &mut missing) {
+    match walk(shape, bytes, &mut FieldPath::default(), &mut missing) {
         Err(WalkStop::Malformed) => Err(RequiredFieldsError::Malformed),
         _ if missing.is_empty() => Ok(()),
-        Ok(()) | Err(WalkStop::Enough) => Err(RequiredFieldsError::Missing(missing)),
+        Ok(()) | Err(WalkStop::ReportLimitReached) => Err(RequiredFieldsError::Missing(missing)),
     }
 }
 
 /// The reason why a scan ends early.
 enum WalkStop {
     /// As many missing fields were found as are reported.
-    Enough,
+    ReportLimitReached,
     /// This is no message.
     Malformed,
 }
@@ -87,17 +87,17 @@ enum WalkStop {
 fn walk(
     shape: &'static Shape,
     mut bytes: &[u8],
-    path: &mut Path,
+    path: &mut FieldPath,
     missing: &mut Vec<String>,
 ) -> Result<(), WalkStop> {
-    let mut seen = 0_u64;
+    let mut seen = SeenFields::default();
     let insert_at = missing.len();
     // The field number and index of the last list element, for the paths in errors. One counter suffices, because a
     // list's elements are adjacent.
     let mut list_number = 0_u32;
     let mut list_index = 0_usize;
     while !bytes.is_empty() {
-        let (number, value) = next_field(&mut bytes, GROUPS_MAX).ok_or(WalkStop::Malformed)?;
+        let (number, value) = take_field(&mut bytes, GROUP_DEPTH_MAX).ok_or(WalkStop::Malformed)?;
         let Ok(at) = shape
             .fields
             .binary_search_by_key(&number, |field| field.number)
@@ -111,12 +111,12 @@ fn walk(
                 _ => true,
             };
             // A field that comes twice has the later value.
-            seen = (seen & !(1 << bit)) | (u64::from(is_present) << bit);
+            seen.set(bit, is_present);
         }
         let (Some(nested), RawValue::Bytes(inner)) = (field.nested, value) else {
             continue;
         };
-        if path.is_deepest() {
+        if path.is_at_nesting_limit() {
             return Err(WalkStop::Malformed);
         }
         match field.occurs {
@@ -136,28 +136,34 @@ fn walk(
             }
             Occurs::Map => {
                 path.enter(field.name, None);
-                let mut entry = inner;
-                while !entry.is_empty() {
-                    let (number, value) =
-                        next_field(&mut entry, GROUPS_MAX).ok_or(WalkStop::Malformed)?;
-                    if let (MAP_VALUE, RawValue::Bytes(value)) = (number, value) {
-                        walk(nested, value, path, missing)?;
-                    }
-                }
+                walk_map_entry(nested, inner, path, missing)?;
             }
         }
         path.leave();
     }
-    let own_missing = (0..shape.required.len()).filter(|bit| seen & (1 << bit) == 0);
-    let own_missing: Vec<String> = own_missing
-        .map(|bit| path.with(shape.required[bit]))
-        .collect();
+    let own_missing = seen.missing_paths(shape.required, path);
     missing.splice(insert_at..insert_at, own_missing);
     if missing.len() < MISSING_REPORTED_MAX {
         Ok(())
     } else {
-        Err(WalkStop::Enough)
+        Err(WalkStop::ReportLimitReached)
     }
+}
+
+/// Walks the value of one entry of a map.
+fn walk_map_entry(
+    value_shape: &'static Shape,
+    mut entry: &[u8],
+    path: &mut FieldPath,
+    missing: &mut Vec<String>,
+) -> Result<(), WalkStop> {
+    while !entry.is_empty() {
+        let (number, value) = take_field(&mut entry, GROUP_DEPTH_MAX).ok_or(WalkStop::Malformed)?;
+        if let (MAP_VALUE_FIELD_NUMBER, RawValue::Bytes(value)) = (number, value) {
+            walk(value_shape, value, path, missing)?;
+        }
+    }
+    Ok(())
 }
 
 /// The wire types of protobuf, which are the lowest three bits of a field's key.
@@ -177,16 +183,15 @@ enum RawValue<'a> {
     Skipped,
 }
 
-/// Takes the next field off `bytes`; `None` when there is none. `groups` is how deep it may go
-/// into groups.
-fn next_field<'a>(bytes: &mut &'a [u8], groups: u32) -> Option<(u32, RawValue<'a>)> {
-    let key = varint(bytes)?;
+/// Takes the next field off `bytes`; `None` if it is truncated or malformed.
+fn take_field<'a>(bytes: &mut &'a [u8], group_depth_left: u32) -> Option<(u32, RawValue<'a>)> {
+    let key = take_varint(bytes)?;
     let number = u32::try_from(key >> 3).ok()?;
     let value = match key & 7 {
-        wire_type::VARINT => RawValue::Number(varint(bytes)?),
+        wire_type::VARINT => RawValue::Number(take_varint(bytes)?),
         wire_type::FIXED_64 => skip(bytes, 8)?,
         wire_type::LENGTH_DELIMITED => {
-            let length = usize::try_from(varint(bytes)?).ok()?;
+            let length = usize::try_from(take_varint(bytes)?).ok()?;
             let (value, rest) = bytes.split_at_checked(length)?;
             *bytes = rest;
             RawValue::Bytes(value)
@@ -195,11 +200,11 @@ fn next_field<'a>(bytes: &mut &'a [u8], groups: u32) -> Option<(u32, RawValue<'a
         wire_type::START_GROUP => loop {
             let mut ahead = *bytes;
             let end_key = (u64::from(number) << 3) | wire_type::END_GROUP;
-            if varint(&mut ahead)? == end_key {
+            if take_varint(&mut ahead)? == end_key {
                 *bytes = ahead;
                 break RawValue::Skipped;
             }
-            next_field(bytes, groups.checked_sub(1)?)?;
+            take_field(bytes, group_depth_left.checked_sub(1)?)?;
         },
         wire_type::FIXED_32 => skip(bytes, 4)?,
         _ => return None,
@@ -212,7 +217,7 @@ fn skip<'a>(bytes: &mut &[u8], n: usize) -> Option<RawValue<'a>> {
     Some(RawValue::Skipped)
 }
 
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
         let (&byte, rest) = bytes.split_first()?;

@@ -68,19 +68,24 @@ struct SecretFields<'a> {
 impl<'a> SecretFields<'a> {
     fn in_task(task: &'a mut TaskInfo) -> Self {
         let mut fields = Self::default();
-        let health_check = task.health_check.iter_mut().flat_map(|it| &mut it.command);
-        let check = task
-            .check
-            .iter_mut()
-            .flat_map(|it| &mut it.command)
-            .map(|it| &mut it.command);
-        let members = task.regency.iter_mut().flat_map(|it| &mut it.members);
-        task.command
-            .iter_mut()
-            .chain(members.map(|it| &mut it.command))
-            .chain(health_check)
-            .chain(check)
-            .for_each(|it| fields.add_command(it));
+        if let Some(command) = &mut task.command {
+            fields.add_command(command);
+        }
+        if let Some(extension) = &mut task.regency {
+            for member in &mut extension.members {
+                fields.add_command(&mut member.command);
+            }
+        }
+        if let Some(health_check) = &mut task.health_check
+            && let Some(command) = &mut health_check.command
+        {
+            fields.add_command(command);
+        }
+        if let Some(check) = &mut task.check
+            && let Some(command_check) = &mut check.command
+        {
+            fields.add_command(&mut command_check.command);
+        }
         if let Some(executor) = &mut task.executor {
             fields.add_executor(executor);
         }
@@ -103,8 +108,9 @@ impl<'a> SecretFields<'a> {
         let variables = command
             .environment
             .iter_mut()
-            .flat_map(|it| &mut it.variables);
-        self.secrets.extend(variables.flat_map(|it| &mut it.secret));
+            .flat_map(|environment| &mut environment.variables);
+        self.secrets
+            .extend(variables.flat_map(|variable| &mut variable.secret));
     }
 
     fn add_container(&mut self, container: &'a mut ContainerInfo) {
@@ -142,8 +148,12 @@ impl<'a> SecretFields<'a> {
     fn add_image(&mut self, image: &'a mut Image) {
         if let Some(docker) = &mut image.docker {
             self.secrets.extend(&mut docker.config);
-            self.passwords
-                .extend(docker.credential.iter_mut().map(|it| &mut it.secret));
+            self.passwords.extend(
+                docker
+                    .credential
+                    .iter_mut()
+                    .map(|credential| &mut credential.secret),
+            );
         }
     }
 

@@ -10,19 +10,19 @@ pub(crate) const MISSING_REPORTED_MAX: usize = 16;
 
 /// The path of fields from the root message to the reader's position.
 #[derive(Debug, Default)]
-pub(crate) struct Path {
+pub(crate) struct FieldPath {
     /// The name of each field, with the index of the element if the field is a list.
     steps: Vec<(&'static str, Option<usize>)>,
 }
 
-impl Path {
+impl FieldPath {
     /// Goes into a field, or into one element of it.
     pub(crate) fn enter(&mut self, field: &'static str, element: Option<usize>) {
         self.steps.push((field, element));
     }
 
     /// Whether going into another field would be too deep.
-    pub(crate) fn is_deepest(&self) -> bool {
+    pub(crate) fn is_at_nesting_limit(&self) -> bool {
         self.steps.len() >= NESTING_MAX
     }
 
@@ -32,7 +32,7 @@ impl Path {
     }
 
     /// The path to `field` of the message that the reader is in.
-    pub(crate) fn with(&self, field: &str) -> String {
+    pub(crate) fn text_ending_in(&self, field: &str) -> String {
         let mut text = String::new();
         for (name, element) in &self.steps {
             text.push_str(name);
@@ -56,43 +56,54 @@ impl SeenFields {
         self.0 & (1 << bit) != 0
     }
 
-    pub(super) fn set(&mut self, bit: u32, was_there: bool) {
+    pub(crate) fn set(&mut self, bit: u32, is_present: bool) {
         let other_bits = self.0 & !(1 << bit);
-        self.0 = other_bits | (u64::from(was_there) << bit);
+        self.0 = other_bits | (u64::from(is_present) << bit);
+    }
+
+    /// The paths of the `required` fields that were not seen in the message at `path`. A field's bit is its index.
+    pub(crate) fn missing_paths(self, required: &[&str], path: &FieldPath) -> Vec<String> {
+        let mut paths = Vec::new();
+        for (bit, field) in (0..).zip(required) {
+            if !self.contains(bit) {
+                paths.push(path.text_ending_in(field));
+            }
+        }
+        paths
     }
 }
 
 /// The state of reading one JSON text: the current path and the errors found.
 ///
-/// The faults are kept here and not in the reader's errors, because those carry a position in
+/// The errors are kept here and not in serde's errors, because serde's carry a position in
 /// the text that Mesos does not report, and because missing fields are reported together.
 #[derive(Debug, Default)]
-pub struct Context {
-    pub(super) path: Path,
+pub struct ReadContext {
+    pub(super) path: FieldPath,
     mismatch: Option<String>,
     pub(super) missing: Vec<String>,
 }
 
-impl Context {
+impl ReadContext {
     /// Records a mismatched value and returns the error that aborts parsing.
-    pub(super) fn mismatch<E: serde::de::Error>(&mut self, text: String) -> E {
+    pub(super) fn record_mismatch<E: serde::de::Error>(&mut self, text: String) -> E {
         let error = E::custom(&text);
         self.mismatch.get_or_insert(text);
         error
     }
 
-    /// The text about what was wrong, if anything was.
-    pub(super) fn fault(self) -> Option<String> {
+    /// The text of the first mismatch, or else of the missing required fields; `None` if the message is valid.
+    pub(super) fn into_error_text(self) -> Option<String> {
         match self.mismatch {
             Some(text) => Some(text),
             None if self.missing.is_empty() => None,
-            None => Some(missing_text(&self.missing)),
+            None => Some(missing_fields_text(&self.missing)),
         }
     }
 }
 
 /// The text for missing required fields.
-pub(crate) fn missing_text(paths: &[String]) -> String {
+pub(crate) fn missing_fields_text(paths: &[String]) -> String {
     let more = if paths.len() < MISSING_REPORTED_MAX {
         ""
     } else {

@@ -8,14 +8,14 @@
 //!   `"Infinity"`; bytes are base64; a single value stands for a list of one;
 //! - an enum is a name; an unknown one leaves an optional field unset and is an error for a
 //!   required one;
-//! - written is what is set, lists that are not empty, and optional fields with a default value;
+//! - the writer emits fields that are set, lists that are not empty, and optional fields with a default value;
 //!   a handful of exceptions, seen on real masters, are listed in `build/json.rs`.
 //!
 //! Errors name the field, and list all missing required fields together,
 //! with their paths. Nothing passes through `serde_json::Value`.
 
+mod codec;
 mod context;
-mod kind;
 mod read;
 mod write;
 
@@ -24,12 +24,12 @@ use std::borrow::Cow;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess};
 use serde::ser::SerializeMap;
 
-pub use context::{Context, SeenFields};
-pub(crate) use context::{MISSING_REPORTED_MAX, Path, missing_text};
+pub(crate) use context::{FieldPath, MISSING_REPORTED_MAX, missing_fields_text};
+pub use context::{ReadContext, SeenFields};
 pub use read::deserialize;
 pub use write::AsJson;
 
-use kind::{Blob, Bool, EnumOf, F64, I32, I64, MessageOf, Text, U32, U64};
+use codec::{Blob, Bool, EnumOf, F64, I32, I64, MessageOf, Text, U32, U64};
 
 use crate::message::{WireEnum, WireMessage};
 use crate::required::{FieldShape, Occurs, Shape};
@@ -58,27 +58,29 @@ const NEAR_CHARS_MAX: usize = 200;
 /// # Errors
 /// When the text is not JSON, a value does not fit its field, or a required field is missing.
 pub fn from_slice<M: WireMessage>(bytes: &[u8]) -> Result<M, JsonError> {
-    let mut cx = Context::default();
+    let mut cx = ReadContext::default();
     let mut message = M::default();
     let mut reader = serde_json::Deserializer::from_slice(bytes);
-    let read = read::TopLevel::new(&mut message, &mut cx)
+    let read = read::RootVisitor::new(&mut message, &mut cx)
         .deserialize(&mut reader)
         .and_then(|()| reader.end());
-    // The fault is the mismatch, or the list of missing required fields, that was noted while reading.
-    match (read, cx.fault()) {
-        (Ok(()), None) => Ok(message),
-        (Ok(()), Some(fault)) => Err(JsonError::Mismatch(fault)),
-        // Reading stopped at a mismatch. A syntax error later in the text takes precedence, so look for one.
-        (Err(error), fault) if error.is_data() => {
-            match serde_json::from_slice::<IgnoredAny>(bytes) {
-                Err(syntax) => Err(syntax_error(bytes, &syntax)),
-                Ok(_) => Err(JsonError::Mismatch(
-                    fault.unwrap_or_else(|| error.to_string()),
-                )),
-            }
-        }
-        (Err(error), _) => Err(syntax_error(bytes, &error)),
+    let recorded_error = cx.into_error_text();
+    let Err(error) = read else {
+        return match recorded_error {
+            None => Ok(message),
+            Some(text) => Err(JsonError::Mismatch(text)),
+        };
+    };
+    if !error.is_data() {
+        return Err(syntax_error(bytes, &error));
     }
+    // Reading stopped at a mismatch. A syntax error later in the text takes precedence, so look for one.
+    if let Err(syntax) = serde_json::from_slice::<IgnoredAny>(bytes) {
+        return Err(syntax_error(bytes, &syntax));
+    }
+    Err(JsonError::Mismatch(
+        recorded_error.unwrap_or_else(|| error.to_string()),
+    ))
 }
 
 /// Writes a message as compact JSON.
@@ -125,16 +127,18 @@ macro_rules! json_message {
 
 /// Gives an enum its names; the generated type knows them, but not through a trait.
 macro_rules! enum_names {
-    ($one:ty) => {
-        impl WireEnum for $one {
+    ($enum_type:ty) => {
+        impl WireEnum for $enum_type {
             fn number_of(name: &str) -> Option<i32> {
                 Self::from_str_name(name)
                     .or_else(|| Self::from_str_name(&name.replace("SLAVE", "AGENT")))
-                    .map(|one| one as i32)
+                    .map(|variant| variant as i32)
             }
 
             fn name_of(number: i32) -> Option<&'static str> {
-                Self::try_from(number).ok().map(|one| one.as_str_name())
+                Self::try_from(number)
+                    .ok()
+                    .map(|variant| variant.as_str_name())
             }
         }
     };

@@ -1,7 +1,4 @@
-//! The JSON reader of Mesos messages: serde visitors for single values, lists and maps of any [`Kind`].
-//!
-//! A `Kind` converts JSON to one protobuf field type, and a `Target` is the field being read. The `Context` holds the
-//! path to that field, and collects what is invalid or missing.
+//! The JSON reader of Mesos messages: serde visitors for single values, lists and maps of any field type.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,8 +9,8 @@ use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor,
 };
 
-use super::context::{Context, MISSING_REPORTED_MAX, NESTING_MAX, SeenFields};
-use super::kind::{Kind, Number, Target, refuse};
+use super::codec::{FieldCodec, Number, TargetField, wrong_json_type_error};
+use super::context::{MISSING_REPORTED_MAX, NESTING_MAX, ReadContext, SeenFields};
 use crate::message::WireMessage;
 
 /// Reads a message through serde, as a part of some other value.
@@ -21,10 +18,10 @@ use crate::message::WireMessage;
 /// # Errors
 /// As [`super::from_slice`].
 pub fn deserialize<'de, M: WireMessage, D: Deserializer<'de>>(reader: D) -> Result<M, D::Error> {
-    let mut cx = Context::default();
+    let mut cx = ReadContext::default();
     let mut message = M::default();
-    TopLevel::new(&mut message, &mut cx).deserialize(reader)?;
-    match cx.fault() {
+    RootVisitor::new(&mut message, &mut cx).deserialize(reader)?;
+    match cx.into_error_text() {
         None => Ok(message),
         Some(fault) => Err(D::Error::custom(fault)),
     }
@@ -34,18 +31,14 @@ pub fn deserialize<'de, M: WireMessage, D: Deserializer<'de>>(reader: D) -> Resu
 pub(super) fn object<'de, M: WireMessage, A: MapAccess<'de>>(
     message: &mut M,
     mut map: A,
-    cx: &mut Context,
+    cx: &mut ReadContext,
 ) -> Result<(), A::Error> {
     let mut seen = SeenFields::default();
     let insert_at = cx.missing.len();
     while let Some(Key(key)) = map.next_key()? {
         message.read_field(&key, &mut map, &mut seen, cx)?;
     }
-    // `seen` has one bit for each required field, in the order of `required`.
-    let absent = (0..)
-        .zip(M::shape().required)
-        .filter(|(bit, _)| !seen.contains(*bit));
-    let paths: Vec<String> = absent.map(|(_, field)| cx.path.with(field)).collect();
+    let paths = seen.missing_paths(M::shape().required, &cx.path);
     // A message's own fields are reported before those of its parts.
     cx.missing.splice(insert_at..insert_at, paths);
     if cx.missing.len() < MISSING_REPORTED_MAX {
@@ -83,22 +76,24 @@ impl<'de> Visitor<'de> for KeyVisitor {
 }
 
 /// Visitor of the root message.
-pub(super) struct TopLevel<'a, M> {
+pub(super) struct RootVisitor<'a, M> {
     message: &'a mut M,
-    cx: &'a mut Context,
+    cx: &'a mut ReadContext,
 }
 
-impl<'a, M> TopLevel<'a, M> {
-    pub(super) fn new(message: &'a mut M, cx: &'a mut Context) -> Self {
+impl<'a, M> RootVisitor<'a, M> {
+    pub(super) fn new(message: &'a mut M, cx: &'a mut ReadContext) -> Self {
         Self { message, cx }
     }
 
     fn not_an_object<E: Error>(self) -> Result<(), E> {
-        Err(self.cx.mismatch("Expecting a JSON object".to_owned()))
+        Err(self
+            .cx
+            .record_mismatch("Expecting a JSON object".to_owned()))
     }
 }
 
-impl<'de, M: WireMessage> DeserializeSeed<'de> for TopLevel<'_, M> {
+impl<'de, M: WireMessage> DeserializeSeed<'de> for RootVisitor<'_, M> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<(), D::Error> {
@@ -106,7 +101,7 @@ impl<'de, M: WireMessage> DeserializeSeed<'de> for TopLevel<'_, M> {
     }
 }
 
-impl<'de, M: WireMessage> Visitor<'de> for TopLevel<'_, M> {
+impl<'de, M: WireMessage> Visitor<'de> for RootVisitor<'_, M> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -147,58 +142,58 @@ impl<'de, M: WireMessage> Visitor<'de> for TopLevel<'_, M> {
 }
 
 /// Visitor of one value of a field; `null` and an unknown enum name give `None`.
-struct SingleVisitor<'a, K> {
-    target: Target,
+struct SingleVisitor<'a, C> {
+    target: TargetField,
     /// The value's index in a repeated field, for the path in errors.
     element: Option<usize>,
-    cx: &'a mut Context,
-    kind: PhantomData<K>,
+    cx: &'a mut ReadContext,
+    codec: PhantomData<C>,
 }
 
-impl<'a, K: Kind> SingleVisitor<'a, K> {
-    fn new(target: Target, element: Option<usize>, cx: &'a mut Context) -> Self {
+impl<'a, C: FieldCodec> SingleVisitor<'a, C> {
+    fn new(target: TargetField, element: Option<usize>, cx: &'a mut ReadContext) -> Self {
         Self {
             target,
             element,
             cx,
-            kind: PhantomData,
+            codec: PhantomData,
         }
     }
 }
 
-impl<'de, K: Kind> DeserializeSeed<'de> for SingleVisitor<'_, K> {
-    type Value = Option<K::Output>;
+impl<'de, C: FieldCodec> DeserializeSeed<'de> for SingleVisitor<'_, C> {
+    type Value = Option<C::Output>;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Self::Value, D::Error> {
         reader.deserialize_any(self)
     }
 }
 
-impl<'de, K: Kind> Visitor<'de> for SingleVisitor<'_, K> {
-    type Value = Option<K::Output>;
+impl<'de, C: FieldCodec> Visitor<'de> for SingleVisitor<'_, C> {
+    type Value = Option<C::Output>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "a value for field '{}'", self.target.field)
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<Self::Value, E> {
-        K::from_bool(value, self.target, self.cx)
+        C::from_bool(value, self.target, self.cx)
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
-        K::from_number(Number::Whole(value.into()), self.target, self.cx)
+        C::from_number(Number::Integer(value.into()), self.target, self.cx)
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
-        K::from_number(Number::Whole(value.into()), self.target, self.cx)
+        C::from_number(Number::Integer(value.into()), self.target, self.cx)
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<Self::Value, E> {
-        K::from_number(Number::Float(value), self.target, self.cx)
+        C::from_number(Number::Float(value), self.target, self.cx)
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<Self::Value, E> {
-        K::from_str(value, self.target, self.cx)
+        C::from_str(value, self.target, self.cx)
     }
 
     fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
@@ -206,35 +201,34 @@ impl<'de, K: Kind> Visitor<'de> for SingleVisitor<'_, K> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, _: A) -> Result<Self::Value, A::Error> {
-        Err(refuse("array", self.target, self.cx))
+        Err(wrong_json_type_error("array", self.target, self.cx))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-        if self.cx.path.is_deepest() {
-            return Err(self.cx.mismatch(format!(
+        if self.cx.path.is_at_nesting_limit() {
+            return Err(self.cx.record_mismatch(format!(
                 "Field '{}' is nested more than {NESTING_MAX} levels deep",
                 self.target.field
             )));
         }
         self.cx.path.enter(self.target.field, self.element);
-        let value = K::from_map(map, self.target, self.cx);
+        let value = C::from_map(map, self.target, self.cx);
         self.cx.path.leave();
         value
     }
 }
 
 /// Visitor of a repeated field; a single value is read as a list of one.
-struct ListVisitor<'a, K: Kind> {
-    values: &'a mut Vec<K::Output>,
-    target: Target,
-    cx: &'a mut Context,
+struct ListVisitor<'a, C: FieldCodec> {
+    values: &'a mut Vec<C::Output>,
+    target: TargetField,
+    cx: &'a mut ReadContext,
 }
 
-impl<K: Kind> ListVisitor<'_, K> {
-    /// Takes the value that `read` gets for the only element.
-    fn only<E>(
+impl<C: FieldCodec> ListVisitor<'_, C> {
+    fn read_as_only_element<E>(
         self,
-        read: impl FnOnce(SingleVisitor<'_, K>) -> Result<Option<K::Output>, E>,
+        read: impl FnOnce(SingleVisitor<'_, C>) -> Result<Option<C::Output>, E>,
     ) -> Result<(), E> {
         let value = read(SingleVisitor::new(self.target, Some(0), self.cx))?;
         self.values.extend(value);
@@ -242,7 +236,7 @@ impl<K: Kind> ListVisitor<'_, K> {
     }
 }
 
-impl<'de, K: Kind> DeserializeSeed<'de> for ListVisitor<'_, K> {
+impl<'de, C: FieldCodec> DeserializeSeed<'de> for ListVisitor<'_, C> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<(), D::Error> {
@@ -250,7 +244,7 @@ impl<'de, K: Kind> DeserializeSeed<'de> for ListVisitor<'_, K> {
     }
 }
 
-impl<'de, K: Kind> Visitor<'de> for ListVisitor<'_, K> {
+impl<'de, C: FieldCodec> Visitor<'de> for ListVisitor<'_, C> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -259,7 +253,7 @@ impl<'de, K: Kind> Visitor<'de> for ListVisitor<'_, K> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
         loop {
-            let single = SingleVisitor::<K>::new(self.target, Some(self.values.len()), self.cx);
+            let single = SingleVisitor::<C>::new(self.target, Some(self.values.len()), self.cx);
             match list.next_element_seed(single)? {
                 Some(value) => self.values.extend(value),
                 None => return Ok(()),
@@ -268,23 +262,23 @@ impl<'de, K: Kind> Visitor<'de> for ListVisitor<'_, K> {
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
-        self.only(|single| single.visit_bool(value))
+        self.read_as_only_element(|single| single.visit_bool(value))
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
-        self.only(|single| single.visit_i64(value))
+        self.read_as_only_element(|single| single.visit_i64(value))
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<(), E> {
-        self.only(|single| single.visit_u64(value))
+        self.read_as_only_element(|single| single.visit_u64(value))
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<(), E> {
-        self.only(|single| single.visit_f64(value))
+        self.read_as_only_element(|single| single.visit_f64(value))
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {
-        self.only(|single| single.visit_str(value))
+        self.read_as_only_element(|single| single.visit_str(value))
     }
 
     fn visit_unit<E: Error>(self) -> Result<(), E> {
@@ -292,18 +286,18 @@ impl<'de, K: Kind> Visitor<'de> for ListVisitor<'_, K> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<(), A::Error> {
-        self.only(|single| single.visit_map(map))
+        self.read_as_only_element(|single| single.visit_map(map))
     }
 }
 
 /// Visitor of the entries of a map field.
-struct MapVisitor<'a, K: Kind> {
-    values: &'a mut BTreeMap<String, K::Output>,
-    target: Target,
-    cx: &'a mut Context,
+struct MapVisitor<'a, C: FieldCodec> {
+    values: &'a mut BTreeMap<String, C::Output>,
+    target: TargetField,
+    cx: &'a mut ReadContext,
 }
 
-impl<'de, K: Kind> DeserializeSeed<'de> for MapVisitor<'_, K> {
+impl<'de, C: FieldCodec> DeserializeSeed<'de> for MapVisitor<'_, C> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<(), D::Error> {
@@ -311,7 +305,7 @@ impl<'de, K: Kind> DeserializeSeed<'de> for MapVisitor<'_, K> {
     }
 }
 
-impl<'de, K: Kind> Visitor<'de> for MapVisitor<'_, K> {
+impl<'de, C: FieldCodec> Visitor<'de> for MapVisitor<'_, C> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -320,7 +314,7 @@ impl<'de, K: Kind> Visitor<'de> for MapVisitor<'_, K> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         while let Some(Key(key)) = map.next_key()? {
-            let single = SingleVisitor::<K>::new(self.target, None, self.cx);
+            let single = SingleVisitor::<C>::new(self.target, None, self.cx);
             if let Some(value) = map.next_value_seed(single)? {
                 self.values.insert(key.into_owned(), value);
             }
@@ -333,104 +327,104 @@ impl<'de, K: Kind> Visitor<'de> for MapVisitor<'_, K> {
     }
 
     fn visit_bool<E: Error>(self, _: bool) -> Result<(), E> {
-        Err(refuse("boolean", self.target, self.cx))
+        Err(wrong_json_type_error("boolean", self.target, self.cx))
     }
 
     fn visit_i64<E: Error>(self, _: i64) -> Result<(), E> {
-        Err(refuse("number", self.target, self.cx))
+        Err(wrong_json_type_error("number", self.target, self.cx))
     }
 
     fn visit_u64<E: Error>(self, _: u64) -> Result<(), E> {
-        Err(refuse("number", self.target, self.cx))
+        Err(wrong_json_type_error("number", self.target, self.cx))
     }
 
     fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
-        Err(refuse("number", self.target, self.cx))
+        Err(wrong_json_type_error("number", self.target, self.cx))
     }
 
     fn visit_str<E: Error>(self, _: &str) -> Result<(), E> {
-        Err(refuse("string", self.target, self.cx))
+        Err(wrong_json_type_error("string", self.target, self.cx))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, _: A) -> Result<(), A::Error> {
-        Err(refuse("array", self.target, self.cx))
+        Err(wrong_json_type_error("array", self.target, self.cx))
     }
 }
 
 // What the generated code calls, one function for each way a field can occur.
 
-pub(super) fn unknown<'de, A: MapAccess<'de>>(map: &mut A) -> Result<(), A::Error> {
+pub(super) fn skip_value<'de, A: MapAccess<'de>>(map: &mut A) -> Result<(), A::Error> {
     map.next_value::<IgnoredAny>().map(|_| ())
 }
 
-pub(super) fn value<'de, K: Kind, A: MapAccess<'de>>(
+pub(super) fn value<'de, C: FieldCodec, A: MapAccess<'de>>(
     field: &'static str,
     required: bool,
     map: &mut A,
-    cx: &mut Context,
-) -> Result<Option<K::Output>, A::Error> {
-    map.next_value_seed(SingleVisitor::<K>::new(
-        Target { field, required },
+    cx: &mut ReadContext,
+) -> Result<Option<C::Output>, A::Error> {
+    map.next_value_seed(SingleVisitor::<C>::new(
+        TargetField { field, required },
         None,
         cx,
     ))
 }
 
-pub(super) fn required<'de, K: Kind, A: MapAccess<'de>>(
-    slot: &mut K::Output,
+pub(super) fn required<'de, C: FieldCodec, A: MapAccess<'de>>(
+    destination: &mut C::Output,
     bit: u32,
     seen: &mut SeenFields,
     field: &'static str,
     map: &mut A,
-    cx: &mut Context,
+    cx: &mut ReadContext,
 ) -> Result<(), A::Error> {
-    let value = value::<K, A>(field, true, map, cx)?;
+    let value = value::<C, A>(field, true, map, cx)?;
     seen.set(bit, value.is_some());
-    *slot = value.unwrap_or_default();
+    *destination = value.unwrap_or_default();
     Ok(())
 }
 
 /// Reads a field with implicit presence, for which no value means the default.
-pub(super) fn implicit<'de, K: Kind, A: MapAccess<'de>>(
-    slot: &mut K::Output,
+pub(super) fn implicit<'de, C: FieldCodec, A: MapAccess<'de>>(
+    destination: &mut C::Output,
     field: &'static str,
     map: &mut A,
-    cx: &mut Context,
+    cx: &mut ReadContext,
 ) -> Result<(), A::Error> {
-    *slot = value::<K, A>(field, false, map, cx)?.unwrap_or_default();
+    *destination = value::<C, A>(field, false, map, cx)?.unwrap_or_default();
     Ok(())
 }
 
-pub(super) fn optional<'de, K: Kind, A: MapAccess<'de>>(
-    slot: &mut Option<K::Output>,
+pub(super) fn optional<'de, C: FieldCodec, A: MapAccess<'de>>(
+    destination: &mut Option<C::Output>,
     field: &'static str,
     map: &mut A,
-    cx: &mut Context,
+    cx: &mut ReadContext,
 ) -> Result<(), A::Error> {
-    *slot = value::<K, A>(field, false, map, cx)?;
+    *destination = value::<C, A>(field, false, map, cx)?;
     Ok(())
 }
 
-pub(super) fn boxed<'de, K: Kind, A: MapAccess<'de>>(
-    slot: &mut Option<Box<K::Output>>,
+pub(super) fn boxed<'de, C: FieldCodec, A: MapAccess<'de>>(
+    destination: &mut Option<Box<C::Output>>,
     field: &'static str,
     map: &mut A,
-    cx: &mut Context,
+    cx: &mut ReadContext,
 ) -> Result<(), A::Error> {
-    *slot = value::<K, A>(field, false, map, cx)?.map(Box::new);
+    *destination = value::<C, A>(field, false, map, cx)?.map(Box::new);
     Ok(())
 }
 
-pub(super) fn list<'de, K: Kind, A: MapAccess<'de>>(
-    slot: &mut Vec<K::Output>,
+pub(super) fn list<'de, C: FieldCodec, A: MapAccess<'de>>(
+    destination: &mut Vec<C::Output>,
     field: &'static str,
     map: &mut A,
-    cx: &mut Context,
+    cx: &mut ReadContext,
 ) -> Result<(), A::Error> {
-    slot.clear();
-    map.next_value_seed(ListVisitor::<K> {
-        values: slot,
-        target: Target {
+    destination.clear();
+    map.next_value_seed(ListVisitor::<C> {
+        values: destination,
+        target: TargetField {
             field,
             required: false,
         },
@@ -438,17 +432,16 @@ pub(super) fn list<'de, K: Kind, A: MapAccess<'de>>(
     })
 }
 
-/// Reads a map field.
-pub(super) fn table<'de, K: Kind, A: MapAccess<'de>>(
-    slot: &mut BTreeMap<String, K::Output>,
+pub(super) fn map_field<'de, C: FieldCodec, A: MapAccess<'de>>(
+    destination: &mut BTreeMap<String, C::Output>,
     field: &'static str,
     map: &mut A,
-    cx: &mut Context,
+    cx: &mut ReadContext,
 ) -> Result<(), A::Error> {
-    slot.clear();
-    map.next_value_seed(MapVisitor::<K> {
-        values: slot,
-        target: Target {
+    destination.clear();
+    map.next_value_seed(MapVisitor::<C> {
+        values: destination,
+        target: TargetField {
             field,
             required: false,
         },

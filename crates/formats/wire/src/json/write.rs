@@ -1,11 +1,11 @@
-//! The JSON writer of Mesos messages: the functions that the generated code calls for fields of any [`Kind`].
+//! The JSON writer of Mesos messages: the functions that the generated code calls for fields of any type.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
-use super::kind::Kind;
+use super::codec::FieldCodec;
 use crate::message::WireMessage;
 
 /// A message in its JSON form, for any serializer.
@@ -20,58 +20,59 @@ impl<M: WireMessage> Serialize for AsJson<'_, M> {
     }
 }
 
-struct List<'a, K: Kind>(&'a [K::Output]);
+struct ListAsJson<'a, C: FieldCodec>(&'a [C::Output]);
 
-impl<K: Kind> Serialize for List<'_, K> {
+impl<C: FieldCodec> Serialize for ListAsJson<'_, C> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().filter_map(|value| K::to_json(value)))
+        serializer.collect_seq(self.0.iter().filter_map(|value| C::to_json(value)))
     }
 }
 
-struct Table<'a, K: Kind>(&'a BTreeMap<String, K::Output>, PhantomData<K>);
+struct MapAsJson<'a, C: FieldCodec>(&'a BTreeMap<String, C::Output>, PhantomData<C>);
 
-impl<K: Kind> Serialize for Table<'_, K> {
+impl<C: FieldCodec> Serialize for MapAsJson<'_, C> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let entries = self.0.iter();
-        serializer.collect_map(entries.filter_map(|(k, value)| Some((k, K::to_json(value)?))))
+        serializer.collect_map(entries.filter_map(|(k, value)| Some((k, C::to_json(value)?))))
     }
 }
 
-pub(super) fn value<K: Kind, M: SerializeMap>(
+pub(super) fn value<C: FieldCodec, M: SerializeMap>(
     field: &'static str,
-    value: &K::Output,
+    value: &C::Output,
     map: &mut M,
 ) -> Result<(), M::Error> {
-    match K::to_json(value) {
+    match C::to_json(value) {
         Some(value) => map.serialize_entry(field, &value),
         None => Ok(()),
     }
 }
 
-pub(super) fn implicit<K: Kind<Output: PartialEq>, M: SerializeMap>(
+/// Writes a proto3 field with implicit presence, unless it has its default value.
+pub(super) fn implicit<C: FieldCodec<Output: PartialEq>, M: SerializeMap>(
     field: &'static str,
-    content: &K::Output,
+    content: &C::Output,
     map: &mut M,
 ) -> Result<(), M::Error> {
-    if *content == K::Output::default() {
+    if *content == C::Output::default() {
         Ok(())
     } else {
-        value::<K, M>(field, content, map)
+        value::<C, M>(field, content, map)
     }
 }
 
-pub(super) fn list<K: Kind, M: SerializeMap>(
+pub(super) fn list<C: FieldCodec, M: SerializeMap>(
     field: &'static str,
-    values: &[K::Output],
+    values: &[C::Output],
     map: &mut M,
 ) -> Result<(), M::Error> {
-    map.serialize_entry(field, &List::<K>(values))
+    map.serialize_entry(field, &ListAsJson::<C>(values))
 }
 
-pub(super) fn table<K: Kind, M: SerializeMap>(
+pub(super) fn map_field<C: FieldCodec, M: SerializeMap>(
     field: &'static str,
-    values: &BTreeMap<String, K::Output>,
+    values: &BTreeMap<String, C::Output>,
     map: &mut M,
 ) -> Result<(), M::Error> {
-    map.serialize_entry(field, &Table::<K>(values, PhantomData))
+    map.serialize_entry(field, &MapAsJson::<C>(values, PhantomData))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use regency_resources::Quantities;
 
-use super::read::amount;
+use super::read::read_amount;
 use super::{InvalidValue, ValueFault};
 use crate::v1::value::Scalar;
 
@@ -23,7 +23,7 @@ pub fn quantities_from_wire(map: &BTreeMap<String, Scalar>) -> Result<Quantities
         if name.is_empty() {
             return Err(invalid(ValueFault::Missing("name")));
         }
-        quantities.add(name, amount(scalar.value, "value").map_err(invalid)?);
+        quantities.add(name, read_amount(scalar.value, "value").map_err(invalid)?);
     }
     Ok(quantities)
 }

@@ -36,9 +36,9 @@ pub struct AllocatedResources {
 pub fn from_wire(list: &[v1::Resource]) -> Result<AllocatedResources, InvalidValue> {
     let mut total = AllocatedResources::default();
     for resource in list {
-        add(&mut total, resource).map_err(|fault| InvalidValue {
+        add_resource(&mut total, resource).map_err(|fault| InvalidValue {
             what: "Resource",
-            text: text_of(resource),
+            text: name_and_value_text(resource),
             fault,
         })?;
     }
@@ -50,18 +50,18 @@ pub fn from_wire(list: &[v1::Resource]) -> Result<AllocatedResources, InvalidVal
 /// # Errors
 /// As [`from_wire`].
 pub fn entries_from_wire(list: &[v1::Resource]) -> Result<Vec<(ResourceKey, Value)>, InvalidValue> {
-    let entry = |resource: &v1::Resource| Ok((key(resource)?, value(resource)?));
+    let entry = |resource: &v1::Resource| Ok((read_key(resource)?, read_value(resource)?));
     let entries = list.iter().map(|resource| {
         entry(resource).map_err(|fault| InvalidValue {
             what: "Resource",
-            text: text_of(resource),
+            text: name_and_value_text(resource),
             fault,
         })
     });
     entries.collect()
 }
 
-fn add(total: &mut AllocatedResources, resource: &v1::Resource) -> Result<(), ValueFault> {
+fn add_resource(total: &mut AllocatedResources, resource: &v1::Resource) -> Result<(), ValueFault> {
     let allocated = resource
         .allocation_info
         .as_ref()
@@ -76,14 +76,13 @@ fn add(total: &mut AllocatedResources, resource: &v1::Resource) -> Result<(), Va
         (Some(role), None) => total.role = Some(role.clone()),
         _ => {}
     }
-    let key = key(resource)?;
-    let value = value(resource)?;
+    let key = read_key(resource)?;
+    let value = read_value(resource)?;
     total.resources.insert(key, value);
     Ok(())
 }
 
-/// Name and value, for messages.
-fn text_of(resource: &v1::Resource) -> String {
+fn name_and_value_text(resource: &v1::Resource) -> String {
     let value = match (&resource.scalar, &resource.ranges, &resource.set) {
         (Some(scalar), _, _) => scalar.value.to_string(),
         (None, Some(ranges), _) => {
@@ -100,7 +99,7 @@ fn text_of(resource: &v1::Resource) -> String {
     format!("{}:{value}", resource.name)
 }
 
-fn value(resource: &v1::Resource) -> Result<Value, ValueFault> {
+fn read_value(resource: &v1::Resource) -> Result<Value, ValueFault> {
     let v1::Resource {
         scalar,
         ranges,
@@ -111,48 +110,39 @@ fn value(resource: &v1::Resource) -> Result<Value, ValueFault> {
         field: "type",
         value,
     };
-    let (value, other_values) = match ValueType::try_from(resource.r#type) {
+    let (value, value_field) = match ValueType::try_from(resource.r#type) {
         Ok(ValueType::Scalar) => {
-            let scalar = scalar.as_ref().ok_or(ValueFault::Missing("scalar"))?;
-            let other_values = [
-                ranges.as_ref().map(|_| "ranges"),
-                set.as_ref().map(|_| "set"),
-            ];
-            (Value::Scalar(amount(scalar.value, "scalar")?), other_values)
+            let wire = scalar.as_ref().ok_or(ValueFault::Missing("scalar"))?;
+            (Value::Scalar(read_amount(wire.value, "scalar")?), "scalar")
         }
         Ok(ValueType::Ranges) => {
             let wire = ranges.as_ref().ok_or(ValueFault::Missing("ranges"))?;
-            let other_values = [
-                scalar.as_ref().map(|_| "scalar"),
-                set.as_ref().map(|_| "set"),
-            ];
-            (Value::Ranges(read_ranges(wire)?), other_values)
+            (Value::Ranges(read_ranges(wire)?), "ranges")
         }
         Ok(ValueType::Set) => {
             let wire = set.as_ref().ok_or(ValueFault::Missing("set"))?;
-            let other_values = [
-                scalar.as_ref().map(|_| "scalar"),
-                ranges.as_ref().map(|_| "ranges"),
-            ];
-            (
-                Value::Set(Set(wire.item.iter().cloned().collect())),
-                other_values,
-            )
+            (Value::Set(Set(wire.item.iter().cloned().collect())), "set")
         }
         Ok(ValueType::Text) => return Err(unsupported("TEXT".to_owned())),
         Err(_) => return Err(unsupported(resource.r#type.to_string())),
     };
-    match other_values.into_iter().flatten().next() {
-        Some(field) => Err(ValueFault::Misplaced {
-            field,
-            reason: "a value of another type",
-        }),
-        None => Ok(value),
+    for (field, is_set) in [
+        ("scalar", scalar.is_some()),
+        ("ranges", ranges.is_some()),
+        ("set", set.is_some()),
+    ] {
+        if is_set && field != value_field {
+            return Err(ValueFault::Misplaced {
+                field,
+                reason: "a value of another type",
+            });
+        }
     }
+    Ok(value)
 }
 
 /// Reads an amount of something, which cannot be negative.
-pub(super) fn amount(number: f64, field: &'static str) -> Result<Milli, ValueFault> {
+pub(super) fn read_amount(number: f64, field: &'static str) -> Result<Milli, ValueFault> {
     Milli::amount_from_f64(number).map_err(|error| match error {
         AmountError::Negative(_) => ValueFault::Negative,
         error => ValueFault::Amount { field, error },
@@ -166,7 +156,7 @@ pub(super) fn read_ranges(wire: &v1::value::Ranges) -> Result<Ranges, ValueFault
     )?)
 }
 
-fn key(resource: &v1::Resource) -> Result<ResourceKey, ValueFault> {
+fn read_key(resource: &v1::Resource) -> Result<ResourceKey, ValueFault> {
     if resource.name.is_empty() {
         return Err(ValueFault::Missing("name"));
     }
@@ -182,7 +172,7 @@ fn key(resource: &v1::Resource) -> Result<ResourceKey, ValueFault> {
     };
     Ok(ResourceKey {
         name: resource.name.clone(),
-        reservations: reservations(resource)?,
+        reservations: read_reservations(resource)?,
         disk: disk.map(Box::new),
         provider_id: resource.provider_id.as_ref().map(|id| id.value.clone()),
         revocable: resource.revocable.is_some(),
@@ -190,12 +180,12 @@ fn key(resource: &v1::Resource) -> Result<ResourceKey, ValueFault> {
     })
 }
 
-fn reservations(resource: &v1::Resource) -> Result<Vec<Reservation>, ValueFault> {
-    let older = older_reservation(resource)?;
+fn read_reservations(resource: &v1::Resource) -> Result<Vec<Reservation>, ValueFault> {
+    let older = read_older_reservation(resource)?;
     if resource.reservations.is_empty() {
         return Ok(older.into_iter().collect());
     }
-    let stack = stack(&resource.reservations)?;
+    let stack = read_reservation_stack(&resource.reservations)?;
     // Masters' own answers carry both forms, and tools send back what they read.
     let has_older_form = resource.role.is_some() || resource.reservation.is_some();
     if has_older_form && older.as_ref() != stack.last() {
@@ -205,7 +195,7 @@ fn reservations(resource: &v1::Resource) -> Result<Vec<Reservation>, ValueFault>
 }
 
 /// The reservation in the older form: the role, and more about it when it is dynamic.
-fn older_reservation(resource: &v1::Resource) -> Result<Option<Reservation>, ValueFault> {
+fn read_older_reservation(resource: &v1::Resource) -> Result<Option<Reservation>, ValueFault> {
     let role = resource.role.as_deref().unwrap_or(role::DEFAULT);
     check_role(role, "role")?;
     match (&resource.reservation, role) {
@@ -224,14 +214,14 @@ fn older_reservation(resource: &v1::Resource) -> Result<Option<Reservation>, Val
                 kind: ReservationKind::Dynamic,
                 role: role.to_owned(),
                 principal: info.principal.clone(),
-                labels: labels(info.labels.as_ref()),
+                labels: read_labels(info.labels.as_ref()),
             }))
         }
     }
 }
 
 /// The reservations in the newer form, from the outer role to the inner.
-fn stack(infos: &[ReservationInfo]) -> Result<Vec<Reservation>, ValueFault> {
+fn read_reservation_stack(infos: &[ReservationInfo]) -> Result<Vec<Reservation>, ValueFault> {
     let mut stack: Vec<Reservation> = Vec::with_capacity(infos.len());
     for info in infos {
         let role = info
@@ -274,7 +264,7 @@ fn stack(infos: &[ReservationInfo]) -> Result<Vec<Reservation>, ValueFault> {
             kind,
             role: role.to_owned(),
             principal: info.principal.clone(),
-            labels: labels(info.labels.as_ref()),
+            labels: read_labels(info.labels.as_ref()),
         });
     }
     Ok(stack)
@@ -284,7 +274,7 @@ fn check_role(role: &str, field: &'static str) -> Result<(), ValueFault> {
     role::validate(role).map_err(|error| ValueFault::Role { field, error })
 }
 
-fn labels(labels: Option<&Labels>) -> Vec<(String, Option<String>)> {
+fn read_labels(labels: Option<&Labels>) -> Vec<(String, Option<String>)> {
     let labels = labels.map_or(&[][..], |labels| &labels.labels);
     labels
         .iter()
@@ -300,8 +290,10 @@ fn read_disk(disk: &resource::DiskInfo) -> Result<Option<DiskInfo>, ValueFault> 
     });
     let volume = disk.volume.as_ref().map(read_volume).transpose()?;
     let source = disk.source.as_ref().map(read_source).transpose()?;
-    let plain = persistence.is_none() && volume.is_none() && source.is_none();
-    Ok((!plain).then_some(DiskInfo {
+    if persistence.is_none() && volume.is_none() && source.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(DiskInfo {
         persistence,
         volume,
         source,
@@ -365,6 +357,6 @@ fn read_source(source: &resource::disk_info::Source) -> Result<DiskSource, Value
         id: source.id.clone(),
         profile: source.profile.clone(),
         vendor: source.vendor.clone(),
-        metadata: labels(source.metadata.as_ref()),
+        metadata: read_labels(source.metadata.as_ref()),
     })
 }

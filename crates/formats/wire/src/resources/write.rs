@@ -17,8 +17,8 @@ use crate::v1::{self, Label, Labels, ResourceProviderId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ResourceFormat {
     /// `role` and `reservation`, for frameworks without RESERVATION_REFINEMENT. They are never
-    /// offered what has more than one reservation; should such a resource be written all the
-    /// same, it is written in the newer form rather than made to look like another one.
+    /// offered a resource with several reservations. These fields cannot express such a resource, so it is written
+    /// with `reservations` in every format.
     PreReservationRefinement,
     /// `reservations`, for frameworks with RESERVATION_REFINEMENT.
     PostReservationRefinement,
@@ -93,13 +93,13 @@ pub(super) fn write_set(set: &Set) -> value::Set {
 }
 
 fn set_reservations(wire: &mut v1::Resource, key: &ResourceKey, format: ResourceFormat) {
-    let refined = key.reservations.len() > 1;
-    let newer = refined || format != ResourceFormat::PreReservationRefinement;
-    let older = !refined && format != ResourceFormat::PostReservationRefinement;
-    if newer {
+    let is_refined = key.reservations.len() > 1;
+    let writes_reservation_stack = is_refined || format != ResourceFormat::PreReservationRefinement;
+    let writes_single_role = !is_refined && format != ResourceFormat::PostReservationRefinement;
+    if writes_reservation_stack {
         wire.reservations = key.reservations.iter().map(write_reservation).collect();
     }
-    if older {
+    if writes_single_role {
         let only = key.reservations.first();
         wire.role = Some(only.map_or(role::DEFAULT, |only| &only.role).to_owned());
         wire.reservation = only
@@ -160,21 +160,27 @@ fn write_volume(volume: &Volume) -> v1::Volume {
 }
 
 fn write_source(disk: &DiskSource) -> Source {
-    let root = disk.root.clone();
-    // Both the `path` or `mount` message and its `root` are optional. Without a root the whole message is left out.
-    let (kind, path, mount) = match disk.kind {
-        DiskSourceKind::Path => (SourceType::Path, root.map(Some), None),
-        DiskSourceKind::Mount => (SourceType::Mount, None, root.map(Some)),
-        DiskSourceKind::Block => (SourceType::Block, None, None),
-        DiskSourceKind::Raw => (SourceType::Raw, None, None),
-    };
-    Source {
-        r#type: kind as i32,
-        path: path.map(|root| source::Path { root }),
-        mount: mount.map(|root| source::Mount { root }),
+    let mut wire = Source {
         vendor: disk.vendor.clone(),
         id: disk.id.clone(),
         metadata: write_labels(&disk.metadata),
         profile: disk.profile.clone(),
-    }
+        ..Source::default()
+    };
+    // Without a root, the whole `path` or `mount` message is left out.
+    let root = disk.root.clone();
+    let source_type = match disk.kind {
+        DiskSourceKind::Path => {
+            wire.path = root.map(|root| source::Path { root: Some(root) });
+            SourceType::Path
+        }
+        DiskSourceKind::Mount => {
+            wire.mount = root.map(|root| source::Mount { root: Some(root) });
+            SourceType::Mount
+        }
+        DiskSourceKind::Block => SourceType::Block,
+        DiskSourceKind::Raw => SourceType::Raw,
+    };
+    wire.r#type = source_type as i32;
+    wire
 }

@@ -1,6 +1,6 @@
 //! Validation of calls to the agent's operator API, `/api/v1`.
 
-use super::{InvalidCall, Reason, present};
+use super::{CallDefect, InvalidCall, require_field};
 use crate::v1::agent::Call;
 use crate::v1::agent::call::Type;
 
@@ -17,11 +17,11 @@ pub fn check(call: &Call) -> Result<Type, InvalidCall> {
     })
 }
 
-fn check_parts(call: &Call) -> Result<Type, Reason> {
+fn check_parts(call: &Call) -> Result<Type, CallDefect> {
     let call_type = call
         .r#type
         .and_then(|number| Type::try_from(number).ok())
-        .ok_or(Reason::Missing("type"))?;
+        .ok_or(CallDefect::Missing("type"))?;
     match call_type {
         // The arguments of GET_CONTAINERS and PRUNE_IMAGES are optional.
         Type::Unknown
@@ -38,64 +38,66 @@ fn check_parts(call: &Call) -> Result<Type, Reason> {
         | Type::GetAgent
         | Type::GetResourceProviders
         | Type::PruneImages => {}
-        Type::GetMetrics => present(call.get_metrics.as_ref(), "get_metrics")?,
-        Type::SetLoggingLevel => present(call.set_logging_level.as_ref(), "set_logging_level")?,
-        Type::ListFiles => present(call.list_files.as_ref(), "list_files")?,
-        Type::ReadFile => present(call.read_file.as_ref(), "read_file")?,
+        Type::GetMetrics => require_field(call.get_metrics.as_ref(), "get_metrics")?,
+        Type::SetLoggingLevel => {
+            require_field(call.set_logging_level.as_ref(), "set_logging_level")?
+        }
+        Type::ListFiles => require_field(call.list_files.as_ref(), "list_files")?,
+        Type::ReadFile => require_field(call.read_file.as_ref(), "read_file")?,
         Type::LaunchNestedContainer => {
-            present(
+            require_field(
                 call.launch_nested_container.as_ref(),
                 "launch_nested_container",
             )?;
         }
         Type::WaitNestedContainer => {
-            present(call.wait_nested_container.as_ref(), "wait_nested_container")?;
+            require_field(call.wait_nested_container.as_ref(), "wait_nested_container")?;
         }
         Type::KillNestedContainer => {
-            present(call.kill_nested_container.as_ref(), "kill_nested_container")?;
+            require_field(call.kill_nested_container.as_ref(), "kill_nested_container")?;
         }
         Type::RemoveNestedContainer => {
-            present(
+            require_field(
                 call.remove_nested_container.as_ref(),
                 "remove_nested_container",
             )?;
         }
-        Type::LaunchNestedContainerSession => present(
+        Type::LaunchNestedContainerSession => require_field(
             call.launch_nested_container_session.as_ref(),
             "launch_nested_container_session",
         )?,
         Type::AttachContainerInput => {
-            present(
+            require_field(
                 call.attach_container_input.as_ref(),
                 "attach_container_input",
             )?;
         }
         Type::AttachContainerOutput => {
-            present(
+            require_field(
                 call.attach_container_output.as_ref(),
                 "attach_container_output",
             )?;
         }
-        Type::LaunchContainer => present(call.launch_container.as_ref(), "launch_container")?,
-        Type::WaitContainer => present(call.wait_container.as_ref(), "wait_container")?,
-        Type::KillContainer => present(call.kill_container.as_ref(), "kill_container")?,
-        Type::RemoveContainer => present(call.remove_container.as_ref(), "remove_container")?,
+        Type::LaunchContainer => require_field(call.launch_container.as_ref(), "launch_container")?,
+        Type::WaitContainer => require_field(call.wait_container.as_ref(), "wait_container")?,
+        Type::KillContainer => require_field(call.kill_container.as_ref(), "kill_container")?,
+        Type::RemoveContainer => require_field(call.remove_container.as_ref(), "remove_container")?,
         Type::AddResourceProviderConfig => {
-            present(
+            require_field(
                 call.add_resource_provider_config.as_ref(),
                 "add_resource_provider_config",
             )?;
         }
-        Type::UpdateResourceProviderConfig => present(
+        Type::UpdateResourceProviderConfig => require_field(
             call.update_resource_provider_config.as_ref(),
             "update_resource_provider_config",
         )?,
-        Type::RemoveResourceProviderConfig => present(
+        Type::RemoveResourceProviderConfig => require_field(
             call.remove_resource_provider_config.as_ref(),
             "remove_resource_provider_config",
         )?,
         Type::MarkResourceProviderGone => {
-            present(
+            require_field(
                 call.mark_resource_provider_gone.as_ref(),
                 "mark_resource_provider_gone",
             )?;

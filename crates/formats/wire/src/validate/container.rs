@@ -7,21 +7,21 @@ use crate::v1::container_info::docker_info::Network;
 use crate::v1::volume::source::Type as SourceType;
 use crate::v1::{ContainerInfo, TaskInfo, Volume};
 
-/// Whether a container is described completely.
+/// Checks that a container is described completely.
 ///
 /// # Errors
 /// What is wrong, for the message of a TASK_ERROR.
 pub fn container(container: &ContainerInfo) -> Result<(), InvalidTask> {
-    for mount in &container.volumes {
-        volume(mount).map_err(|reason| {
+    for volume in &container.volumes {
+        validate_volume(volume).map_err(|reason| {
             InvalidTask(format!(
                 "Container has an invalid volume at '{}': {reason}",
-                mount.container_path
+                volume.container_path
             ))
         })?;
     }
     match Type::try_from(container.r#type) {
-        Ok(Type::Docker) => docker(container),
+        Ok(Type::Docker) => validate_docker(container),
         // Mesos would run it without the image, which cannot be what the framework meant.
         Ok(Type::Mesos) if container.docker.is_some() => Err(InvalidTask(
             "'ContainerInfo.docker' is set, and 'ContainerInfo.type' is not DOCKER".to_owned(),
@@ -34,7 +34,7 @@ pub fn container(container: &ContainerInfo) -> Result<(), InvalidTask> {
     }
 }
 
-fn docker(container: &ContainerInfo) -> Result<(), InvalidTask> {
+fn validate_docker(container: &ContainerInfo) -> Result<(), InvalidTask> {
     let Some(docker) = &container.docker else {
         return Err(InvalidTask(
             "DockerInfo 'docker' is not set for DOCKER typed ContainerInfo".to_owned(),
@@ -64,7 +64,7 @@ fn docker(container: &ContainerInfo) -> Result<(), InvalidTask> {
     Ok(())
 }
 
-fn volume(volume: &Volume) -> Result<(), InvalidTask> {
+fn validate_volume(volume: &Volume) -> Result<(), InvalidTask> {
     let origins = [
         volume.host_path.is_some(),
         volume.image.is_some(),
@@ -90,11 +90,12 @@ fn volume(volume: &Volume) -> Result<(), InvalidTask> {
             ));
         }
     };
-    match is_set {
-        true => Ok(()),
-        false => Err(InvalidTask(format!(
+    if is_set {
+        Ok(())
+    } else {
+        Err(InvalidTask(format!(
             "'source.{part}' is not set for its type"
-        ))),
+        )))
     }
 }
 

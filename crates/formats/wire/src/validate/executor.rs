@@ -1,6 +1,6 @@
 //! Validation of calls to the agent's executor API, `/api/v1/executor`.
 
-use super::{InvalidCall, Reason, present, uuid};
+use super::{CallDefect, InvalidCall, check_uuid_length, require_field};
 use crate::v1::TaskState;
 use crate::v1::executor::Call;
 use crate::v1::executor::call::Type;
@@ -19,48 +19,56 @@ pub fn check(call: &Call) -> Result<Type, InvalidCall> {
     })
 }
 
-fn check_parts(call: &Call) -> Result<Type, Reason> {
+fn check_parts(call: &Call) -> Result<Type, CallDefect> {
     let call_type = call
         .r#type
         .and_then(|number| Type::try_from(number).ok())
-        .ok_or(Reason::Missing("type"))?;
+        .ok_or(CallDefect::Missing("type"))?;
     match call_type {
         Type::Unknown | Type::Heartbeat => {}
-        Type::Subscribe => present(call.subscribe.as_ref(), "subscribe")?,
-        Type::Message => present(call.message.as_ref(), "message")?,
-        Type::Update => {
-            let status = &call
-                .update
-                .as_ref()
-                .ok_or(Reason::Missing("update"))?
-                .status;
-            uuid(
-                status
-                    .uuid
-                    .as_ref()
-                    .ok_or(Reason::Missing("update.status.uuid"))?,
-            )?;
-            if status
-                .executor_id
-                .as_ref()
-                .is_some_and(|id| *id != call.executor_id)
-            {
-                return Err(bad("update.status.executor_id", &"another than the call's"));
-            }
-            if status.source != Some(Source::Executor as i32) {
-                return Err(bad("update.status.source", &status.source().as_str_name()));
-            }
-            // The state of a task that was never given to an executor.
-            if status.state == TaskState::TaskStaging as i32 {
-                return Err(bad("update.status.state", &status.state().as_str_name()));
-            }
-        }
+        Type::Subscribe => require_field(call.subscribe.as_ref(), "subscribe")?,
+        Type::Message => require_field(call.message.as_ref(), "message")?,
+        Type::Update => check_update(call)?,
     }
     Ok(call_type)
 }
 
-fn bad(field: &'static str, value: &dyn std::fmt::Display) -> Reason {
-    Reason::BadValue {
+fn check_update(call: &Call) -> Result<(), CallDefect> {
+    let update = call.update.as_ref().ok_or(CallDefect::Missing("update"))?;
+    let status = &update.status;
+    let uuid = status
+        .uuid
+        .as_ref()
+        .ok_or(CallDefect::Missing("update.status.uuid"))?;
+    check_uuid_length(uuid)?;
+    if status
+        .executor_id
+        .as_ref()
+        .is_some_and(|id| *id != call.executor_id)
+    {
+        return Err(bad_value(
+            "update.status.executor_id",
+            &"another than the call's",
+        ));
+    }
+    if status.source != Some(Source::Executor as i32) {
+        return Err(bad_value(
+            "update.status.source",
+            &status.source().as_str_name(),
+        ));
+    }
+    // The state of a task that was never given to an executor.
+    if status.state == TaskState::TaskStaging as i32 {
+        return Err(bad_value(
+            "update.status.state",
+            &status.state().as_str_name(),
+        ));
+    }
+    Ok(())
+}
+
+fn bad_value(field: &'static str, value: &dyn std::fmt::Display) -> CallDefect {
+    CallDefect::BadValue {
         field,
         value: value.to_string(),
     }

@@ -19,10 +19,10 @@ use crate::v1::task_extension::Member;
 pub enum ExtensionError {
     /// An executor would run the task.
     #[error("a task of an executor or a group has no files and members")]
-    Executor,
+    HasExecutor,
     /// A list is too long.
     #[error("a task has at most {FILES_MAX} files and {MEMBERS_MAX} members")]
-    Count,
+    TooManyEntries,
     /// The path of a file is invalid.
     #[error("the file '{0:.255}' {1}")]
     Path(String, PathError),
@@ -31,16 +31,16 @@ pub enum ExtensionError {
     Name(#[from] NameError),
     /// A name is repeated, or a step follows a sidecar.
     #[error("members need different names, and steps come before sidecars")]
-    Order,
+    RepeatedOrMisorderedMember,
     /// A member has what only its task may have.
     #[error("the member '{0}' has a user or URIs of its own")]
-    Inherited(String),
+    OwnUserOrUris(String),
     /// The command of a member is invalid.
     #[error("the command of the member '{0}' is invalid: {1}")]
     Command(String, InvalidTask),
     /// The task has too little of a resource.
     #[error("the {0} of the command and its members must be amounts within those of the task")]
-    Resources(&'static str),
+    ExceedsTaskResources(&'static str),
 }
 
 /// Checks the files and members of a task.
@@ -52,10 +52,10 @@ pub fn extension(task: &TaskInfo, is_in_group: bool) -> Result<(), ExtensionErro
         return Ok(());
     };
     if is_in_group || task.executor.is_some() {
-        return Err(ExtensionError::Executor);
+        return Err(ExtensionError::HasExecutor);
     }
     if extension.files.len() > FILES_MAX || extension.members.len() > MEMBERS_MAX {
-        return Err(ExtensionError::Count);
+        return Err(ExtensionError::TooManyEntries);
     }
     let has_image = task.container.as_ref().is_some_and(has_image);
     for file in &extension.files {
@@ -66,39 +66,41 @@ pub fn extension(task: &TaskInfo, is_in_group: bool) -> Result<(), ExtensionErro
     let has_repeated_name = names.len() < extension.members.len();
     let has_steps_first = extension.members.is_sorted_by_key(Member::sidecar);
     if has_repeated_name || !has_steps_first {
-        return Err(ExtensionError::Order);
+        return Err(ExtensionError::RepeatedOrMisorderedMember);
     }
-    extension
-        .members
-        .iter()
-        .try_for_each(|it| member(it, has_image))?;
-    amounts(task, "cpus", extension.cpus(), |it| it.cpus)?;
-    amounts(task, "mem", extension.mem(), |it| it.mem)
+    for member in &extension.members {
+        validate_member(member, has_image)?;
+    }
+    check_amounts_fit(task, "cpus", extension.cpus(), |member| member.cpus)?;
+    check_amounts_fit(task, "mem", extension.mem(), |member| member.mem)
 }
 
-fn member(member: &Member, task_has_image: bool) -> Result<(), ExtensionError> {
+fn validate_member(member: &Member, task_has_image: bool) -> Result<(), ExtensionError> {
     let name = members::parse_name(&member.name)?;
     let command = &member.command;
     if command.user.is_some() || !command.uris.is_empty() {
-        return Err(ExtensionError::Inherited(name));
+        return Err(ExtensionError::OwnUserOrUris(name));
     }
     let may_use_entrypoint = (task_has_image || member.image.is_some()) && !command.shell();
-    let result = match may_use_entrypoint {
-        true => super::task::uris_and_environment(command),
-        false => super::task::command(command),
+    let result = if may_use_entrypoint {
+        super::task::validate_uris_and_environment(command)
+    } else {
+        super::task::command(command)
     };
     result.map_err(|reason| ExtensionError::Command(name, reason))
 }
 
-/// Checks that the task has enough of the resource `name` for each member alone, and for its command, which takes
-/// `main`, together with all sidecars.
-fn amounts(
+/// Checks that the task has enough of the resource `name` for each member alone, and for its command together
+/// with all sidecars.
+fn check_amounts_fit(
     task: &TaskInfo,
     name: &'static str,
-    main: f64,
-    amount: fn(&Member) -> f64,
+    command_amount: f64,
+    member_amount: fn(&Member) -> f64,
 ) -> Result<(), ExtensionError> {
-    let parse = |value| Milli::amount_from_f64(value).map_err(|_| ExtensionError::Resources(name));
+    let parse = |value| {
+        Milli::amount_from_f64(value).map_err(|_| ExtensionError::ExceedsTaskResources(name))
+    };
     let resources = task.resources.iter().filter(|it| it.name == name);
     let total = parse(
         resources
@@ -106,10 +108,15 @@ fn amounts(
             .sum(),
     )?;
     let sidecars = task.members().iter().filter(|it| it.sidecar());
-    let running = main + sidecars.map(amount).sum::<f64>();
-    for value in task.members().iter().map(amount).chain([main, running]) {
+    let concurrent_amount = command_amount + sidecars.map(member_amount).sum::<f64>();
+    for value in task
+        .members()
+        .iter()
+        .map(member_amount)
+        .chain([command_amount, concurrent_amount])
+    {
         if parse(value)? > total {
-            return Err(ExtensionError::Resources(name));
+            return Err(ExtensionError::ExceedsTaskResources(name));
         }
     }
     Ok(())

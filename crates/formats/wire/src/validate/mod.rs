@@ -21,12 +21,12 @@ pub struct InvalidCall {
     /// The API the call belongs to, such as `scheduler`.
     pub api: &'static str,
     /// The reason why the call is invalid.
-    pub reason: Reason,
+    pub reason: CallDefect,
 }
 
 /// The defect of an invalid call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Reason {
+pub enum CallDefect {
     /// A part that calls of this type have is not there. A `type` that is not known here counts
     /// as none.
     #[error("Expecting '{0}' to be present")]
@@ -65,15 +65,15 @@ pub enum Reason {
 pub struct InvalidTask(String);
 
 /// Requires an optional part of a call.
-fn present<T>(part: Option<&T>, name: &'static str) -> Result<(), Reason> {
-    part.map(|_| ()).ok_or(Reason::Missing(name))
+fn require_field<T>(part: Option<&T>, name: &'static str) -> Result<(), CallDefect> {
+    part.map(|_| ()).ok_or(CallDefect::Missing(name))
 }
 
 /// Requires a uuid of the right length.
-fn uuid(bytes: &[u8]) -> Result<(), Reason> {
+fn check_uuid_length(bytes: &[u8]) -> Result<(), CallDefect> {
     if bytes.len() == UUID_BYTES {
         Ok(())
     } else {
-        Err(Reason::BadUuid)
+        Err(CallDefect::BadUuid)
     }
 }

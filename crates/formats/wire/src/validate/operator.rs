@@ -1,6 +1,6 @@
 //! Validation of calls to the master's operator API, `/api/v1`.
 
-use super::{InvalidCall, Reason, present};
+use super::{CallDefect, InvalidCall, require_field};
 use crate::v1::master::Call;
 use crate::v1::master::call::Type;
 
@@ -17,11 +17,11 @@ pub fn check(call: &Call) -> Result<Type, InvalidCall> {
     })
 }
 
-fn check_parts(call: &Call) -> Result<Type, Reason> {
+fn check_parts(call: &Call) -> Result<Type, CallDefect> {
     let call_type = call
         .r#type
         .and_then(|number| Type::try_from(number).ok())
-        .ok_or(Reason::Missing("type"))?;
+        .ok_or(CallDefect::Missing("type"))?;
     match call_type {
         Type::Unknown
         | Type::GetHealth
@@ -41,61 +41,67 @@ fn check_parts(call: &Call) -> Result<Type, Reason> {
         | Type::GetMaintenanceStatus
         | Type::GetMaintenanceSchedule
         | Type::GetQuota => {}
-        Type::GetMetrics => present(call.get_metrics.as_ref(), "get_metrics")?,
-        Type::SetLoggingLevel => present(call.set_logging_level.as_ref(), "set_logging_level")?,
-        Type::ListFiles => present(call.list_files.as_ref(), "list_files")?,
-        Type::ReadFile => present(call.read_file.as_ref(), "read_file")?,
-        Type::UpdateWeights => present(call.update_weights.as_ref(), "update_weights")?,
-        Type::ReserveResources => present(call.reserve_resources.as_ref(), "reserve_resources")?,
-        Type::UnreserveResources => {
-            present(call.unreserve_resources.as_ref(), "unreserve_resources")?;
+        Type::GetMetrics => require_field(call.get_metrics.as_ref(), "get_metrics")?,
+        Type::SetLoggingLevel => {
+            require_field(call.set_logging_level.as_ref(), "set_logging_level")?
         }
-        Type::CreateVolumes => present(call.create_volumes.as_ref(), "create_volumes")?,
-        Type::DestroyVolumes => present(call.destroy_volumes.as_ref(), "destroy_volumes")?,
+        Type::ListFiles => require_field(call.list_files.as_ref(), "list_files")?,
+        Type::ReadFile => require_field(call.read_file.as_ref(), "read_file")?,
+        Type::UpdateWeights => require_field(call.update_weights.as_ref(), "update_weights")?,
+        Type::ReserveResources => {
+            require_field(call.reserve_resources.as_ref(), "reserve_resources")?
+        }
+        Type::UnreserveResources => {
+            require_field(call.unreserve_resources.as_ref(), "unreserve_resources")?;
+        }
+        Type::CreateVolumes => require_field(call.create_volumes.as_ref(), "create_volumes")?,
+        Type::DestroyVolumes => require_field(call.destroy_volumes.as_ref(), "destroy_volumes")?,
         Type::GrowVolume => {
             let part = call
                 .grow_volume
                 .as_ref()
-                .ok_or(Reason::Missing("grow_volume"))?;
-            present(part.agent_id.as_ref(), "grow_volume.agent_id")?;
+                .ok_or(CallDefect::Missing("grow_volume"))?;
+            require_field(part.agent_id.as_ref(), "grow_volume.agent_id")?;
         }
         Type::ShrinkVolume => {
             let part = call
                 .shrink_volume
                 .as_ref()
-                .ok_or(Reason::Missing("shrink_volume"))?;
-            present(part.agent_id.as_ref(), "shrink_volume.agent_id")?;
+                .ok_or(CallDefect::Missing("shrink_volume"))?;
+            require_field(part.agent_id.as_ref(), "shrink_volume.agent_id")?;
         }
         Type::UpdateMaintenanceSchedule => {
-            present(
+            require_field(
                 call.update_maintenance_schedule.as_ref(),
                 "update_maintenance_schedule",
             )?;
         }
-        Type::StartMaintenance => present(call.start_maintenance.as_ref(), "start_maintenance")?,
-        Type::StopMaintenance => present(call.stop_maintenance.as_ref(), "stop_maintenance")?,
+        Type::StartMaintenance => {
+            require_field(call.start_maintenance.as_ref(), "start_maintenance")?
+        }
+        Type::StopMaintenance => require_field(call.stop_maintenance.as_ref(), "stop_maintenance")?,
         Type::DrainAgent => {
             let part = call
                 .drain_agent
                 .as_ref()
-                .ok_or(Reason::Missing("drain_agent"))?;
+                .ok_or(CallDefect::Missing("drain_agent"))?;
             if let Some(period) = &part.max_grace_period
                 && (period.seconds < 0 || period.nanos < 0)
             {
-                return Err(Reason::BadValue {
+                return Err(CallDefect::BadValue {
                     field: "drain_agent.max_grace_period",
                     value: "negative".to_owned(),
                 });
             }
         }
-        Type::DeactivateAgent => present(call.deactivate_agent.as_ref(), "deactivate_agent")?,
-        Type::ReactivateAgent => present(call.reactivate_agent.as_ref(), "reactivate_agent")?,
-        Type::UpdateQuota => present(call.update_quota.as_ref(), "update_quota")?,
-        Type::SetQuota => present(call.set_quota.as_ref(), "set_quota")?,
-        Type::RemoveQuota => present(call.remove_quota.as_ref(), "remove_quota")?,
-        Type::Teardown => present(call.teardown.as_ref(), "teardown")?,
-        Type::MarkAgentGone => present(call.mark_agent_gone.as_ref(), "mark_agent_gone")?,
-        Type::KillTask => present(call.kill_task.as_ref(), "kill_task")?,
+        Type::DeactivateAgent => require_field(call.deactivate_agent.as_ref(), "deactivate_agent")?,
+        Type::ReactivateAgent => require_field(call.reactivate_agent.as_ref(), "reactivate_agent")?,
+        Type::UpdateQuota => require_field(call.update_quota.as_ref(), "update_quota")?,
+        Type::SetQuota => require_field(call.set_quota.as_ref(), "set_quota")?,
+        Type::RemoveQuota => require_field(call.remove_quota.as_ref(), "remove_quota")?,
+        Type::Teardown => require_field(call.teardown.as_ref(), "teardown")?,
+        Type::MarkAgentGone => require_field(call.mark_agent_gone.as_ref(), "mark_agent_gone")?,
+        Type::KillTask => require_field(call.kill_task.as_ref(), "kill_task")?,
     }
     Ok(call_type)
 }

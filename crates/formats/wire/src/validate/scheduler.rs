@@ -1,6 +1,6 @@
 //! Validation of calls to the scheduler API, `/api/v1/scheduler`.
 
-use super::{InvalidCall, Reason, present, uuid};
+use super::{CallDefect, InvalidCall, check_uuid_length, require_field};
 use crate::v1::scheduler::Call;
 use crate::v1::scheduler::call::Type;
 use crate::v1::{FrameworkId, FrameworkInfo};
@@ -18,16 +18,16 @@ pub fn check(call: &Call, principal: Option<&str>) -> Result<Type, InvalidCall> 
     })
 }
 
-fn check_parts(call: &Call, principal: Option<&str>) -> Result<Type, Reason> {
+fn check_parts(call: &Call, principal: Option<&str>) -> Result<Type, CallDefect> {
     let call_type = call
         .r#type
         .and_then(|number| Type::try_from(number).ok())
-        .ok_or(Reason::Missing("type"))?;
+        .ok_or(CallDefect::Missing("type"))?;
     if call_type == Type::Subscribe {
         let subscribe = call
             .subscribe
             .as_ref()
-            .ok_or(Reason::Missing("subscribe"))?;
+            .ok_or(CallDefect::Missing("subscribe"))?;
         check_framework(
             call,
             &subscribe.framework_info,
@@ -36,48 +36,48 @@ fn check_parts(call: &Call, principal: Option<&str>) -> Result<Type, Reason> {
         )?;
         return Ok(call_type);
     }
-    present(call.framework_id.as_ref(), "framework_id")?;
+    require_field(call.framework_id.as_ref(), "framework_id")?;
     match call_type {
         Type::Unknown | Type::Subscribe | Type::Teardown | Type::Revive | Type::Suppress => {}
-        Type::Accept => present(call.accept.as_ref(), "accept")?,
-        Type::Decline => present(call.decline.as_ref(), "decline")?,
+        Type::Accept => require_field(call.accept.as_ref(), "accept")?,
+        Type::Decline => require_field(call.decline.as_ref(), "decline")?,
         Type::AcceptInverseOffers => {
-            present(call.accept_inverse_offers.as_ref(), "accept_inverse_offers")?;
+            require_field(call.accept_inverse_offers.as_ref(), "accept_inverse_offers")?;
         }
         Type::DeclineInverseOffers => {
-            present(
+            require_field(
                 call.decline_inverse_offers.as_ref(),
                 "decline_inverse_offers",
             )?;
         }
-        Type::Kill => present(call.kill.as_ref(), "kill")?,
-        Type::Shutdown => present(call.shutdown.as_ref(), "shutdown")?,
+        Type::Kill => require_field(call.kill.as_ref(), "kill")?,
+        Type::Shutdown => require_field(call.shutdown.as_ref(), "shutdown")?,
         Type::Acknowledge => {
             let part = call
                 .acknowledge
                 .as_ref()
-                .ok_or(Reason::Missing("acknowledge"))?;
-            uuid(&part.uuid)?;
+                .ok_or(CallDefect::Missing("acknowledge"))?;
+            check_uuid_length(&part.uuid)?;
         }
         Type::AcknowledgeOperationStatus => {
             let part = call
                 .acknowledge_operation_status
                 .as_ref()
-                .ok_or(Reason::Missing("acknowledge_operation_status"))?;
-            uuid(&part.uuid)?;
-            present(part.agent_id.as_ref(), "agent_id")?;
+                .ok_or(CallDefect::Missing("acknowledge_operation_status"))?;
+            check_uuid_length(&part.uuid)?;
+            require_field(part.agent_id.as_ref(), "agent_id")?;
         }
-        Type::Reconcile => present(call.reconcile.as_ref(), "reconcile")?,
+        Type::Reconcile => require_field(call.reconcile.as_ref(), "reconcile")?,
         Type::ReconcileOperations => {
-            present(call.reconcile_operations.as_ref(), "reconcile_operations")?;
+            require_field(call.reconcile_operations.as_ref(), "reconcile_operations")?;
         }
-        Type::Message => present(call.message.as_ref(), "message")?,
-        Type::Request => present(call.request.as_ref(), "request")?,
+        Type::Message => require_field(call.message.as_ref(), "message")?,
+        Type::Request => require_field(call.request.as_ref(), "request")?,
         Type::UpdateFramework => {
             let part = call
                 .update_framework
                 .as_ref()
-                .ok_or(Reason::Missing("update_framework"))?;
+                .ok_or(CallDefect::Missing("update_framework"))?;
             check_framework(
                 call,
                 &part.framework_info,
@@ -94,15 +94,15 @@ fn check_framework(
     info: &FrameworkInfo,
     id_path: &'static str,
     principal: Option<&str>,
-) -> Result<(), Reason> {
+) -> Result<(), CallDefect> {
     // Mesos treats a missing id and an empty one as equal.
     let value = |id: &Option<FrameworkId>| id.clone().unwrap_or_default().value;
     if value(&call.framework_id) != value(&info.id) {
-        return Err(Reason::FrameworkIdDiffers(id_path));
+        return Err(CallDefect::FrameworkIdDiffers(id_path));
     }
     match (principal, info.principal.as_deref()) {
         (Some(authenticated), Some(declared)) if authenticated != declared => {
-            Err(Reason::PrincipalDiffers {
+            Err(CallDefect::PrincipalDiffers {
                 authenticated: authenticated.to_owned(),
                 declared: declared.to_owned(),
             })

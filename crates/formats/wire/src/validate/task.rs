@@ -22,12 +22,12 @@ pub fn command_in(
     container: Option<&ContainerInfo>,
 ) -> Result<(), InvalidTask> {
     if container.is_some_and(crate::abilities::has_image) && command.shell == Some(false) {
-        return uris_and_environment(command);
+        return validate_uris_and_environment(command);
     }
     self::command(command)
 }
 
-/// Whether a command can be run.
+/// Checks that a command can be run.
 ///
 /// # Errors
 /// What is wrong, for the message of a TASK_ERROR.
@@ -44,11 +44,11 @@ pub fn command(command: &CommandInfo) -> Result<(), InvalidTask> {
             "Command has neither 'value' nor 'arguments'".to_owned(),
         ));
     }
-    uris_and_environment(command)
+    validate_uris_and_environment(command)
 }
 
 /// Checks the URIs and the environment, which do not depend on `shell`.
-pub(super) fn uris_and_environment(command: &CommandInfo) -> Result<(), InvalidTask> {
+pub(super) fn validate_uris_and_environment(command: &CommandInfo) -> Result<(), InvalidTask> {
     for uri in &command.uris {
         if uri.value.trim().is_empty() {
             return Err(InvalidTask("A URI has no 'value'".to_owned()));
@@ -61,10 +61,13 @@ pub(super) fn uris_and_environment(command: &CommandInfo) -> Result<(), InvalidT
             )));
         }
     }
-    command.environment.as_ref().map_or(Ok(()), environment)
+    if let Some(environment) = &command.environment {
+        validate_environment(environment)?;
+    }
+    Ok(())
 }
 
-fn environment(environment: &Environment) -> Result<(), InvalidTask> {
+fn validate_environment(environment: &Environment) -> Result<(), InvalidTask> {
     for variable in &environment.variables {
         let name = &variable.name;
         if name.is_empty() || name.contains(['=', '\0']) {
@@ -73,8 +76,8 @@ fn environment(environment: &Environment) -> Result<(), InvalidTask> {
             )));
         }
         match variable.r#type() {
-            VariableType::Secret => secret(variable)?,
-            VariableType::Value => plain_variable(variable)?,
+            VariableType::Secret => validate_secret_variable(variable)?,
+            VariableType::Value => validate_plain_variable(variable)?,
             VariableType::Unknown => {
                 return Err(InvalidTask(format!(
                     "Environment variable '{name}' is neither of type VALUE nor SECRET"
@@ -85,7 +88,7 @@ fn environment(environment: &Environment) -> Result<(), InvalidTask> {
     Ok(())
 }
 
-fn plain_variable(variable: &Variable) -> Result<(), InvalidTask> {
+fn validate_plain_variable(variable: &Variable) -> Result<(), InvalidTask> {
     let name = &variable.name;
     if variable.secret.is_some() {
         return Err(InvalidTask(format!(
@@ -104,7 +107,7 @@ fn plain_variable(variable: &Variable) -> Result<(), InvalidTask> {
 }
 
 /// Checks a secret variable. Errors name the variable, never its content.
-fn secret(variable: &Variable) -> Result<(), InvalidTask> {
+fn validate_secret_variable(variable: &Variable) -> Result<(), InvalidTask> {
     let invalid = |defect: &str| {
         let name = &variable.name;
         Err(InvalidTask(format!(
@@ -158,14 +161,14 @@ pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, InvalidTa
             ));
         }
         Type::Command => {
-            let part = part(check.command.as_ref(), "health_check.command")?;
+            let part = require_check_field(check.command.as_ref(), "health_check.command")?;
             command(part)
                 .map_err(|error| InvalidTask(format!("'health_check.command': {error}")))?;
         }
         Type::Http => {
-            let http = part(check.http.as_ref(), "health_check.http")?;
-            port(http.port, "health_check.http.port")?;
-            path(http.path.as_deref(), "health_check.http.path")?;
+            let http = require_check_field(check.http.as_ref(), "health_check.http")?;
+            validate_port(http.port, "health_check.http.port")?;
+            validate_http_path(http.path.as_deref(), "health_check.http.path")?;
             let scheme = http.scheme.as_deref().unwrap_or("http");
             if scheme != "http" && scheme != "https" {
                 return Err(InvalidTask(format!(
@@ -174,8 +177,8 @@ pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, InvalidTa
             }
         }
         Type::Tcp => {
-            let tcp = part(check.tcp.as_ref(), "health_check.tcp")?;
-            port(tcp.port, "health_check.tcp.port")?;
+            let tcp = require_check_field(check.tcp.as_ref(), "health_check.tcp")?;
+            validate_port(tcp.port, "health_check.tcp.port")?;
         }
     }
     for (value, field) in [
@@ -187,7 +190,7 @@ pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, InvalidTa
             "health_check.grace_period_seconds",
         ),
     ] {
-        duration_seconds(value, field)?;
+        validate_duration_seconds(value, field)?;
     }
     Ok(kind)
 }
@@ -206,18 +209,18 @@ pub fn check(check: &CheckInfo) -> Result<check_info::Type, InvalidTask> {
             ));
         }
         Type::Command => {
-            let part = part(check.command.as_ref(), "check.command")?;
+            let part = require_check_field(check.command.as_ref(), "check.command")?;
             command(&part.command)
                 .map_err(|error| InvalidTask(format!("'check.command': {error}")))?;
         }
         Type::Http => {
-            let http = part(check.http.as_ref(), "check.http")?;
-            port(http.port, "check.http.port")?;
-            path(http.path.as_deref(), "check.http.path")?;
+            let http = require_check_field(check.http.as_ref(), "check.http")?;
+            validate_port(http.port, "check.http.port")?;
+            validate_http_path(http.path.as_deref(), "check.http.path")?;
         }
         Type::Tcp => {
-            let tcp = part(check.tcp.as_ref(), "check.tcp")?;
-            port(tcp.port, "check.tcp.port")?;
+            let tcp = require_check_field(check.tcp.as_ref(), "check.tcp")?;
+            validate_port(tcp.port, "check.tcp.port")?;
         }
     }
     for (value, field) in [
@@ -225,12 +228,12 @@ pub fn check(check: &CheckInfo) -> Result<check_info::Type, InvalidTask> {
         (check.interval_seconds, "check.interval_seconds"),
         (check.timeout_seconds, "check.timeout_seconds"),
     ] {
-        duration_seconds(value, field)?;
+        validate_duration_seconds(value, field)?;
     }
     Ok(kind)
 }
 
-fn part<'a, T>(part: Option<&'a T>, field: &str) -> Result<&'a T, InvalidTask> {
+fn require_check_field<'a, T>(part: Option<&'a T>, field: &str) -> Result<&'a T, InvalidTask> {
     part.ok_or_else(|| {
         InvalidTask(format!(
             "'{field}' is missing, which the type of the check asks for"
@@ -238,7 +241,7 @@ fn part<'a, T>(part: Option<&'a T>, field: &str) -> Result<&'a T, InvalidTask> {
     })
 }
 
-fn port(port: u32, field: &str) -> Result<(), InvalidTask> {
+fn validate_port(port: u32, field: &str) -> Result<(), InvalidTask> {
     match port {
         1..=65_535 => Ok(()),
         _ => Err(InvalidTask(format!(
@@ -247,7 +250,7 @@ fn port(port: u32, field: &str) -> Result<(), InvalidTask> {
     }
 }
 
-fn path(path: Option<&str>, field: &str) -> Result<(), InvalidTask> {
+fn validate_http_path(path: Option<&str>, field: &str) -> Result<(), InvalidTask> {
     match path {
         Some(path) if !path.starts_with('/') => Err(InvalidTask(format!(
             "'{field}' is '{path}', which does not begin with '/'"
@@ -259,7 +262,7 @@ fn path(path: Option<&str>, field: &str) -> Result<(), InvalidTask> {
 /// The longest span in seconds: some 30,000 years, and safe to compute with.
 const SECONDS_MAX: f64 = 1e12;
 
-fn duration_seconds(seconds: Option<f64>, field: &str) -> Result<(), InvalidTask> {
+fn validate_duration_seconds(seconds: Option<f64>, field: &str) -> Result<(), InvalidTask> {
     match seconds {
         Some(seconds) if !(0.0..=SECONDS_MAX).contains(&seconds) => Err(InvalidTask(format!(
             "'{field}' is {seconds}, which is no span of time"

@@ -11,56 +11,56 @@ use bytes::Bytes;
 use serde::de::{Error, MapAccess};
 use serde::ser::{Serialize, Serializer};
 
-use super::context::Context;
+use super::context::ReadContext;
 use super::read;
 use super::write::AsJson;
 use crate::message::{WireEnum, WireMessage};
 
 /// The field that a value is read for.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Target {
+pub(super) struct TargetField {
     pub(super) field: &'static str,
-    /// Whether a value that means nothing (an unknown enum name) is an error.
+    /// Whether an unknown enum name is an error.
     pub(super) required: bool,
 }
 
 /// The JSON conversion of one protobuf field type.
 ///
 /// Each `from_*` method handles one JSON type, and refuses it by default. `None` means that the field is left unset.
-pub(super) trait Kind {
+pub(super) trait FieldCodec {
     /// The Rust type it is held in.
     type Output: Default;
 
     fn from_str<E: Error>(
         _: &str,
-        target: Target,
-        cx: &mut Context,
+        target: TargetField,
+        cx: &mut ReadContext,
     ) -> Result<Option<Self::Output>, E> {
-        Err(refuse("string", target, cx))
+        Err(wrong_json_type_error("string", target, cx))
     }
 
     fn from_bool<E: Error>(
         _: bool,
-        target: Target,
-        cx: &mut Context,
+        target: TargetField,
+        cx: &mut ReadContext,
     ) -> Result<Option<Self::Output>, E> {
-        Err(refuse("boolean", target, cx))
+        Err(wrong_json_type_error("boolean", target, cx))
     }
 
     fn from_number<E: Error>(
         _: Number,
-        target: Target,
-        cx: &mut Context,
+        target: TargetField,
+        cx: &mut ReadContext,
     ) -> Result<Option<Self::Output>, E> {
-        Err(refuse("number", target, cx))
+        Err(wrong_json_type_error("number", target, cx))
     }
 
     fn from_map<'de, A: MapAccess<'de>>(
         _: A,
-        target: Target,
-        cx: &mut Context,
+        target: TargetField,
+        cx: &mut ReadContext,
     ) -> Result<Option<Self::Output>, A::Error> {
-        Err(refuse("object", target, cx))
+        Err(wrong_json_type_error("object", target, cx))
     }
 
     /// Writes the value; `None` when it has no JSON form, as a number that is not of the enum.
@@ -68,8 +68,12 @@ pub(super) trait Kind {
 }
 
 /// The error for a value of the wrong JSON type.
-pub(super) fn refuse<E: Error>(json_type: &str, target: Target, cx: &mut Context) -> E {
-    cx.mismatch(format!(
+pub(super) fn wrong_json_type_error<E: Error>(
+    json_type: &str,
+    target: TargetField,
+    cx: &mut ReadContext,
+) -> E {
+    cx.record_mismatch(format!(
         "Not expecting a JSON {json_type} for field '{}'",
         target.field
     ))
@@ -78,7 +82,7 @@ pub(super) fn refuse<E: Error>(json_type: &str, target: Target, cx: &mut Context
 /// A JSON number as the parser gives it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Number {
-    Whole(i128),
+    Integer(i128),
     Float(f64),
 }
 
@@ -86,36 +90,36 @@ impl Number {
     /// Parses a number given as a string.
     fn parse(text: &str) -> Option<Self> {
         match text.parse::<i128>() {
-            Ok(whole) => Some(Self::Whole(whole)),
+            Ok(integer) => Some(Self::Integer(integer)),
             Err(_) => text.parse::<f64>().ok().map(Self::Float),
         }
     }
 
     /// The integer part; `None` for NaN or a huge number. Mesos drops the fraction too (`JSON::Number::as` in stout).
-    fn whole(self) -> Option<i128> {
+    fn truncated(self) -> Option<i128> {
         match self {
-            Self::Whole(whole) => Some(whole),
+            Self::Integer(integer) => Some(integer),
             // The bound is above every field's range, and below the point where the cast would saturate.
             Self::Float(float) if float.abs() < 1e30 => Some(float as i128),
             Self::Float(_) => None,
         }
     }
 
-    fn float(self) -> f64 {
+    fn to_f64(self) -> f64 {
         match self {
-            Self::Whole(whole) => whole as f64,
+            Self::Integer(integer) => integer as f64,
             Self::Float(float) => float,
         }
     }
 }
 
-fn not_a<E: Error>(
+fn invalid_value_error<E: Error>(
     expected: &str,
     value: &dyn std::fmt::Display,
-    target: Target,
-    cx: &mut Context,
+    target: TargetField,
+    cx: &mut ReadContext,
 ) -> E {
-    cx.mismatch(format!(
+    cx.record_mismatch(format!(
         "Expecting {expected} for field '{}', not '{value}'",
         target.field
     ))
@@ -124,10 +128,14 @@ fn not_a<E: Error>(
 /// `string`.
 pub(super) enum Text {}
 
-impl Kind for Text {
+impl FieldCodec for Text {
     type Output = String;
 
-    fn from_str<E: Error>(text: &str, _: Target, _: &mut Context) -> Result<Option<String>, E> {
+    fn from_str<E: Error>(
+        text: &str,
+        _: TargetField,
+        _: &mut ReadContext,
+    ) -> Result<Option<String>, E> {
         Ok(Some(text.to_owned()))
     }
 
@@ -145,22 +153,23 @@ const WITH_ANY_PADDING: GeneralPurpose = GeneralPurpose::new(
 /// `bytes`.
 pub(super) enum Blob {}
 
-impl Kind for Blob {
+impl FieldCodec for Blob {
     type Output = Bytes;
 
     fn from_str<E: Error>(
         text: &str,
-        target: Target,
-        cx: &mut Context,
+        target: TargetField,
+        cx: &mut ReadContext,
     ) -> Result<Option<Bytes>, E> {
         // Some clients wrap the lines; Mesos ignores white space.
-        let whole = match text.contains(char::is_whitespace) {
-            true => Cow::Owned(text.split_ascii_whitespace().collect()),
-            false => Cow::Borrowed(text),
+        let compact = if text.contains(char::is_whitespace) {
+            Cow::Owned(text.split_ascii_whitespace().collect())
+        } else {
+            Cow::Borrowed(text)
         };
-        match WITH_ANY_PADDING.decode(&*whole) {
+        match WITH_ANY_PADDING.decode(&*compact) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) => Err(cx.mismatch(format!(
+            Err(error) => Err(cx.record_mismatch(format!(
                 "Expecting base64 for field '{}': {error}",
                 target.field
             ))),
@@ -183,18 +192,26 @@ impl Serialize for AsBase64<'_> {
 /// `bool`.
 pub(super) enum Bool {}
 
-impl Kind for Bool {
+impl FieldCodec for Bool {
     type Output = bool;
 
-    fn from_bool<E: Error>(value: bool, _: Target, _: &mut Context) -> Result<Option<bool>, E> {
+    fn from_bool<E: Error>(
+        value: bool,
+        _: TargetField,
+        _: &mut ReadContext,
+    ) -> Result<Option<bool>, E> {
         Ok(Some(value))
     }
 
-    fn from_str<E: Error>(text: &str, target: Target, cx: &mut Context) -> Result<Option<bool>, E> {
+    fn from_str<E: Error>(
+        text: &str,
+        target: TargetField,
+        cx: &mut ReadContext,
+    ) -> Result<Option<bool>, E> {
         match text {
             "true" => Ok(Some(true)),
             "false" => Ok(Some(false)),
-            other => Err(not_a("a boolean", &other, target, cx)),
+            other => Err(invalid_value_error("a boolean", &other, target, cx)),
         }
     }
 
@@ -203,36 +220,43 @@ impl Kind for Bool {
     }
 }
 
-macro_rules! whole_kind {
-    ($kind:ident, $type:ty, $name:literal) => {
+macro_rules! integer_codec {
+    ($codec:ident, $type:ty, $name:literal) => {
         #[doc = concat!("`", $name, "`.")]
-        pub(super) enum $kind {}
+        pub(super) enum $codec {}
 
-        impl Kind for $kind {
+        impl FieldCodec for $codec {
             type Output = $type;
 
             fn from_number<E: Error>(
                 number: Number,
-                target: Target,
-                cx: &mut Context,
+                target: TargetField,
+                cx: &mut ReadContext,
             ) -> Result<Option<$type>, E> {
-                match number.whole().and_then(|whole| whole.try_into().ok()) {
+                match number
+                    .truncated()
+                    .and_then(|integer| integer.try_into().ok())
+                {
                     Some(value) => Ok(Some(value)),
                     None => Err(match number {
-                        Number::Whole(whole) => not_a(concat!("a ", $name), &whole, target, cx),
-                        Number::Float(float) => not_a(concat!("a ", $name), &float, target, cx),
+                        Number::Integer(integer) => {
+                            invalid_value_error(concat!("a ", $name), &integer, target, cx)
+                        }
+                        Number::Float(float) => {
+                            invalid_value_error(concat!("a ", $name), &float, target, cx)
+                        }
                     }),
                 }
             }
 
             fn from_str<E: Error>(
                 text: &str,
-                target: Target,
-                cx: &mut Context,
+                target: TargetField,
+                cx: &mut ReadContext,
             ) -> Result<Option<$type>, E> {
                 match Number::parse(text) {
                     Some(number) => Self::from_number(number, target, cx),
-                    None => Err(not_a(concat!("a ", $name), &text, target, cx)),
+                    None => Err(invalid_value_error(concat!("a ", $name), &text, target, cx)),
                 }
             }
 
@@ -243,25 +267,33 @@ macro_rules! whole_kind {
     };
 }
 
-whole_kind!(I32, i32, "32-bit integer");
-whole_kind!(I64, i64, "64-bit integer");
-whole_kind!(U32, u32, "32-bit unsigned integer");
-whole_kind!(U64, u64, "64-bit unsigned integer");
+integer_codec!(I32, i32, "32-bit integer");
+integer_codec!(I64, i64, "64-bit integer");
+integer_codec!(U32, u32, "32-bit unsigned integer");
+integer_codec!(U64, u64, "64-bit unsigned integer");
 
 /// `double`.
 pub(super) enum F64 {}
 
-impl Kind for F64 {
+impl FieldCodec for F64 {
     type Output = f64;
 
-    fn from_number<E: Error>(number: Number, _: Target, _: &mut Context) -> Result<Option<f64>, E> {
-        Ok(Some(number.float()))
+    fn from_number<E: Error>(
+        number: Number,
+        _: TargetField,
+        _: &mut ReadContext,
+    ) -> Result<Option<f64>, E> {
+        Ok(Some(number.to_f64()))
     }
 
-    fn from_str<E: Error>(text: &str, target: Target, cx: &mut Context) -> Result<Option<f64>, E> {
+    fn from_str<E: Error>(
+        text: &str,
+        target: TargetField,
+        cx: &mut ReadContext,
+    ) -> Result<Option<f64>, E> {
         match Number::parse(text) {
-            Some(number) => Ok(Some(number.float())),
-            None => Err(not_a("a number", &text, target, cx)),
+            Some(number) => Ok(Some(number.to_f64())),
+            None => Err(invalid_value_error("a number", &text, target, cx)),
         }
     }
 
@@ -289,12 +321,16 @@ impl Serialize for AsFloat {
 /// An enum, held as its number.
 pub(super) struct EnumOf<E>(PhantomData<E>);
 
-impl<W: WireEnum> Kind for EnumOf<W> {
+impl<W: WireEnum> FieldCodec for EnumOf<W> {
     type Output = i32;
 
-    fn from_str<E: Error>(name: &str, target: Target, cx: &mut Context) -> Result<Option<i32>, E> {
+    fn from_str<E: Error>(
+        name: &str,
+        target: TargetField,
+        cx: &mut ReadContext,
+    ) -> Result<Option<i32>, E> {
         match W::number_of(name) {
-            None if target.required => Err(cx.mismatch(format!(
+            None if target.required => Err(cx.record_mismatch(format!(
                 "Unknown name '{name}' for required field '{}'",
                 target.field
             ))),
@@ -310,13 +346,13 @@ impl<W: WireEnum> Kind for EnumOf<W> {
 /// A message.
 pub(super) struct MessageOf<M>(PhantomData<M>);
 
-impl<M: WireMessage> Kind for MessageOf<M> {
+impl<M: WireMessage> FieldCodec for MessageOf<M> {
     type Output = M;
 
     fn from_map<'de, A: MapAccess<'de>>(
         map: A,
-        _: Target,
-        cx: &mut Context,
+        _: TargetField,
+        cx: &mut ReadContext,
     ) -> Result<Option<M>, A::Error> {
         let mut message = M::default();
         read::object(&mut message, map, cx)?;
