@@ -146,12 +146,12 @@ pub async fn run_until(
 
     let mut jobs = TaskSet::new();
     if let Some(enrollment) = enrollment {
-        jobs.spawn_endless("certificate", enrollment.keep_renewed(security.tls.clone()));
+        jobs.spawn_infallible("certificate", enrollment.keep_renewed(security.tls.clone()));
     }
     spawn_disk_watchers(&mut jobs, &flags, &context, &senders);
     spawn_docker_watchers(&mut jobs, &context, &senders);
     let polling = discovery::watch(Arc::clone(&context), senders.view_requests.clone());
-    jobs.spawn_endless("discovery", polling);
+    jobs.spawn_infallible("discovery", polling);
     let access = security.clone();
     let views = senders.view_requests;
     let api =
@@ -166,7 +166,7 @@ pub async fn run_until(
         senders.streams,
         leave_requests_rx,
     );
-    jobs.spawn_endless("attach", after_docker_cleanup(awaited_docker, attaching));
+    jobs.spawn_infallible("attach", after_docker_cleanup(awaited_docker, attaching));
     regency_telemetry::systemd::notify_ready();
     let ended = tokio::select! {
         result = driver.run(inbox) => result,
@@ -221,11 +221,11 @@ impl Startup {
         let context = Arc::new(LaunchContext {
             fork_server: ForkServer::new(flags.fork_server_timeout),
             paths: directory.paths(),
-            work_dir_id: mountinfo::location(directory.root())
+            work_dir_id: mountinfo::directory_id(directory.root())
                 .context("cannot find the mount of --work-dir")?,
             faults: Arc::default(),
             discovery: DiscoveryClient::new(flags.upstreams_timeout),
-            shim,
+            shim_program: shim,
             epoch,
             boot,
             address: description.address,
@@ -239,11 +239,11 @@ impl Startup {
             token_key,
             requires_tokens: flags.security.authenticate_http_executors,
             docker,
-            output: flags.output.limits(),
-            volumes: Arc::new(VolumeRules::from_flags(&flags.volumes)),
+            output_limits: flags.output.limits(),
+            volume_rules: Arc::new(VolumeRules::from_flags(&flags.volumes)),
             capabilities: flags.isolation.allowed_capabilities,
-            disk: Arc::default(),
-            full: Arc::default(),
+            disk_usages: Arc::default(),
+            disk_full: Arc::default(),
             isolation: Arc::new(isolation),
             gpus,
         });
@@ -269,7 +269,7 @@ fn register_metrics() {
 fn log_if_not_traversable(flags: &AgentFlags, directory: &WorkDirectory) {
     if flags.switch_user
         && nix::unistd::geteuid().is_root()
-        && let Some(closed) = files::impassable(directory.root())
+        && let Some(closed) = files::find_untraversable_ancestor(directory.root())
     {
         tracing::info!(
             directory = %closed.display(),
@@ -316,12 +316,12 @@ async fn recover_tasks(
         let rules = gc_policy(flags);
         move || {
             kill_strays(&context);
-            let (processes, alive) = tasks::find(&context, &durable)
+            let (processes, alive) = tasks::recover_processes(&context, &durable)
                 .context("cannot look for the tasks that ran before")?;
             if let Some(gpus) = &context.gpus {
                 gpus.recover(&durable, &tasks::running_containers(&durable, &processes))?;
             }
-            tasks::clean(&context, &durable);
+            tasks::remove_unused_shim_folders(&context, &durable);
             // Registers the resources of the recovered containers with the isolation.
             tasks::adopt_grants(&context, &durable);
             // A full disk is freed first, because the next steps need space.
@@ -331,7 +331,7 @@ async fn recover_tasks(
             if let Err(error) = dropped_file::create(&context.paths.dropped_output()) {
                 tracing::warn!(%error, "cannot count dropped output");
             }
-            volumes::remove(&volumes::leftovers(context.paths.root()));
+            volumes::remove(&volumes::trash_directory(context.paths.root()));
             anyhow::Ok((processes, alive))
         }
     });
@@ -368,12 +368,12 @@ async fn recover_containers(
     let limits = container_limits(flags);
     let containers = tokio::task::spawn_blocking(move || {
         let isolation = Arc::clone(&context.isolation);
-        let records_dir = context.paths.launched();
+        let records_dir = context.paths.operator_container_records();
         let found = Containers::recover(context, fetcher, limits)
             .context("cannot look for the containers that were launched before")?;
         // Now all containers that may have cgroups are known, except those whose records cannot be read. So cgroups are
         // also kept if such a record exists.
-        isolation.clean(|name| records_dir.join(name).exists());
+        isolation.remove_unknown_cgroups(|name| records_dir.join(name).exists());
         Ok(found)
     });
     containers.await?
@@ -381,7 +381,7 @@ async fn recover_containers(
 
 /// The sending ends of the driver's [`Inbox`].
 struct Senders {
-    streams: mpsc::Sender<attach::Event>,
+    streams: mpsc::Sender<attach::StreamEvent>,
     tasks: mpsc::Sender<TaskEvent>,
     /// Requests for a view of the driver's current state.
     view_requests: mpsc::Sender<ViewRequest>,
@@ -456,10 +456,10 @@ fn spawn_disk_watchers(
     context: &LaunchContext,
     senders: &Senders,
 ) {
-    let full = Arc::clone(&context.full);
+    let full = Arc::clone(&context.disk_full);
     let views = senders.view_requests.clone();
     let collecting = gc::run(context.paths.clone(), gc_policy(flags), views, full);
-    jobs.spawn_endless("gc", collecting);
+    jobs.spawn_infallible("gc", collecting);
     let disk_watch = DiskWatch {
         paths: context.paths.clone(),
         reserve_bytes: flags.volumes.disk_reserve_bytes,
@@ -468,17 +468,17 @@ fn spawn_disk_watchers(
         view_requests: senders.view_requests.clone(),
         events: senders.tasks.clone(),
     };
-    jobs.spawn_endless("disk pressure", disk_watch.run());
+    jobs.spawn_infallible("disk pressure", disk_watch.run());
     let rules = disk_usage::QuotaSettings {
         interval: flags.volumes.container_disk_watch_interval,
         enforced: flags.volumes.enforce_container_disk_quota,
     };
     if rules.enforced || context.isolation.has(Isolator::DiskDu) {
         let paths = context.paths.clone();
-        let usages = Arc::clone(&context.disk);
+        let usages = Arc::clone(&context.disk_usages);
         let views = senders.view_requests.clone();
         let events = senders.tasks.clone();
-        jobs.spawn_endless("disk", disk_usage::run(paths, rules, usages, views, events));
+        jobs.spawn_infallible("disk", disk_usage::run(paths, rules, usages, views, events));
     }
 }
 
@@ -487,9 +487,9 @@ fn spawn_docker_watchers(jobs: &mut TaskSet, context: &Arc<LaunchContext>, sende
         return;
     };
     let sharing = docker::shares::run(Arc::clone(context), Arc::clone(&docker));
-    jobs.spawn_endless("docker shares", sharing);
+    jobs.spawn_infallible("docker shares", sharing);
     let polling = docker::daemon::watch(Arc::clone(context), docker, senders.view_requests.clone());
-    jobs.spawn_endless("docker", polling);
+    jobs.spawn_infallible("docker", polling);
 }
 
 fn spawn_http_server(
@@ -507,7 +507,7 @@ fn spawn_http_server(
         access: security.access.clone(),
         executor_call_bytes_max: flags.updates.call_bytes_max(),
     };
-    jobs.spawn_endless(
+    jobs.spawn_infallible(
         "http",
         server::serve(listener, limits, guard, bodies, routes),
     );
@@ -518,8 +518,8 @@ fn keep_attached(
     directory: &WorkDirectory,
     security: &Security,
     is_new_agent: bool,
-    events: mpsc::Sender<attach::Event>,
-    leave_requests: mpsc::Receiver<attach::Leave>,
+    events: mpsc::Sender<attach::StreamEvent>,
+    leave_requests: mpsc::Receiver<attach::LeaveRequest>,
 ) -> impl Future<Output = ()> + use<> {
     let dial = attach::dial(security.tls.connector(Expected::Master));
     attach::keep_attached(
@@ -537,7 +537,7 @@ fn keep_attached(
 /// Runs `work`; with `docker`, not before the containers of earlier agents are removed.
 async fn after_docker_cleanup(docker: Option<Arc<Docker>>, work: impl Future<Output = ()>) {
     if let Some(docker) = docker {
-        docker.without_predecessors.wait().await;
+        docker.predecessors_removed.wait().await;
     }
     work.await;
 }
@@ -555,7 +555,7 @@ fn fetcher(flags: &AgentFlags, context: &LaunchContext) -> anyhow::Result<Arc<Fe
         Some(folder) => folder.clone(),
         None => context.paths.fetch_cache(),
     };
-    let limits = fetch::Limits {
+    let limits = fetch::FetcherSettings {
         // Emptied at each start, so it must not be another agent's.
         cache_dir: cache_dir.join(context.epoch.to_string()),
         cache_bytes_max: flags.fetcher_cache_size,
@@ -563,7 +563,10 @@ fn fetcher(flags: &AgentFlags, context: &LaunchContext) -> anyhow::Result<Arc<Fe
         stall_timeout: flags.fetcher_stall_timeout,
         home: flags.frameworks_home.clone(),
     };
-    Ok(Arc::new(Fetcher::new(limits, context.shim.clone())?))
+    Ok(Arc::new(Fetcher::new(
+        limits,
+        context.shim_program.clone(),
+    )?))
 }
 
 fn container_limits(flags: &OperatorFlags) -> operator_containers::Limits {
@@ -579,7 +582,7 @@ fn http_limits(flags: &OperatorFlags) -> regency_http::server::ConnectionTimeout
         request: flags.http_request_timeout,
         idle: flags.http_idle_timeout,
         unread: flags.http_unread_timeout,
-        closed: metrics::HTTP_CLOSED_TOTAL,
+        closed_counter_name: metrics::HTTP_CLOSED_TOTAL,
     }
 }
 

@@ -106,7 +106,8 @@ fn find_shims(work_dir: &Path) -> anyhow::Result<BTreeMap<i32, String>> {
     let root = work_dir
         .canonicalize()
         .with_context(|| unreadable_message(work_dir))?;
-    let work_dir_id = mountinfo::location(&root).with_context(|| unreadable_message(work_dir))?;
+    let work_dir_id =
+        mountinfo::directory_id(&root).with_context(|| unreadable_message(work_dir))?;
     let shims = all_pids().into_iter().filter_map(|pid| {
         let environment = Environment::read(pid)?;
         environment.get(SHIM_MARK)?;

@@ -413,7 +413,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
     );
     driver.recover(recovered_processes).await?;
     let mut background = TaskSet::new();
-    background.spawn_endless(
+    background.spawn_infallible(
         "attach",
         attach::keep_attached(
             attach::MasterList::new(flags.master),

@@ -16,7 +16,7 @@ use regency_workload::store::{Capacity, Store, StoreSize};
 use crate::clusters::{PeerClusters, PeerRounds};
 use crate::documents::UnreadableDocuments;
 use crate::endpoints::{EndpointFeed, PortRounds};
-use crate::files::AgentFileLimits;
+use crate::files::AgentProxyLimits;
 use crate::files::attached::AttachedFiles;
 use crate::flags::{CredentialFlags, UiFlags};
 use crate::jobs::{BeforeDeployRounds, JobRounds, Jobs};
@@ -72,7 +72,7 @@ pub(crate) struct MasterComponents {
     pub(crate) stats: Arc<StatsCache>,
     pub(crate) max_request_bytes: usize,
     pub(crate) files: Arc<AttachedFiles>,
-    pub(crate) agent_files: AgentFileLimits,
+    pub(crate) agent_files: AgentProxyLimits,
     pub(crate) services: Arc<Services>,
     pub(crate) jobs: Arc<Jobs>,
     pub(crate) scaling: Arc<Scaling>,
@@ -109,7 +109,7 @@ pub(crate) type CurrentLeader = LeaderLocation<Arc<Leader>, MasterAddress>;
 impl MasterContext {
     /// The master that answers leader-only calls at this moment.
     pub(crate) fn leader(&self) -> CurrentLeader {
-        if let Some(leader) = self.serving() {
+        if let Some(leader) = self.serving_leader() {
             return CurrentLeader::Here(leader);
         }
         let leadership = self.consensus.leadership().borrow().clone();
@@ -149,14 +149,14 @@ impl MasterContext {
     }
 
     /// The leader at this master, unless it must not serve at this moment.
-    pub(crate) fn serving(&self) -> Option<Arc<Leader>> {
+    pub(crate) fn serving_leader(&self) -> Option<Arc<Leader>> {
         let leader = self.leader.borrow().clone();
         leader.filter(|_| self.gate.is_open())
     }
 
     /// The leader at this master, even while its quorum is unconfirmed. Only for reading: nothing may be sent as
     /// leader.
-    pub(crate) fn leading(&self) -> Option<Arc<Leader>> {
+    pub(crate) fn leader_for_reads(&self) -> Option<Arc<Leader>> {
         let leader = self.leader.borrow().clone();
         leader.filter(|_| self.gate.has_session())
     }
@@ -220,15 +220,15 @@ impl MasterContext {
     }
 
     /// Returns the local, non-replicated state of this process.
-    pub(crate) fn live(&self) -> LocalState {
-        let leader = self.leading();
+    pub(crate) fn local_state(&self) -> LocalState {
+        let leader = self.leader_for_reads();
         LocalState {
-            leader: self.serving().is_some(),
-            attached: leader
+            is_leader: self.serving_leader().is_some(),
+            attached_agents: leader
                 .as_ref()
                 .map(|leader| leader.attachments.attached())
                 .unwrap_or_default(),
-            connected: leader
+            connected_frameworks: leader
                 .map(|leader| connected_frameworks(&leader))
                 .unwrap_or_default(),
             now: self.clock.wall(),

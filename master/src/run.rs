@@ -46,7 +46,7 @@ const RAFT_THREADS: usize = 1;
 /// because of a failure.
 pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let recorder = regency_telemetry::install_metrics()?;
-    metrics::begin();
+    metrics::register_all();
     ::metrics::gauge!(metrics::STREAM_LIMIT_BYTES).set(flags.max_stream_buffer_bytes as f64);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let ids: Arc<dyn IdGenerator> = Arc::new(RandomIds);
@@ -248,7 +248,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
     regency_runtime::spawn(starvation::watch(cx.clone()));
     let router = http_server::router(cx, events);
-    let limits = flags.http.limits();
+    let limits = flags.http.connection_timeouts();
     let http_task = regency_runtime::spawn(http_server::serve(
         http_listener,
         router,
@@ -288,7 +288,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
             log_stopping(signal.context("cannot wait for signals")?.to_string());
             Ok(())
         }
-        removed = consensus.removed() => match removed {
+        removed = consensus.wait_for_exclusion() => match removed {
             Exclusion::Left { index } => {
                 log_stopping(format!(
                     "removed from the cluster by log entry {index}; its data directory can be deleted"

@@ -107,7 +107,7 @@ impl StoredToken {
     }
 
     /// The writes that store this token and remove expired tokens.
-    pub(crate) fn insert(
+    pub(crate) fn creation_writes(
         &self,
         state: &State,
         now: WallTime,
@@ -125,7 +125,7 @@ impl StoredToken {
             .map(|it| it.removal(state));
         // With `expected: None`, the write is refused if a token with this id exists.
         let creation = DocumentWrite {
-            expected: None,
+            expected_version: None,
             ..document::put(state, format!("{PREFIX}{}", self.id()), self, None)
         };
         Ok(removals.chain([creation]).collect())

@@ -134,9 +134,9 @@ fn update(leader_state: &mut LeaderState, state: &State, leader: &CurrentLeader)
     let leads = matches!(leader, CurrentLeader::Here(_));
     changed |= leads != leader_state.leads;
     leader_state.leads = leads;
-    let had_no_leader = leader_state.unsure_since.is_some();
+    let had_no_leader = leader_state.leader_unknown_since.is_some();
     if has_no_leader != had_no_leader {
-        leader_state.unsure_since = has_no_leader.then(Instant::now);
+        leader_state.leader_unknown_since = has_no_leader.then(Instant::now);
         changed = true;
     }
     changed
@@ -174,7 +174,7 @@ mod tests {
         assert!(update(&mut leader_state, &state, &there()));
         let term = state.term().expect("a term began").term.0;
         assert_eq!(leader_state.view.as_ref().map(|view| view.term), Some(term));
-        assert!(leader_state.unsure_since.is_none());
+        assert!(leader_state.leader_unknown_since.is_none());
         assert!(
             !update(&mut leader_state, &state, &there()),
             "nothing changed"
@@ -184,6 +184,6 @@ mod tests {
             leader_state.view.is_some(),
             "it is shown while it may come back"
         );
-        assert!(leader_state.unsure_since.is_some());
+        assert!(leader_state.leader_unknown_since.is_some());
     }
 }

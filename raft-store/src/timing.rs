@@ -261,7 +261,7 @@ impl Timing {
         if !self.fast_election || !is_below_wan {
             return None;
         }
-        Some(grown.min(stretched.support_max()) + for_agents.min(SILENCE_FOR_AGENTS_MAX))
+        Some(grown.min(stretched.quorum_ack_age_max()) + for_agents.min(SILENCE_FOR_AGENTS_MAX))
     }
 
     /// Returns how long a leader whose lease has lapsed holds its responses before it closes its streams.
@@ -272,7 +272,7 @@ impl Timing {
     /// Returns the maximum age of a serving leader's last quorum acknowledgement. No election timer runs out before
     /// then. A fast election may replace the leader sooner, so nothing that must be correct relies on this.
     #[must_use]
-    pub fn support_max(&self) -> Duration {
+    pub fn quorum_ack_age_max(&self) -> Duration {
         self.election_max + self.election_min
     }
 
@@ -331,7 +331,7 @@ impl Timing {
     /// Returns how long a heartbeat may stay unanswered after `timeouts` others in a row did.
     pub(crate) fn heartbeat_timeout(&self, timeouts: u32) -> Duration {
         let doubled = self
-            .support_max()
+            .quorum_ack_age_max()
             .saturating_mul(2_u32.saturating_pow(timeouts));
         doubled.min(self.append_timeout())
     }

@@ -34,7 +34,7 @@ pub(crate) fn supported(isolation: &Isolation, has_docker: bool) -> BTreeSet<Abi
     if !isolation.has_explicit_isolators() {
         // Without `--isolation`, the agent accepts tasks that set rlimits, capabilities, seccomp or IPC, and ignores
         // those settings, as Mesos does. They are advertised so that the masters do not refuse such tasks.
-        abilities.extend(Ability::IGNORED);
+        abilities.extend(Ability::IGNORED_WITHOUT_ISOLATOR);
     }
     abilities
 }
@@ -48,7 +48,7 @@ mod tests {
         let abilities = supported(&Isolation::measuring(), false);
         assert_eq!(
             abilities,
-            Ability::IGNORED
+            Ability::IGNORED_WITHOUT_ISOLATOR
                 .into_iter()
                 .chain([Ability::SecretFiles, Ability::ConfigFiles, Ability::Members])
                 .collect()

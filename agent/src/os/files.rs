@@ -29,7 +29,7 @@ const RESERVED: [u8; 64] = [0; 64];
 /// Any I/O error.
 pub(crate) fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_temporary(path, bytes)?;
-    replace(path)
+    commit_temporary(path)
 }
 
 /// The first half of [`write_durably`]: when it fails, nothing has changed at `path`.
@@ -49,7 +49,7 @@ pub(crate) fn write_temporary(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// Any I/O error; the file may have its new content all the same.
-pub(crate) fn replace(path: &Path) -> io::Result<()> {
+pub(crate) fn commit_temporary(path: &Path) -> io::Result<()> {
     std::fs::rename(temporary_path(path), path)?;
     sync_parent(path)
 }
@@ -91,7 +91,7 @@ pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Any I/O error.
-pub(crate) fn create_passable(root: &Path, path: &Path) -> io::Result<()> {
+pub(crate) fn create_traversable(root: &Path, path: &Path) -> io::Result<()> {
     std::fs::create_dir_all(path)?;
     let ancestors = path.ancestors().take_while(|ancestor| *ancestor != root);
     for directory in ancestors.filter(|ancestor| ancestor.starts_with(root)) {
@@ -107,7 +107,7 @@ pub(crate) fn create_passable(root: &Path, path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Any I/O error.
-pub(crate) fn create_passable_in(root: &Dir, path: &Path) -> io::Result<()> {
+pub(crate) fn create_traversable_in(root: &Dir, path: &Path) -> io::Result<()> {
     if path.as_os_str().is_empty() {
         return Ok(());
     }
@@ -139,7 +139,7 @@ pub(crate) fn chown_directory(directory: &Dir, (user, group): (u32, u32)) -> io:
 }
 
 /// Returns the directory at or above `path` that not all users can traverse, if there is one.
-pub(crate) fn impassable(path: &Path) -> Option<PathBuf> {
+pub(crate) fn find_untraversable_ancestor(path: &Path) -> Option<PathBuf> {
     let is_closed = |ancestor: &&Path| {
         std::fs::metadata(ancestor).is_ok_and(|metadata| metadata.permissions().mode() & 0o001 == 0)
     };
@@ -251,17 +251,20 @@ mod tests {
         for own in [folder.path(), &first] {
             std::fs::set_permissions(own, private.clone()).expect("our own");
         }
-        assert_eq!(impassable(&first).as_ref(), Some(&first));
-        create_passable(folder.path(), &last).expect("a writable disk");
+        assert_eq!(find_untraversable_ancestor(&first).as_ref(), Some(&first));
+        create_traversable(folder.path(), &last).expect("a writable disk");
         assert_eq!(mode(&first), 0o711);
         assert_eq!(mode(&last) & TRAVERSABLE_BY_ALL, TRAVERSABLE_BY_ALL);
         // The root is not ours, and keeps its mode.
         assert_eq!(mode(folder.path()), 0o700);
-        assert_eq!(impassable(&last).as_deref(), Some(folder.path()));
+        assert_eq!(
+            find_untraversable_ancestor(&last).as_deref(),
+            Some(folder.path())
+        );
 
         std::fs::set_permissions(&first, private).expect("our own");
         let root = Dir::open_ambient_dir(folder.path(), cap_std::ambient_authority());
-        create_passable_in(&root.expect("a folder"), Path::new("a/d")).expect("a writable disk");
+        create_traversable_in(&root.expect("a folder"), Path::new("a/d")).expect("a writable disk");
         assert_eq!(mode(&first), 0o711);
     }
 

@@ -31,7 +31,7 @@ pub(crate) fn read() -> io::Result<Vec<MountInfo>> {
 ///
 /// # Errors
 /// When the directory cannot be inspected.
-pub(crate) fn location(directory: &Path) -> io::Result<String> {
+pub(crate) fn directory_id(directory: &Path) -> io::Result<String> {
     let facts = statx(CWD, directory, AtFlags::empty(), StatxFlags::MNT_ID)?;
     let mount = read()?.into_iter().find(|it| it.id == facts.stx_mnt_id);
     let within = mount.and_then(|mount| {
@@ -104,7 +104,7 @@ mod tests {
         let made = |name: &str| {
             let path = parent.path().join(name);
             std::fs::create_dir(&path).expect("a folder");
-            let found = location(&path).expect("it exists");
+            let found = directory_id(&path).expect("it exists");
             std::fs::remove_dir(path).expect("it is empty");
             found
         };

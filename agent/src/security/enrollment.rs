@@ -100,7 +100,7 @@ impl Enrollment {
             enrollment.join_when_reachable().await?;
         } else if let Some(reason) = enrollment
             .renewal_reason()?
-            .filter(RenewalReason::is_invalid)
+            .filter(RenewalReason::is_untrusted_or_expired)
             && let Err(error) = enrollment.renew(&reason).await
         {
             // Start anyway: masters accept an expired certificate for 30 more days, and the tasks need their agent.
@@ -180,7 +180,7 @@ impl Enrollment {
             .await
         };
         match by_certificate.await {
-            Err(error) if reason.is_invalid() => {
+            Err(error) if reason.is_untrusted_or_expired() => {
                 request.token = Some(self.read_join_token().context(error)?);
                 self.request_and_store_certificate(&self.client(None)?, &request)
                     .await?;

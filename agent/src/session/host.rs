@@ -175,7 +175,7 @@ impl Host for LocalHost {
     }
 
     fn register_prepared(&mut self, id: LaunchId, process: PreparedShim) {
-        self.tasks.keep(id, process);
+        self.tasks.track_prepared(id, process);
     }
 
     fn run_command(&mut self, id: &LaunchId) {
@@ -214,7 +214,7 @@ impl Host for LocalHost {
     }
 
     fn clean_up_after_exit(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
-        self.tasks.ended(id, are_secrets_in_use);
+        self.tasks.clean_up_after_exit(id, are_secrets_in_use);
         self.checks.end(id);
     }
 

@@ -30,7 +30,7 @@ use super::oom::{OomWatcher, wait_for_oom_kill};
 use super::output::{self, Outputs, PipeCopiers};
 use super::protocol::constants::{RUNNING, STARTED_FILE};
 use super::protocol::exit_file;
-use super::protocol::frame::{FrameKind, StdioFrame};
+use super::protocol::frame::{StdioFrame, StdioFrameKind};
 use super::protocol::spec::{ContainerSpec, Io};
 use super::status_files::{write_command_pid, write_oom_limitation};
 use super::streams::{FRAMES_AHEAD, read_agent_frames, start_attached, write_frames};
@@ -169,7 +169,7 @@ async fn run_attached(
         }
         Err(error) => {
             let text = format!("{}\n", output::start_failure_text(&spec.program, &error));
-            let frame = StdioFrame::new(FrameKind::Stderr, text.into_bytes());
+            let frame = StdioFrame::new(StdioFrameKind::Stderr, text.into_bytes());
             // The receiver may be gone.
             let _ = frames.send(frame).await;
             (Exit::Exited(CANNOT_START_STATUS), JoinSet::new())

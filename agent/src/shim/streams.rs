@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use super::command::{PreparedCommand, RunningCommand, StartError};
 use super::output;
-use super::protocol::frame::{self, FRAME_BYTES_MAX, FrameKind, StdioFrame};
+use super::protocol::frame::{self, FRAME_BYTES_MAX, StdioFrame, StdioFrameKind};
 use super::protocol::spec::{ContainerSpec, Io};
 use super::terminal::Terminal;
 
@@ -116,8 +116,8 @@ impl CommandStreams {
                 stderr,
             } => {
                 input_tasks.spawn(write_pipe(stdin, input, frames.clone()));
-                output_tasks.spawn(read_pipe(stdout, FrameKind::Stdout, frames.clone()));
-                output_tasks.spawn(read_pipe(stderr, FrameKind::Stderr, frames.clone()));
+                output_tasks.spawn(read_pipe(stdout, StdioFrameKind::Stdout, frames.clone()));
+                output_tasks.spawn(read_pipe(stderr, StdioFrameKind::Stderr, frames.clone()));
                 CommandInput {
                     bytes,
                     terminal: None,
@@ -135,7 +135,11 @@ impl CommandStreams {
     }
 }
 
-async fn read_pipe(mut pipe: pipe::Receiver, kind: FrameKind, frames: mpsc::Sender<StdioFrame>) {
+async fn read_pipe(
+    mut pipe: pipe::Receiver,
+    kind: StdioFrameKind,
+    frames: mpsc::Sender<StdioFrame>,
+) {
     let mut buffer = vec![0; FRAME_BYTES_MAX];
     while let Ok(n) = pipe.read(&mut buffer).await
         && n > 0
@@ -163,7 +167,7 @@ async fn write_pipe(
         {
             pipe = None;
         }
-        let acknowledgement = StdioFrame::new(FrameKind::Taken, Vec::new());
+        let acknowledgement = StdioFrame::new(StdioFrameKind::Taken, Vec::new());
         if frames.send(acknowledgement).await.is_err() {
             return;
         }
@@ -179,18 +183,18 @@ pub(super) async fn read_agent_frames(
     // A frame that is invalid, or that the agent would not send, ends the connection.
     while let Ok(Some(frame)) = frame::read(&mut socket).await {
         match frame.kind {
-            FrameKind::Stdin => {
+            StdioFrameKind::Stdin => {
                 if input.bytes.try_send(frame.data).is_err() {
                     break;
                 }
             }
-            FrameKind::Size => {
+            StdioFrameKind::Size => {
                 if let (Some(terminal), Some((rows, columns))) = (&input.terminal, frame.size()) {
                     // The command may be gone.
                     let _ = terminal.resize(rows, columns);
                 }
             }
-            FrameKind::Stdout | FrameKind::Stderr | FrameKind::Taken => break,
+            StdioFrameKind::Stdout | StdioFrameKind::Stderr | StdioFrameKind::Taken => break,
         }
     }
     disconnect.notify_one();

@@ -9,7 +9,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 
-use super::protocol::frame::{FRAME_BYTES_MAX, FrameKind, StdioFrame};
+use super::protocol::frame::{FRAME_BYTES_MAX, StdioFrame, StdioFrameKind};
 use crate::os::process::register;
 
 /// The character that a terminal treats as the end of input.
@@ -79,7 +79,7 @@ impl Terminal {
             {
                 log = None;
             }
-            let frame = StdioFrame::new(FrameKind::Stdout, buffer[..n].to_vec());
+            let frame = StdioFrame::new(StdioFrameKind::Stdout, buffer[..n].to_vec());
             if frames.send(frame).await.is_err() {
                 return;
             }
@@ -109,7 +109,7 @@ impl Terminal {
                     Err(_would_block) => {}
                 }
             }
-            let taken = StdioFrame::new(FrameKind::Taken, Vec::new());
+            let taken = StdioFrame::new(StdioFrameKind::Taken, Vec::new());
             if frames.send(taken).await.is_err() {
                 return;
             }

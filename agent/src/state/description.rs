@@ -115,7 +115,7 @@ impl AgentDescription {
         let resources = resources(flags, work_dir, &stored.resources)?;
         let hostname = match text::non_blank(flags.hostname.as_deref()) {
             Some(name) => name.to_owned(),
-            None => hostname::find(ip, &stored.hostname, stored.is_new)
+            None => hostname::find(ip, &stored.hostname, stored.is_new_work_dir)
                 .map_err(remembered_error(&stored.hostname))?,
         };
         let text = flag_text("--attributes", &flags.attributes)?;
@@ -284,7 +284,7 @@ mod tests {
             resources: folder.join("resources"),
             hostname: folder.join("hostname"),
             isolation: folder.join("isolation"),
-            is_new: true,
+            is_new_work_dir: true,
         };
         AgentDescription::new(&flags, listen_address, folder, &stored)
     }

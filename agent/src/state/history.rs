@@ -158,7 +158,7 @@ mod tests {
                 container: ContainerId(1),
                 task_info: Bytes::new(),
                 kill_grace: DurationMs(1),
-                killing_state: false,
+                framework_accepts_task_killing: false,
                 health: None,
                 check: None,
                 max_completion: None,

@@ -73,8 +73,8 @@ impl Executor {
     /// Returns the resources allocated to the executor and its tasks.
     pub(crate) fn allocated(&self) -> Resources {
         let tasks = self.queued.iter().chain(&self.launched);
-        tasks.fold(sum(&self.info.resources), |mut total, task| {
-            total += &sum(&task.resources);
+        tasks.fold(sum_resources(&self.info.resources), |mut total, task| {
+            total += &sum_resources(&task.resources);
             total
         })
     }
@@ -89,7 +89,7 @@ impl Executor {
         ];
         let tasks = tasks.into_iter().flatten().map(|task| &task.resources);
         let mut lists = std::iter::once(&self.info.resources).chain(tasks);
-        lists.find_map(|list| role(list))
+        lists.find_map(|list| allocation_role(list))
     }
 
     /// Mesos' status of its container.
@@ -118,7 +118,7 @@ pub(crate) fn user_or_default(command_user: Option<&str>, framework: &v1::Framew
 }
 
 /// Sums resources. They were validated at their launch; invalid ones would count as none.
-pub(crate) fn sum(list: &[v1::Resource]) -> Resources {
+pub(crate) fn sum_resources(list: &[v1::Resource]) -> Resources {
     resources::from_wire(list).map_or_else(|_| Resources::empty(), |read| read.resources)
 }
 
@@ -229,7 +229,7 @@ impl ModelBuilder<'_> {
         for (id, task) in &view.durable.tasks {
             let list = match task.phase {
                 TaskPhase::Intended => TaskList::Queued,
-                TaskPhase::Started(_) | TaskPhase::Waiting | TaskPhase::HandedOver => {
+                TaskPhase::Started(_) | TaskPhase::WaitingForMembers | TaskPhase::HandedOver => {
                     TaskList::Launched
                 }
                 TaskPhase::Ended => TaskList::Terminated,
@@ -286,7 +286,7 @@ impl ModelBuilder<'_> {
             owner.members.push(Member {
                 container: task.launch.container,
                 process,
-                resources: sum(&model.resources),
+                resources: sum_resources(&model.resources),
             });
         }
         match list {
@@ -301,9 +301,10 @@ impl ModelBuilder<'_> {
     fn build_command_executor(&self, task: &Task, info: &v1::TaskInfo) -> Executor {
         let process = match task.phase {
             TaskPhase::Started(process) => Some(process),
-            TaskPhase::Intended | TaskPhase::Waiting | TaskPhase::HandedOver | TaskPhase::Ended => {
-                None
-            }
+            TaskPhase::Intended
+            | TaskPhase::WaitingForMembers
+            | TaskPhase::HandedOver
+            | TaskPhase::Ended => None,
         };
         let launch = &task.launch;
         let mut executor = self.build_executor(
@@ -416,7 +417,7 @@ pub(crate) fn count_states(view: &View) -> BTreeMap<TaskState, usize> {
 }
 
 /// The role that resources are allocated to.
-pub(crate) fn role(list: &[v1::Resource]) -> Option<&str> {
+pub(crate) fn allocation_role(list: &[v1::Resource]) -> Option<&str> {
     let allocations = list
         .iter()
         .filter_map(|resource| resource.allocation_info.as_ref());

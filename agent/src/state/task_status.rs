@@ -218,7 +218,7 @@ pub(crate) fn for_operator(
         executor_pid: task.executor_pid,
         executor: task.launch.executor.clone(),
         description: task.description.clone(),
-        head: None,
+        oldest_unacknowledged_update: None,
         latest_state: task.latest_state,
         task_info: Bytes::new(),
     };
@@ -240,7 +240,7 @@ pub(crate) fn last_acknowledged(
     let mut status = for_operator(&update, task, constants, durable.agent_id.as_ref());
     status.uuid = None;
     status.timestamp = task.started.map(|started| started.as_secs_f64());
-    if !task.launch.has_command() {
+    if !task.launch.is_run_by_agent() {
         // The task runs in the container of its executor.
         let executor = durable.executors.get(task.launch.executor.as_ref()?)?;
         status.container_status.get_or_insert_default().container_id = Some(v1::ContainerId {

@@ -82,7 +82,7 @@ pub(crate) fn make(
 ///
 /// # Errors
 /// Any I/O error. The directory may be there.
-pub(crate) fn make_again(
+pub(crate) fn create_if_missing(
     base: &Path,
     within: &Path,
     owner: Option<(u32, u32)>,
@@ -172,7 +172,7 @@ fn remove_within(base: &Dir, within: &Path) -> io::Result<()> {
 fn open_base_and_create_parents(base: &Path, within: &Path) -> io::Result<Dir> {
     let base = Dir::open_ambient_dir(base, ambient_authority())?;
     if let Some(parent) = within.parent() {
-        files::create_passable_in(&base, parent)?;
+        files::create_traversable_in(&base, parent)?;
     }
     Ok(base)
 }
@@ -203,11 +203,11 @@ mod tests {
         make(&base, within, None, mode).expect("made");
         let again = make(&base, within, None, mode).expect_err("it is there");
         assert_eq!(again.kind(), io::ErrorKind::AlreadyExists);
-        make_again(&base, within, None, mode).expect("it is there");
+        create_if_missing(&base, within, None, mode).expect("it is there");
         let metadata = base.join(within).metadata().expect("it is there");
         assert_eq!(metadata.mode() & 0o777, 0o750);
         symlink(&outside, base.join("link")).expect("a link");
-        for way in [make, make_again] {
+        for way in [make, create_if_missing] {
             way(&base, Path::new("link/one"), None, mode).expect_err("it leads out");
         }
         remove(&base, Path::new("link/one")).expect_err("it leads out");

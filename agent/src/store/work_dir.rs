@@ -79,7 +79,7 @@ impl WorkDirectory {
         };
         let existing_ancestor = path.ancestors().find(|at| at.is_dir());
         // All users may traverse the directories that this creates; existing ones keep their modes.
-        files::create_passable(existing_ancestor.unwrap_or(Path::new("")), path)
+        files::create_traversable(existing_ancestor.unwrap_or(Path::new("")), path)
             .map_err(io_error)?;
         // Absolute, because tasks get it in their environment and run elsewhere.
         let root = path.canonicalize().map_err(io_error)?;
@@ -122,7 +122,7 @@ impl WorkDirectory {
             resources: agent.join("resources"),
             hostname: agent.join("hostname"),
             isolation: agent.join("isolation"),
-            is_new: !self.checkpoint_log().exists(),
+            is_new_work_dir: !self.checkpoint_log().exists(),
         }
     }
 
@@ -143,7 +143,7 @@ pub(crate) struct HostFactFiles {
     /// The file with the default isolation of containers; absent where containers are not limited by default.
     pub(crate) isolation: PathBuf,
     /// No agent ran on the work directory before.
-    pub(crate) is_new: bool,
+    pub(crate) is_new_work_dir: bool,
 }
 
 /// The depth of `slaves/<agent>/frameworks/<framework>/executors/<task>/runs/<container>` below the work directory.
@@ -197,12 +197,12 @@ impl Paths {
     }
 
     /// Folders of containers that operators and executors launched.
-    pub(crate) fn launched(&self) -> PathBuf {
+    pub(crate) fn operator_container_records(&self) -> PathBuf {
         self.root.join("meta/containers")
     }
 
     /// Sandboxes of standalone containers.
-    pub(crate) fn standalone(&self) -> PathBuf {
+    pub(crate) fn standalone_sandboxes(&self) -> PathBuf {
         self.root.join("containers")
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use prost::Message as _;
-use regency_agent::attach::{Event, Leave, MasterList, keep_attached};
+use regency_agent::attach::{LeaveRequest, MasterList, StreamEvent, keep_attached};
 use regency_agent_core::StreamNo;
 use regency_client::v1::AgentInfo;
 use regency_client::{ports, scalar};
@@ -107,8 +107,8 @@ impl SimulatedAgent {
 
     async fn serve(
         &mut self,
-        mut events: mpsc::Receiver<Event>,
-        leaves: mpsc::Sender<Leave>,
+        mut events: mpsc::Receiver<StreamEvent>,
+        leaves: mpsc::Sender<LeaveRequest>,
     ) -> anyhow::Result<()> {
         loop {
             let silent_at = self.pings.map(|(timeout, heard)| heard + timeout);
@@ -123,7 +123,7 @@ impl SimulatedAgent {
                 && let Some(stream) = self.close()
             {
                 let why = "refused, or the leader is silent".to_owned();
-                leaves.send(Leave { stream, why, hint }).await?;
+                leaves.send(LeaveRequest { stream, why, hint }).await?;
             }
         }
     }
@@ -137,23 +137,23 @@ impl SimulatedAgent {
     }
 
     /// Returns `Some` if the stream is to be left, with the master to ask next.
-    async fn follow(&mut self, event: Event) -> anyhow::Result<Option<Option<String>>> {
+    async fn follow(&mut self, event: StreamEvent) -> anyhow::Result<Option<Option<String>>> {
         match event {
-            Event::Opened(stream, outbound) => {
+            StreamEvent::Opened(stream, outbound) => {
                 self.counts.attempts.fetch_add(1, Relaxed);
                 self.stream = Some((stream, outbound));
                 let attach = self.tasks.with_cursors(self.attach.clone());
                 self.send(ToMaster::Attach(attach)).await;
             }
-            Event::Received(_, message) if self.stream.is_some() => {
+            StreamEvent::Received(_, message) if self.stream.is_some() => {
                 return self.receive(message).await;
             }
-            Event::Received(..) => {}
-            Event::Receiving(_) => {
+            StreamEvent::Received(..) => {}
+            StreamEvent::Receiving(_) => {
                 self.pings = self.pings.map(|(timeout, _)| (timeout, Instant::now()));
                 self.send(self.tasks.pong()).await;
             }
-            Event::Closed(_) => drop(self.close()),
+            StreamEvent::Closed(_) => drop(self.close()),
         }
         Ok(None)
     }

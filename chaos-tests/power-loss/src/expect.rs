@@ -212,7 +212,7 @@ mod tests {
             last: seen.last().map(|seen| seen.at).or(purged),
             vote: Some(vote(term)),
             committed: None,
-            unfinished: None,
+            torn_entry_index: None,
         };
         (found, seen)
     }

@@ -149,7 +149,7 @@ impl FromStr for Report {
                 last: at(last)?,
                 vote: vote(voted)?,
                 committed: at(committed)?,
-                unfinished: None,
+                torn_entry_index: None,
             }),
             ("seen", [position, life]) => Self::Seen(RecoveredEntry {
                 at: at(position)?.context(there)?,
@@ -190,7 +190,7 @@ mod tests {
                 last: Some(at(2, 9)),
                 vote: Some(cast),
                 committed: Some(at(1, 3)),
-                unfinished: None,
+                torn_entry_index: None,
             }),
             Report::Seen(RecoveredEntry {
                 at: at(2, 9),

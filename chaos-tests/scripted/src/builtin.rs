@@ -41,7 +41,7 @@ pub fn subscribe(builtin: BuiltinFramework, state: &State, stream: StreamId) -> 
         spec: spec(builtin, ["*".to_owned()].into()),
         suppressed: Vec::new(),
         stream,
-        kept: None,
+        offers_to_keep: None,
     })
 }
 
@@ -61,7 +61,7 @@ pub fn subscribe_outside(
         },
         suppressed: Vec::new(),
         stream,
-        kept: None,
+        offers_to_keep: None,
     })
 }
 
@@ -74,14 +74,14 @@ pub fn for_call(builtin: BuiltinFramework, state: &State, call: Call) -> Command
             framework,
             spec: spec(builtin, roles),
             suppressed,
-            kept: Vec::new(),
+            offers_to_keep: Vec::new(),
         }),
         Call::Revive(roles) => Command::ReviveOffers(ReviveOffers { framework, roles }),
         Call::Suppress(roles) => Command::SuppressOffers(SuppressOffers { framework, roles }),
         Call::Decline(offers) => Command::DeclineOffers(DeclineOffers {
             framework,
             offers,
-            refuse: DurationMs(0),
+            refuse_for: DurationMs(0),
         }),
         Call::Kill(task) => Command::KillTask(KillTask {
             task: TaskKey { framework, task },
@@ -97,8 +97,8 @@ pub fn for_call(builtin: BuiltinFramework, state: &State, call: Call) -> Command
             framework,
             offers: accept.offers.iter().copied().map(Some).collect(),
             operations: operations(accept),
-            refuse: DurationMs(0),
-            content: 0,
+            refuse_for: DurationMs(0),
+            content_digest: 0,
         }),
     }
 }

@@ -12,9 +12,9 @@ use prost::Message as _;
 use regency_allocator::Cycle;
 use regency_jobs::engine::WaitingRuns;
 use regency_leader_core::allocation;
-use regency_planner::{Cluster, Conditions, Planner};
+use regency_planner::{Cluster, LeaderKnowledge, Planner};
 use regency_resources::parse;
-use regency_services::engine::{Engine, Inputs};
+use regency_services::engine::{Engine, RoundInputs};
 use regency_services::request::{Context, Request, UpdateMode};
 use regency_services::view::queue::QueueView;
 use regency_services::{AcceptedRoles, Catalog, Deployment, Error, PathId, Unrestricted};
@@ -234,8 +234,8 @@ impl Fixture {
 
     /// Returns what the engine proposes.
     pub(crate) fn round(&mut self) -> Vec<Command> {
-        self.planner.assign(&self.state);
-        let round = self.engine.round(Inputs {
+        self.planner.assign_offers_to_owners(&self.state);
+        let round = self.engine.round(RoundInputs {
             catalog: &self.catalog,
             is_attached: &|agent| self.attached.contains(agent),
             authorize: &|_| Ok(()),
@@ -367,11 +367,12 @@ impl Fixture {
 
     /// Returns the reason why the first app in the queue is waiting.
     pub fn reason(&self) -> Value {
-        let conditions = Conditions {
+        let conditions = LeaderKnowledge {
             is_attached: &|agent| self.attached.contains(agent),
-            ..Conditions::ASSUMED
+            ..LeaderKnowledge::ASSUMED
         };
-        let mut cluster = Cluster::survey(&self.state, self.catalog.hosts(), conditions, &[]);
+        let mut cluster =
+            Cluster::for_status_queries(&self.state, self.catalog.hosts(), conditions, &[]);
         cluster.add_claims(|_| true);
         let mut view = QueueView {
             catalog: &self.catalog,
@@ -403,7 +404,7 @@ pub(crate) fn master_info() -> MasterInfo {
         process: 1,
         hostname: String::new(),
         http: String::new(),
-        agent: String::new(),
+        address_for_agents: String::new(),
         version: String::new(),
     }
 }

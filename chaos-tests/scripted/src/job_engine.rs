@@ -5,7 +5,7 @@ use regency_jobs::request::Context;
 use regency_jobs::spec::Defaults;
 use regency_jobs::view::{Reader, View};
 use regency_jobs::{Catalog, JobId, Limits};
-use regency_planner::Conditions;
+use regency_planner::LeaderKnowledge;
 use regency_state::{Command, State, Transaction};
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::fit::AcceptedRoles;
@@ -93,7 +93,7 @@ pub fn reader<'a>(state: &State, rights: &'a dyn Rights) -> Reader<'a> {
         rights,
         may_read_sandbox: &|_| true,
         authorize: &check_launch,
-        conditions: Conditions::ASSUMED,
+        conditions: LeaderKnowledge::ASSUMED,
         region: None,
         default_roles: AcceptedRoles::Any,
         now: state.now(),

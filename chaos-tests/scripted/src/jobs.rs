@@ -7,7 +7,7 @@ use crate::builtin;
 use crate::job_engine::{LIMITS, Principal, commands_for, context, inputs, job_id, view};
 use regency_api::jobs::{JobStatus, Run, RunState, Submission};
 use regency_jobs::engine::{Engine, Inputs};
-use regency_jobs::request::{Context, Request, Subject};
+use regency_jobs::request::{Context, Request, ResponseSubject};
 use regency_jobs::view::View;
 use regency_jobs::{Catalog, Limits, RunKey};
 use regency_state::model::Task;
@@ -98,7 +98,7 @@ impl Jobs {
             epoch: agent.epoch,
             report_seq: agent.report_seq,
             tasks: self.tasks().iter().map(describe).collect(),
-            more: false,
+            continues_in_next_entry: false,
         };
         (self.cluster.state, self.catalog) = (backup, Catalog::default());
         self.commit(Command::ChangeCluster(ChangeCluster {
@@ -111,12 +111,16 @@ impl Jobs {
     }
 
     /// Plans and commits a request of an unrestricted caller.
-    pub fn request(&mut self, request: &Request) -> Result<Subject, Error> {
+    pub fn request(&mut self, request: &Request) -> Result<ResponseSubject, Error> {
         self.request_as(&Unrestricted, request)
     }
 
     /// The same with these rights.
-    pub fn request_as(&mut self, rights: &dyn Rights, request: &Request) -> Result<Subject, Error> {
+    pub fn request_as(
+        &mut self,
+        rights: &dyn Rights,
+        request: &Request,
+    ) -> Result<ResponseSubject, Error> {
         let Fixture { state, now, .. } = &self.cluster;
         let cx = Context {
             rights,
@@ -143,7 +147,7 @@ impl Jobs {
             .request_as(&Principal(principal), &submission(job))
             .unwrap()
         {
-            Subject::Run(key) => key,
+            ResponseSubject::Run(key) => key,
             other => panic!("{other:?}"),
         }
     }
@@ -159,7 +163,7 @@ impl Jobs {
     pub(crate) fn round(&mut self) -> Vec<Command> {
         let cluster = &mut self.cluster;
         self.catalog.advance(&cluster.state);
-        cluster.planner.assign(&cluster.state);
+        cluster.planner.assign_offers_to_owners(&cluster.state);
         let round = self.engine.round(Inputs {
             limits: self.limits,
             is_attached: &|agent| cluster.attached.contains(agent),

@@ -197,7 +197,7 @@ impl Pools {
 
     fn use_of_limited_pools(&self) -> BTreeMap<(String, String), (Milli, Milli)> {
         let all = self.state().role_configs().flat_map(|config| {
-            let used = self.state().consumed_quota(&config.role).promised();
+            let used = self.state().consumed_quota(&config.role).including_offers();
             let limits = config.quota.limits.iter();
             limits.map(move |(name, limit)| {
                 (
@@ -247,7 +247,7 @@ impl Pools {
         let plan = self.plan();
         has_work |= self.commit_all(plan);
         let cluster = &mut self.jobs.cluster;
-        cluster.planner.assign(&cluster.state);
+        cluster.planner.assign_offers_to_owners(&cluster.state);
         has_work |= cluster.planner.assignments().has_work(&cluster.state);
         let answer = self.external_answer();
         self.commit_all(answer) | has_work
@@ -290,7 +290,7 @@ impl Pools {
                 return Command::DeclineOffers(DeclineOffers {
                     framework,
                     offers: vec![offer.id],
-                    refuse,
+                    refuse_for: refuse,
                 });
             }
             *n_wanted -= 1;
@@ -306,8 +306,8 @@ impl Pools {
                 framework,
                 offers: vec![Some(offer.id)],
                 operations: vec![Operation::Launch(vec![LaunchSpec::Valid(task)])],
-                refuse: DurationMs(0),
-                content: 0,
+                refuse_for: DurationMs(0),
+                content_digest: 0,
             })
         };
         framework.offers.iter().copied().map(answer).collect()

@@ -45,7 +45,7 @@ pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
         stops,
         withdrawals,
         writes,
-        needs_entry,
+        needs_timestamp_entry: needs_entry,
         ..
     } = round;
     let write = (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes }));

@@ -455,6 +455,6 @@ fn pace(options: Options, delay: Duration) -> DiskBehavior {
     DiskBehavior {
         delay,
         inline: false,
-        lies: options.lies,
+        ignored_syncs: options.lies,
     }
 }

@@ -9,8 +9,8 @@ use super::{CheckResult, Entry, Violation};
 pub(super) fn check(entry: &Entry<'_>) -> CheckResult {
     revived(entry)?;
     let (framework, refuse) = match &entry.step.proposal.command {
-        Command::AcceptOffers(c) => (&c.framework, c.refuse),
-        Command::DeclineOffers(c) => (&c.framework, c.refuse),
+        Command::AcceptOffers(c) => (&c.framework, c.refuse_for),
+        Command::DeclineOffers(c) => (&c.framework, c.refuse_for),
         _ => return Ok(()),
     };
     let filters_of = |state: &State| {

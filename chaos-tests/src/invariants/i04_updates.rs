@@ -49,7 +49,10 @@ impl Updates {
 }
 
 pub(super) fn reported(machine: &AgentHarness, reports: &[Report]) -> CheckResult {
-    for head in reports.iter().filter_map(|report| report.head.as_ref()) {
+    for head in reports
+        .iter()
+        .filter_map(|report| report.oldest_unacknowledged_update.as_ref())
+    {
         let durable = machine.disk().iter().rev().any(
             |record| matches!(record, Record::Updated { update, .. } if update.uuid == head.uuid),
         );

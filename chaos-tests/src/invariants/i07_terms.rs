@@ -74,7 +74,7 @@ pub(super) fn commands_sent(state: &State, id: &AgentId, last: u64) -> CheckResu
 }
 
 pub(super) fn offers_sent(state: &State, offers: &[(OfferId, AgentId, Resources)]) -> CheckResult {
-    let unknown = |id: OfferId| state.offer(id).is_none() && state.consumed(id).is_none();
+    let unknown = |id: OfferId| state.offer(id).is_none() && state.consumed_offer(id).is_none();
     match offers.iter().find(|(id, ..)| unknown(*id)) {
         Some((id, ..)) => {
             let what = format!("offer {} was told before it was committed", id.0);

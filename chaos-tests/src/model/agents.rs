@@ -236,7 +236,7 @@ impl World {
 
     fn is_on_machine_down(&self, at: usize) -> bool {
         let spec = self.agents[at].attach().spec;
-        let machine = self.log.state.machine_of(&spec);
+        let machine = self.log.state.scheduled_machine_of(&spec);
         machine.is_some_and(|(_, machine)| machine.down)
     }
 

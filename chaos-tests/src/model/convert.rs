@@ -242,15 +242,21 @@ fn report(report: &Report) -> TaskReport {
         report_seq: report.report_seq,
         task: report.id.key.clone(),
         generation: report.id.generation,
-        task_seq: report.head.as_ref().map_or(0, |head| head.task_seq),
-        head: report.head.as_ref().map(|head| ReportedUpdate {
-            uuid: head.uuid,
-            state: head.state,
-            status: match JOBS.has_id(report.id.key.framework.as_str()) {
-                true => status(head),
-                false => Bytes::from_static(b"status"),
-            },
-        }),
+        task_seq: report
+            .oldest_unacknowledged_update
+            .as_ref()
+            .map_or(0, |head| head.task_seq),
+        head: report
+            .oldest_unacknowledged_update
+            .as_ref()
+            .map(|head| ReportedUpdate {
+                uuid: head.uuid,
+                state: head.state,
+                status: match JOBS.has_id(report.id.key.framework.as_str()) {
+                    true => status(head),
+                    false => Bytes::from_static(b"status"),
+                },
+            }),
         latest_state: report.latest_state,
     }
 }

@@ -19,7 +19,7 @@ impl World {
         match (&entry.proposal.command, &applied.verdict) {
             (Command::AcceptOffers(c), Ok(Outcome::Accepted { n_refused, .. })) => {
                 let mut named = c.offers.iter().flatten();
-                if named.clone().any(|id| before.consumed(*id).is_some()) {
+                if named.clone().any(|id| before.consumed_offer(*id).is_some()) {
                     self.count_fault(Fault::CallRepeated);
                     return;
                 }
@@ -28,7 +28,7 @@ impl World {
                 }
                 let began = before.term().map_or(0, |t| t.wall.0);
                 let old = |id: &regency_types::OfferId| {
-                    before.offer(*id).is_some_and(|o| o.made.0 < began)
+                    before.offer(*id).is_some_and(|o| o.created_at.0 < began)
                 };
                 if named.any(old) {
                     self.count_fault(Fault::OffersCarriedOver);
@@ -44,13 +44,13 @@ impl World {
                     false => Fault::AgentsNotBack,
                 });
             }
-            (Command::DeclineOffers(_), Ok(Outcome::Removed { n: 1.. })) => {
+            (Command::DeclineOffers(_), Ok(Outcome::Affected { n: 1.. })) => {
                 self.count_fault(Fault::OfferDeclined);
             }
-            (Command::RescindOffers(_), Ok(Outcome::Removed { n: 1.. })) => {
+            (Command::RescindOffers(_), Ok(Outcome::Affected { n: 1.. })) => {
                 self.count_fault(Fault::OfferRescinded);
             }
-            (Command::ExpireOffers(_), Ok(Outcome::Removed { n: 1.. })) => {
+            (Command::ExpireOffers(_), Ok(Outcome::Affected { n: 1.. })) => {
                 self.count_fault(Fault::OfferExpired);
             }
             (Command::SuspectAgents(_), Ok(_)) => self.count_fault(Fault::AgentSuspected),
@@ -121,7 +121,7 @@ impl World {
             {
                 self.count_fault(Fault::AskedToLeave);
             }
-            (Command::AnswerInverseOffers(_), Ok(Outcome::Removed { n: 1.. })) => {
+            (Command::AnswerInverseOffers(_), Ok(Outcome::Affected { n: 1.. })) => {
                 self.count_fault(Fault::InverseOfferAnswered);
             }
             (Command::ForgetAgents(c), Ok(_)) => {

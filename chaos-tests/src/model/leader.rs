@@ -260,7 +260,7 @@ impl Leader {
                     continue;
                 };
                 let subject = Subject::Task(task.key.clone());
-                if self.retries.is_due(subject, update.uuid, now_ms) {
+                if self.retries.reschedule_if_due(subject, update.uuid, now_ms) {
                     due.push(task.key.clone());
                 }
             }

@@ -126,7 +126,7 @@ impl World {
             framework,
             offers: vec![offer.id],
             accepted: b & 1 == 0,
-            refuse: DurationMs(u64::from(b >> 8) % REFUSE_MAX_MS),
+            refuse_for: DurationMs(u64::from(b >> 8) % REFUSE_MAX_MS),
         });
         self.propose(leader.term, command, Caller::Operator)
     }

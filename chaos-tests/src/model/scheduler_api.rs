@@ -60,7 +60,7 @@ impl World {
             spec,
             suppressed: Vec::new(),
             stream,
-            kept: None,
+            offers_to_keep: None,
         });
         let caller = Caller::Subscribe {
             framework: at,
@@ -571,7 +571,7 @@ impl World {
             Command::DeclineOffers(DeclineOffers {
                 framework: id,
                 offers,
-                refuse: DurationMs(refuse_ms),
+                refuse_for: DurationMs(refuse_ms),
             }),
         )
     }
@@ -680,8 +680,8 @@ impl World {
                 framework: id,
                 offers: named,
                 operations: vec![Operation::Launch(tasks)],
-                refuse: DurationMs(u64::from((b >> 24) & 3) * 5_000),
-                content,
+                refuse_for: DurationMs(u64::from((b >> 24) & 3) * 5_000),
+                content_digest: content,
             }),
         )
     }

@@ -4,9 +4,9 @@
 use regency_agent_core::Exit;
 use regency_scripted::service_engine::{commands_for, context};
 use regency_scripted::service_rules::{self, DesiredApp, Rules};
-use regency_services::engine::{Engine, Inputs};
+use regency_services::engine::{Engine, RoundInputs};
 use regency_services::request::{Context, Request, UpdateMode};
-use regency_services::{AcceptedRoles, Catalog, Change, PathId, Unrestricted};
+use regency_services::{AcceptedRoles, AppChange, Catalog, PathId, Unrestricted};
 use regency_state::{Command, TeardownFramework, WriteDocuments};
 use regency_testkit::Rng;
 use regency_testkit::agent::ProcessPhase;
@@ -113,10 +113,10 @@ impl Run {
             }
             1..25 if !self.world.healing => self.request(context(now, wall)),
             _ => {
-                leader.planner.assign(&state);
+                leader.planner.assign_offers_to_owners(&state);
                 let is_attached = &|agent: &AgentId| leader.attached.contains_key(agent);
                 let catalog = &self.catalog;
-                let round = self.engine.round(Inputs {
+                let round = self.engine.round(RoundInputs {
                     catalog,
                     is_attached,
                     authorize: &|_| Ok(()),
@@ -201,7 +201,7 @@ impl Run {
     fn converged(&self) -> CheckResult {
         let state = self.world.state();
         self.rules.converged(state)?;
-        let waits = |it: &Change| {
+        let waits = |it: &AppChange| {
             self.rules
                 .waits_for_agent(state, it.app.as_str().trim_start_matches('/'))
         };

@@ -449,7 +449,7 @@ impl World {
                 process: u128::from(term.0),
                 hostname: "m".to_owned(),
                 http: "m:5050".to_owned(),
-                agent: "m:5061".to_owned(),
+                address_for_agents: "m:5061".to_owned(),
                 version: "1".to_owned(),
             },
         });

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use regency_chaos::invariants::check_stateful;
 use regency_chaos::stateful_history::AppKind::{self, Database, Single, Web};
-use regency_chaos::stateful_history::{AppOrder, AppState, StatefulHistory};
+use regency_chaos::stateful_history::{AppState, DesiredApp, StatefulHistory};
 use regency_chaos::stateful_ledger::{APP_POOL, StatefulLedger, complete_lines};
 use regency_chaos_tests::cluster::Member;
 use regency_chaos_tests::operator::{Operator, text};
@@ -170,7 +170,7 @@ impl Site {
     async fn apply(&mut self, revision: usize, apps: &[(&str, AppKind, usize)]) {
         let mut definitions = Vec::new();
         for &(app, kind, instances) in apps {
-            let order = AppOrder {
+            let order = DesiredApp {
                 app: app.to_owned(),
                 kind,
                 revision,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use regency_chaos::history::Outcome;
+use regency_chaos::history::OperationOutcome;
 use regency_chaos::invariants::check_all;
 use regency_chaos::recorder::Recorder;
 use regency_chaos::scenario::Workload;
@@ -54,7 +54,7 @@ impl Load {
                 .operations
                 .iter()
                 .rev()
-                .any(|it| it.outcome == Outcome::Written && it.from_us > since_us)
+                .any(|it| it.outcome == OperationOutcome::Written && it.from_us > since_us)
         })
         .await;
         until_true("another task", || tasks() > before).await;
@@ -86,7 +86,10 @@ impl Load {
         self.progresses().await;
         let since_us = self.record.now_us();
         self.clients.wind_down_tasks();
-        until_true("all tasks end", || self.clients.open.borrow().is_empty()).await;
+        until_true("all tasks end", || {
+            self.clients.unfinished_tasks.borrow().is_empty()
+        })
+        .await;
         assert!(!self.clients.framework_ended(), "the framework was removed");
         let errors = self.clients.end().await;
         assert!(errors.is_empty(), "{errors:#?}");

@@ -27,21 +27,23 @@ pub(crate) fn describe(command: &Command) -> (&'static str, String) {
     let object = match command {
         Command::TeardownFramework(c) => c.framework.to_string(),
         Command::KillTask(c) => c.task.to_string(),
-        Command::UpdateQuota(c) => list(c.configs.iter().map(|config| &config.role)),
+        Command::UpdateQuota(c) => abbreviated_list(c.configs.iter().map(|config| &config.role)),
         Command::SetQuota(c) => c.role.clone(),
         Command::RemoveQuota(c) => c.role.clone(),
         Command::UpdatePool(c) if c.after.is_empty() => {
             return ("remove_pool", c.after.role.clone());
         }
         Command::UpdatePool(c) => c.after.role.clone(),
-        Command::UpdateWeights(c) => list(
+        Command::UpdateWeights(c) => abbreviated_list(
             c.weights
                 .iter()
                 .map(|(role, weight)| format!("{role}={weight}")),
         ),
-        Command::UpdateMaintenance(c) => list(c.windows.iter().flat_map(|window| &window.machines)),
-        Command::StartMaintenance(c) => list(&c.machines),
-        Command::StopMaintenance(c) => list(&c.machines),
+        Command::UpdateMaintenance(c) => {
+            abbreviated_list(c.windows.iter().flat_map(|window| &window.machines))
+        }
+        Command::StartMaintenance(c) => abbreviated_list(&c.machines),
+        Command::StopMaintenance(c) => abbreviated_list(&c.machines),
         Command::DrainAgent(c) => c.agent.to_string(),
         Command::DeactivateAgent(c) => c.agent.to_string(),
         Command::ReactivateAgent(c) => c.agent.to_string(),
@@ -66,7 +68,7 @@ pub(crate) fn describe(command: &Command) -> (&'static str, String) {
 }
 
 /// Joins the first items, and counts the rest: `a, b and 3 more`.
-pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
+pub(crate) fn abbreviated_list(items: impl IntoIterator<Item = impl Display>) -> String {
     const NAMED_MAX: usize = 12;
     let mut items = items.into_iter();
     let names: Vec<String> = items

@@ -13,7 +13,8 @@ use regency_wire::v1::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 
 /// Whether the caller has `view_endpoints`, or may see all tasks, from which the endpoints follow anyway.
 pub(crate) fn may_view_all_endpoints(caller: &Caller) -> bool {
-    (caller.may_all(Action::ViewTasks) && caller.may_all(Action::ViewFrameworks))
+    (caller.is_allowed_for_all_objects(Action::ViewTasks)
+        && caller.is_allowed_for_all_objects(Action::ViewFrameworks))
         || caller
             .acls()
             .is_some_and(|acls| acls.allows(caller.principal(), Action::ViewEndpoints, None))
@@ -88,7 +89,7 @@ fn may_end_task_otherwise(caller: &Caller, state: &State, key: &TaskKey) -> bool
     };
     let is_allowed = |action, object: &str| caller.is_allowed(action, Some(object));
     // An external framework. Reserved ids are those of the built-in frameworks, which run apps and jobs.
-    if !regency_workload::framework::is_reserved(framework.id.as_str()) {
+    if !regency_workload::framework::is_builtin_id(framework.id.as_str()) {
         let owner = state.owner(&OwnedId::Framework(framework.id.clone()));
         let mut roles = framework.spec.roles.iter();
         let is_scheduler = owner.is_some()
@@ -104,7 +105,7 @@ fn may_end_task_otherwise(caller: &Caller, state: &State, key: &TaskKey) -> bool
             .find(|task| task.key == *key)
     };
     state.task(key).or_else(completed_task).is_some_and(|task| {
-        let info = crate::query::task::info(task);
+        let info = crate::query::task::task_info_without_secrets(task);
         let user = task_user(&info, &framework.spec.user);
         is_allowed(Action::ViewTasks, user)
             && is_allowed(Action::RunTasks, user)

@@ -23,7 +23,7 @@ pub(crate) async fn authenticate(
     let (mut head, body) = request.into_parts();
     let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
     let realm = realm_of_request(
-        |realm| access.authenticates(realm),
+        |realm| access.requires_authentication(realm),
         route,
         &head.method,
         head.uri.path(),

@@ -48,7 +48,7 @@ pub(crate) fn authorize<'a>(
         caller.authorize(Action::AccessMesosLogs, None)?;
         return Ok(PathAccess::Allowed);
     };
-    if caller.may_all(Action::AccessSandboxes) {
+    if caller.is_allowed_for_all_objects(Action::AccessSandboxes) {
         return Ok(PathAccess::Allowed);
     }
     let users = executor_users(state, agent, framework, executor);
@@ -114,10 +114,10 @@ fn executor_users(
 
 /// The user that a task's executor runs as, if the state still has it.
 fn sandbox_user(state: &State, task: &Task, default_user: &str) -> Option<String> {
-    let info = query::task::info(task);
+    let info = query::task::task_info_without_secrets(task);
     let executor = match (state.executor_of(task), &info.executor) {
         (_, None) => return Some(task_user(&info, default_user).to_owned()),
-        (Some(running), _) => &query::executor::info(running),
+        (Some(running), _) => &query::executor::executor_info_without_secrets(running),
         (None, Some(executor_info)) if executor_info.r#type() == Type::Default => executor_info,
         // The custom executor has ended, so its command and user are no longer in the state.
         (None, Some(_)) => return None,

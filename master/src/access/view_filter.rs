@@ -66,7 +66,7 @@ impl ViewFilter {
         WORKLOAD_ACTIONS
             .into_iter()
             .chain(others)
-            .all(|action| self.caller.may_all(action))
+            .all(|action| self.caller.is_allowed_for_all_objects(action))
     }
 
     /// Requires all view permissions, for a response that may name any framework or role and cannot be filtered.
@@ -90,7 +90,7 @@ impl ViewFilter {
         *state = state.filtered(self);
         let roles = query::role::totals(&View {
             state,
-            live,
+            local: live,
             identity,
         })
         .into_keys();
@@ -109,7 +109,7 @@ impl ViewFilter {
             return;
         }
         input.state = input.state.filtered(self);
-        if self.caller.may_all(Action::ViewTasks) {
+        if self.caller.is_allowed_for_all_objects(Action::ViewTasks) {
             return;
         }
         // A retained status does not name the user of its task, so only those of the caller's own frameworks are shown.
@@ -121,7 +121,7 @@ impl ViewFilter {
             .state
             .frameworks()
             .map(|framework| framework.id.clone());
-        input.status_frameworks = Some(ids.filter(is_own).collect());
+        input.frameworks_with_visible_statuses = Some(ids.filter(is_own).collect());
     }
 
     /// The event as this caller may see it.
@@ -176,18 +176,19 @@ impl ViewFilter {
 
     /// Built-in frameworks are always shown: they run the tasks of all users, who must be able to find their own tasks.
     fn shows_framework(&self, id: &FrameworkId, user: &str) -> bool {
-        regency_workload::framework::is_reserved(id.as_str())
+        regency_workload::framework::is_builtin_id(id.as_str())
             || self
                 .caller
                 .may(Action::ViewFrameworks, Some(framework_user(user)))
     }
 
     fn shows_task(&self, user: &str, task: &Task, executor: Option<&Arc<Executor>>) -> bool {
-        if self.caller.may_all(Action::ViewTasks) {
+        if self.caller.is_allowed_for_all_objects(Action::ViewTasks) {
             return true;
         }
-        let mut info = query::task::info(task);
-        info.executor = executor.map(|executor| query::executor::info(executor));
+        let mut info = query::task::task_info_without_secrets(task);
+        info.executor =
+            executor.map(|executor| query::executor::executor_info_without_secrets(executor));
         self.caller
             .may(Action::ViewTasks, Some(task_user(&info, user)))
     }
@@ -203,7 +204,7 @@ impl Visibility for ViewFilter {
     }
 
     fn executor(&self, framework: &Framework, executor: &Executor) -> bool {
-        let info = query::executor::info(executor);
+        let info = query::executor::executor_info_without_secrets(executor);
         self.caller.may(
             Action::ViewExecutors,
             Some(executor_user(&info, &framework.spec.user)),

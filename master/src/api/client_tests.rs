@@ -44,7 +44,7 @@ async fn a_call_without_effect_confirms_the_framework() {
             let applied = master.consensus.state().get();
             let id = FrameworkId::new(&master.ids.framework).expect("an id");
             let framework = applied.state.framework(&id).expect("it subscribed");
-            framework.confirmed
+            framework.has_used_its_id
         };
         assert!(!confirmed(), "it only subscribed");
         master.call(name, part).await;
@@ -98,12 +98,18 @@ async fn abandoned_calls_are_applied_in_their_order() {
     let calls = &master.leader.calls;
     for names in [["SUPPRESS", "REVIVE"], ["REVIVE", "SUPPRESS"]] {
         master.call("REVIVE", "").await;
-        let stalled = calls.enter(&id, CallKind::Update).await.expect("its turn");
+        let stalled = calls
+            .wait_for_turn(&id, CallKind::Update)
+            .await
+            .expect("its turn");
         for name in names {
             assert_eq!(master.call(name, "").now_or_never(), None, "{name}");
         }
         stalled.end_with_verdict();
-        let behind = calls.enter(&id, CallKind::Update).await.expect("its turn");
+        let behind = calls
+            .wait_for_turn(&id, CallKind::Update)
+            .await
+            .expect("its turn");
         behind.end_with_verdict();
         let applied = master.consensus.state().get();
         let framework = applied.state.framework(&id).expect("it subscribed");

@@ -91,7 +91,7 @@ async fn every_kind_opens_shows_its_damage_and_is_removed_from_a_full_store() {
 #[test]
 fn the_shares_of_all_stores_fit_into_the_state() {
     let shares: BTreeMap<_, _> = kinds()
-        .map(|it| (it.store.name(), it.store.share()))
+        .map(|it| (it.store.name(), it.store.size_max_with_reserves()))
         .collect();
     let sum = shares
         .into_values()

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use super::responses::redirect;
 use super::workload::{RequestContext, WorkloadError, commit_audit_record};
-use crate::query::task::info;
+use crate::query::task::task_info_without_secrets;
 use crate::workload::{WorkloadRights, run_as};
 
 const JSON: &str = "application/json";
@@ -204,7 +204,7 @@ impl<'a> SessionContainer<'a> {
         let agent = state.agent(&task.agent).ok_or_else(not_running)?;
         let mut parent = json!(parent);
         if let Some(name) = &session.member {
-            check_member(&info(task), name)?;
+            check_member(&task_info_without_secrets(task), name)?;
             parent = json!({"value": members::nested_container_id(name), "parent": parent});
         }
         Ok(Self {

@@ -57,7 +57,7 @@ pub(super) async fn explain(
     let Some(now) = cx.consensus.cluster_time() else {
         return unavailable("this master does not lead any more".to_owned());
     };
-    let live = cx.live();
+    let live = cx.local_state();
     respond_on_read_pool(move || {
         let mut input = leader.explain_input(live, now);
         if is_about_task {

@@ -72,7 +72,7 @@ fn plan_release(
         DrainRelease::Resume => "everything".to_owned(),
         DrainRelease::Discard => "drains (discarded)".to_owned(),
     });
-    let object = audit::list(
+    let object = audit::abbreviated_list(
         scope
             .into_iter()
             .chain(apps.iter().map(ToString::to_string)),

@@ -265,7 +265,7 @@ fn find_framework(
     let stream = leader
         .streams
         .get(&framework)
-        .filter(|_| !regency_workload::framework::is_reserved(framework.as_str()))
+        .filter(|_| !regency_workload::framework::is_builtin_id(framework.as_str()))
         .ok_or(SubscriptionMismatch::NotSubscribed)?;
     let stream_id = headers
         .get(STREAM_ID)

@@ -196,7 +196,7 @@ pub(super) async fn reencrypt(request: RequestContext) -> Reply {
     // Undecodable documents are skipped: no key can read them.
     let outdated: Vec<_> = store::names(&applied.state)
         .filter_map(|name| Some((name.to_owned(), store::find(&applied.state, name).ok()?)))
-        .filter(|(_, secret)| !keyring.is_first(&secret.value.key))
+        .filter(|(_, secret)| !keyring.is_encryption_key(&secret.value.key))
         .collect();
     let mut unreadable = Vec::new();
     for (name, secret) in outdated {

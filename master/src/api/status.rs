@@ -37,11 +37,11 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
             http: leader.http,
             agent: leader.agent,
         }),
-        serving: cx.serving().is_some(),
+        serving: cx.serving_leader().is_some(),
         // This master leads, but holds its responses until it is sure that it still does.
         in_doubt: cx.gate.is_in_doubt(),
         overload: cx
-            .leading()
+            .leader_for_reads()
             .and_then(|leader| Some(leader.overload()?.overload.name().to_owned())),
         timing: Timing {
             heartbeat_ms: ms(timing.heartbeat),
@@ -71,11 +71,14 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
         history: leader_history(state),
         counts: cluster_counts(&cx),
         // The last comparison of the masters' states in which a majority agreed.
-        state_hash: cx.consensus.audited().map(|audited| StateHash {
-            index: audited.index,
-            digest: format!("{:032x}", audited.digest),
-            agree: audited.n_agree,
-        }),
+        state_hash: cx
+            .consensus
+            .last_state_agreement()
+            .map(|audited| StateHash {
+                index: audited.index,
+                digest: format!("{:032x}", audited.digest),
+                agree: audited.n_agree,
+            }),
         feature_level: state.feature_level(),
         feature_level_max: cx.consensus.feature_level_max(),
         disk: disk_space(status.disk_room),
@@ -93,8 +96,11 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
                 agent: member.agent,
                 voter: member.voter,
                 lag_entries: member.lag_entries,
-                feature_level_max: member.program.as_ref().map(|build| build.feature_level_max),
-                version: member.program.map(|build| build.version),
+                feature_level_max: member
+                    .build_version
+                    .as_ref()
+                    .map(|build| build.feature_level_max),
+                version: member.build_version.map(|build| build.version),
             })
             .collect(),
     })
@@ -103,12 +109,12 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
 /// Counts agents, frameworks, offers and tasks. Only the leader has their connections, so other masters report 0
 /// attached agents and connected frameworks.
 pub(super) fn cluster_counts(cx: &MasterContext) -> ClusterCounts {
-    let leader = cx.leading();
+    let leader = cx.leader_for_reads();
     let leader = leader.as_deref();
     let stats = cx.stats.get();
     let frameworks = stats.frameworks();
     ClusterCounts {
-        serving_ms: cx.serving().map(|leader| leader.serving_ms()),
+        serving_ms: cx.serving_leader().map(|leader| leader.serving_ms()),
         agents_attached: Some(leader.map_or(0, |leader| leader.attachments.n_attached() as u64)),
         agents_registered: stats.agents_registered(),
         agents_unreachable: stats.agents(regency_stats::AgentState::Unreachable),

@@ -79,8 +79,11 @@ pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>
     };
     let status = stored_token.clone().status();
     let write = request.write(Store::Tokens, move |RequestContext { cx, .. }, base| {
-        let writes =
-            stored_token.insert(&base.state, cx.clock.wall(), cx.credentials.tokens_max)?;
+        let writes = stored_token.creation_writes(
+            &base.state,
+            cx.clock.wall(),
+            cx.credentials.tokens_max,
+        )?;
         Ok(WritePlan::new(
             action,
             &object,

@@ -10,7 +10,7 @@ use anyhow::{anyhow, bail};
 use regency_api::clusters::validate_name;
 use regency_definitions::{fields, syntax};
 use regency_runtime::address;
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -43,7 +43,7 @@ pub(super) fn parse(text: &str, home: &str, folder: &Path) -> anyhow::Result<Vec
     let mut warnings = Vec::new();
     let value = fields::convert(
         document,
-        &Kind::from_struct::<PeerFile>(),
+        &FieldType::from_struct::<PeerFile>(),
         "",
         &mut warnings,
     );

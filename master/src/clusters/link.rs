@@ -134,7 +134,7 @@ impl PeerLink {
     }
 
     /// For how long the polls of the peer have failed, and why.
-    pub(crate) fn silence(&self) -> Option<(Duration, String)> {
+    pub(crate) fn poll_failure(&self) -> Option<(Duration, String)> {
         self.health
             .borrow()
             .failure
@@ -174,7 +174,7 @@ impl PeerLink {
     }
 
     /// Sends a request to the first master that takes it. Also returns a future that completes when that master is found silent.
-    pub(crate) async fn pass_on(
+    pub(crate) async fn forward(
         &self,
         mut head: Parts,
         body: Bytes,

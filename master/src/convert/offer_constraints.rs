@@ -175,7 +175,7 @@ pub(crate) fn facts(agent: &Agent) -> AgentFacts {
 }
 
 /// The agents that a framework's constraints exclude, by role that it has.
-pub(crate) fn excluded<'a>(
+pub(crate) fn excluded_agents<'a>(
     spec: &FrameworkSpec,
     constraints: &ConstraintsByRole,
     agents: impl Iterator<Item = (&'a AgentId, &'a AgentFacts)> + Clone,
@@ -195,7 +195,7 @@ pub(crate) fn excluded<'a>(
 }
 
 /// Returns the properties that constraints can test, for each registered agent.
-pub(crate) fn all_facts(state: &State) -> Vec<(AgentId, AgentFacts)> {
+pub(crate) fn facts_of_registered_agents(state: &State) -> Vec<(AgentId, AgentFacts)> {
     let agents = state.agents().filter(|agent| agent.is_registered());
     agents
         .map(|agent| (agent.id.clone(), facts(agent)))

@@ -39,7 +39,7 @@ pub(crate) enum OperationError {
 ///
 /// # Errors
 /// If the operation is invalid.
-pub(crate) fn read(
+pub(crate) fn from_wire(
     operation: &Operation,
     role: Option<&str>,
 ) -> Result<ResourceOperation, OperationError> {
@@ -146,15 +146,18 @@ mod tests {
         let newer = format!(r#"{{"type":"RESERVE","reserve":{{"resources":[{RESERVED}]}}}}"#);
         let older = r#"{"type":"RESERVE","reserve":{"resources":[{"name":"cpus","type":"SCALAR",
             "scalar":{"value":1},"role":"eng","reservation":{"principal":"p"}}]}}"#;
-        let newer = read(&operation(&newer), Some("eng")).expect("valid");
-        assert_eq!(read(&operation(older), Some("eng")).expect("valid"), newer);
+        let newer = from_wire(&operation(&newer), Some("eng")).expect("valid");
+        assert_eq!(
+            from_wire(&operation(older), Some("eng")).expect("valid"),
+            newer
+        );
         assert!(matches!(newer, ResourceOperation::Reserve(_)));
     }
 
     #[test]
     fn disks_are_made_and_unmade_by_resource_providers_only() {
         for kind in ["CREATE_DISK", "DESTROY_DISK"] {
-            let error = read(&operation(&format!(r#"{{"type":"{kind}"}}"#)), Some("eng"));
+            let error = from_wire(&operation(&format!(r#"{{"type":"{kind}"}}"#)), Some("eng"));
             let error = error.expect_err(kind).to_string();
             assert!(error.contains("resource provider"), "{error}");
         }
@@ -168,7 +171,7 @@ mod tests {
                 "resources":[{}]}}}}"#,
             RESERVED.replace(r#""allocation_info":{"role":"eng"}"#, r#""x":1"#)
         );
-        let read = read(&operation(&json), None).expect("valid");
+        let read = from_wire(&operation(&json), None).expect("valid");
         let ResourceOperation::UpdateReservation { source, resources } = read else {
             panic!("{read:?}")
         };
@@ -190,7 +193,9 @@ mod tests {
                 "cpus:-1",
             ),
         ] {
-            let error = read(&operation(json), role).expect_err(json).to_string();
+            let error = from_wire(&operation(json), role)
+                .expect_err(json)
+                .to_string();
             assert!(error.contains(part), "{part}: {error}");
         }
     }

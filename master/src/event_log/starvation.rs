@@ -27,7 +27,7 @@ pub(crate) async fn watch(cx: MasterContext) {
     let mut report_times = ReportTimes::default();
     loop {
         period.tick().await;
-        let (Some(leader), Some(now)) = (cx.serving(), cx.consensus.cluster_time()) else {
+        let (Some(leader), Some(now)) = (cx.serving_leader(), cx.consensus.cluster_time()) else {
             report_times = ReportTimes::default();
             continue;
         };
@@ -36,7 +36,7 @@ pub(crate) async fn watch(cx: MasterContext) {
         if events.is_empty() {
             continue;
         }
-        let live = cx.live();
+        let live = cx.local_state();
         // Each explanation runs the allocator several times.
         let logging = regency_runtime::spawn_blocking(move || {
             log_with_reasons(&leader.explain_input(live, now), events);

@@ -3,4 +3,4 @@
 pub(crate) mod attached;
 mod proxy_limits;
 
-pub(crate) use proxy_limits::AgentFileLimits;
+pub(crate) use proxy_limits::AgentProxyLimits;

@@ -8,14 +8,14 @@ use crate::slots::SlotLimit;
 
 /// Limits of concurrent requests and of the size of one response.
 #[derive(Debug, Clone)]
-pub(crate) struct AgentFileLimits {
+pub(crate) struct AgentProxyLimits {
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) answer_bytes_max: usize,
     /// Apart from `requests`, because a session can last for days.
     pub(crate) sessions: SlotLimit,
 }
 
-impl AgentFileLimits {
+impl AgentProxyLimits {
     pub(crate) fn new(requests_max: usize, answer_bytes_max: usize, sessions_max: usize) -> Self {
         Self {
             sessions: SlotLimit::new(sessions_max),

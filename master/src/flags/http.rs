@@ -5,7 +5,7 @@ use std::time::Duration;
 use regency_http::server::{ConnectionTimeouts, HttpCapacity};
 
 use super::duration::positive;
-use crate::files::AgentFileLimits;
+use crate::files::AgentProxyLimits;
 use crate::metrics::HTTP_CLOSED;
 
 /// Timeouts and limits of HTTP connections.
@@ -49,21 +49,21 @@ pub struct HttpFlags {
 }
 
 impl HttpFlags {
-    pub(crate) fn agent_files(&self) -> AgentFileLimits {
+    pub(crate) fn agent_files(&self) -> AgentProxyLimits {
         let size = |value: u32| usize::try_from(value).unwrap_or(usize::MAX);
-        AgentFileLimits::new(
+        AgentProxyLimits::new(
             size(self.agent_file_requests_max),
             size(self.agent_file_bytes_max),
             size(self.exec_sessions_max),
         )
     }
 
-    pub(crate) fn limits(&self) -> ConnectionTimeouts {
+    pub(crate) fn connection_timeouts(&self) -> ConnectionTimeouts {
         ConnectionTimeouts {
             request: self.http_request_timeout,
             idle: self.http_idle_timeout,
             unread: self.http_unread_timeout,
-            closed: HTTP_CLOSED,
+            closed_counter_name: HTTP_CLOSED,
         }
     }
 }

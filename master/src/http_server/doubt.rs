@@ -37,7 +37,7 @@ pub(super) async fn hold_in_doubt(
         return next.run(request).await;
     }
     let queue_guard = requests.queue.lock().await;
-    requests.gate.confirmed().await;
+    requests.gate.wait_while_in_doubt().await;
     // The body is already read, so one poll puts a scheduler call into its framework's queue. Only then may the next
     // request proceed.
     let mut response = Box::pin(next.run(request));

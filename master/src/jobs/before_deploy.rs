@@ -67,7 +67,7 @@ impl Rounds for BeforeDeployRounds {
 impl BeforeDeployRounds {
     fn next_writes(&self, leader: &Leader, now: ClusterTime) -> Option<Vec<DocumentWrite>> {
         let apps = self.services.catalog(&leader.consensus);
-        let (wall, is_wall_agreed) = self.jobs.wall();
+        let (wall, is_wall_agreed) = self.jobs.wall_and_agreement();
         let jobs = AppJobs {
             catalog: &self.jobs.catalog(),
             cx: Context {

@@ -75,7 +75,7 @@ impl Jobs {
     }
 
     /// The time of day, and whether a majority of the masters agrees with it.
-    pub(crate) fn wall(&self) -> (WallTime, bool) {
+    pub(crate) fn wall_and_agreement(&self) -> (WallTime, bool) {
         let wall = self.clock.wall();
         (wall, self.clock_agreement(wall) == ClockAgreement::Agreed)
     }

@@ -188,7 +188,11 @@ impl Jobs {
     /// The caller's own budget, or for an administrator all.
     pub(crate) fn visible_budgets(&self, rights: &WorkloadRights) -> BudgetList {
         self.view(rights, None, |view| {
-            view.budgets(rights.0.may_all(Action::AdministerCluster))
+            view.budgets(
+                rights
+                    .0
+                    .is_allowed_for_all_objects(Action::AdministerCluster),
+            )
         })
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use regency_jobs::planning::{active_runs, transaction};
-use regency_planner::{Cluster, Conditions, Plan, WaitingApp};
+use regency_planner::{Cluster, LeaderKnowledge, Plan, WaitingApp};
 use regency_state::Command;
 use regency_workload::Rights;
 
@@ -86,11 +86,11 @@ impl Jobs {
     }
 
     /// Calls `read` with the leader's knowledge of agents and loans, or on a follower with assumed conditions.
-    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(Conditions<'_>) -> T) -> T {
+    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(LeaderKnowledge<'_>) -> T) -> T {
         let leader = self.leader.borrow().clone();
         match leader {
             Some(leader) => leader.with_conditions(read),
-            None => read(Conditions::ASSUMED),
+            None => read(LeaderKnowledge::ASSUMED),
         }
     }
 
@@ -101,8 +101,9 @@ impl Jobs {
         jobs: &'a regency_jobs::Catalog,
     ) -> Cluster<'a> {
         let runs = active_runs(jobs);
-        let mut cluster =
-            self.with_conditions(|it| Cluster::survey(apps.state(), apps.hosts(), it, &runs));
+        let mut cluster = self.with_conditions(|it| {
+            Cluster::for_status_queries(apps.state(), apps.hosts(), it, &runs)
+        });
         cluster.add_claims(|_| true);
         cluster
     }

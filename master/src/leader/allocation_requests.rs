@@ -95,7 +95,7 @@ impl AllocationRequests {
     }
 
     /// Whether a round was requested that has not begun.
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub(crate) fn has_pending_request(&self) -> bool {
         self.pending().since.is_some()
     }
 
@@ -152,10 +152,10 @@ mod tests {
         let now = Instant::now();
         requests.request_partial_round([agent("a"), agent("b")]);
         requests.request_partial_round([agent("a"), agent("c")]);
-        assert!(requests.is_wanted());
+        assert!(requests.has_pending_request());
         let agents = BTreeSet::from([agent("a"), agent("b"), agent("c")]);
         assert_eq!(requests.next(now).await.agents, Some(agents));
-        assert!(!requests.is_wanted());
+        assert!(!requests.has_pending_request());
 
         requests.request_partial_round([agent("a")]);
         requests.request_full_round();
@@ -168,6 +168,6 @@ mod tests {
             None,
             "nothing is left over"
         );
-        assert!(!requests.is_wanted());
+        assert!(!requests.has_pending_request());
     }
 }

@@ -248,7 +248,7 @@ mod tests {
         BatchedCommand::DeclineOffers(DeclineOffers {
             framework: ClusterId(1).framework_id(1),
             offers: (0..n_offers).map(OfferId).collect(),
-            refuse: DurationMs(0),
+            refuse_for: DurationMs(0),
         })
     }
 

@@ -33,7 +33,7 @@ impl CallQueue {
     }
 
     /// Enqueues a call, and waits for the earlier calls that it must follow.
-    pub(crate) async fn enter(
+    pub(crate) async fn wait_for_turn(
         &self,
         framework: &FrameworkId,
         kind: CallKind,

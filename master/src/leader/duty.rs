@@ -59,7 +59,7 @@ impl Duty {
     }
 
     pub(crate) fn spawn(&self, leader: &Arc<Leader>, tasks: &mut TaskSet) {
-        tasks.spawn_endless(self.name, (self.start)(Arc::clone(leader)));
+        tasks.spawn_infallible(self.name, (self.start)(Arc::clone(leader)));
     }
 }
 

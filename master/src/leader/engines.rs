@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use regency_jobs::Definition;
 use regency_jobs::engine::WaitingRuns;
-use regency_planner::{Assignments, Conditions, Inputs, Plan, Planner};
+use regency_planner::{Assignments, Inputs, LeaderKnowledge, Plan, Planner};
 use regency_services::engine::WaitingApps;
 use regency_state::State;
 use regency_types::{AgentId, ClusterTime};
@@ -107,9 +107,9 @@ impl Leader {
     }
 
     /// Calls `read` with the leader-local conditions: which agents are attached, and which pools may lend.
-    pub(crate) fn with_conditions<T>(&self, read: impl FnOnce(Conditions<'_>) -> T) -> T {
+    pub(crate) fn with_conditions<T>(&self, read: impl FnOnce(LeaderKnowledge<'_>) -> T) -> T {
         let report = self.planner_report();
-        read(Conditions {
+        read(LeaderKnowledge {
             is_attached: &|agent| self.attachments.is_attached(agent),
             is_idle: &|pool| !report.paused_lenders.contains(pool),
         })

@@ -54,7 +54,7 @@ impl ExclusionCache {
                     self.reevaluate(cache_entry, framework, &changed_agents)
                 }
                 _ => FrameworkExclusions {
-                    description_version: framework.described,
+                    description_version: framework.description_version,
                     constraints: framework.spec.offer_constraints.clone(),
                     excluded: compute_excluded(framework, self.agents.iter()),
                 },
@@ -118,7 +118,7 @@ impl ExclusionCache {
 
 impl FrameworkExclusions {
     fn is_current_for(&self, framework: &Framework) -> bool {
-        self.description_version == framework.described
+        self.description_version == framework.description_version
             && self.constraints == framework.spec.offer_constraints
     }
 }
@@ -128,7 +128,9 @@ fn compute_excluded<'a>(
     agents: impl Iterator<Item = (&'a AgentId, &'a AgentFacts)> + Clone,
 ) -> ExcludedAgents {
     match offer_constraints::for_framework(&framework.spec) {
-        Ok(constraints) => offer_constraints::excluded(&framework.spec, &constraints, agents),
+        Ok(constraints) => {
+            offer_constraints::excluded_agents(&framework.spec, &constraints, agents)
+        }
         Err(error) => {
             // Another master accepted these constraints. Exclude all agents: no offers are better than wrong ones.
             tracing::error!(framework_id = %framework.id, %error, "cannot parse offer constraints");

@@ -27,7 +27,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         };
         let applied = leader.state();
         // Nothing expires in a restored cluster that no agent has found yet.
-        if regency_workload::restore::is_idle(&applied.state) {
+        if regency_workload::restore::awaits_first_agent(&applied.state) {
             continue;
         }
         let planner = leader.planner_report();
@@ -85,7 +85,7 @@ mod tests {
                 role: "eng".into(),
                 agent,
                 resources: crate::query::fixture::resources("cpus:1"),
-                described: 0,
+                description_version: 0,
             }],
             timeout: Some(regency_types::DurationMs(1000)),
         }));

@@ -17,8 +17,8 @@ impl Leader {
         let domain = self.config.domain.as_ref();
         let mut view = allocation::view(
             &state,
-            &local_state.attached,
-            &local_state.connected,
+            &local_state.attached_agents,
+            &local_state.connected_frameworks,
             domain,
         );
         ExclusionCache::default().apply_to(&state, &mut view);
@@ -34,7 +34,7 @@ impl Leader {
         let now_ms = self.clock.monotonic_ms();
         let detached_agents = state.agents().filter(|agent| agent.is_registered());
         let detached_agents =
-            detached_agents.filter(|agent| !local_state.attached.contains(&agent.id));
+            detached_agents.filter(|agent| !local_state.attached_agents.contains(&agent.id));
         let silences = detached_agents.map(|agent| {
             let silence_in_term = self.presence(&agent.id, now_ms).silent;
             // The silence may have begun under an earlier leader.
@@ -49,12 +49,12 @@ impl Leader {
             view,
             options: self.config.options.clone(),
             cycle: Cycle { now, seed: now.0 },
-            live: local_state,
+            local: local_state,
             agent_timeout: self.config.agent_timeout,
             unreachable_max: self.config.registry_limits.max_age,
             offer_timeout: self.config.offer_timeout.unwrap_or(OFFER_TIMEOUT),
             state,
-            status_frameworks: None,
+            frameworks_with_visible_statuses: None,
         }
     }
 }

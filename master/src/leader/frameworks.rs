@@ -96,7 +96,7 @@ pub(crate) async fn await_resubscriptions(leader: Arc<Leader>) {
     loop {
         period.tick().await;
         // After a restore, deadlines wait for the first agent: frameworks may need as long to find the cluster.
-        if regency_workload::restore::is_idle(&leader.state().state) {
+        if regency_workload::restore::awaits_first_agent(&leader.state().state) {
             continue;
         }
         let streams = leader

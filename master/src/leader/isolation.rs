@@ -118,7 +118,7 @@ async fn transfer(leader: &Leader, reachability: &AgentReachability, target: Nod
         to = target.0,
         "no agent reaches this leader; transferring leadership; check the firewall of --agent-port"
     );
-    let result = leader.consensus.hand_over(Some(target)).await;
+    let result = leader.consensus.transfer_leadership(Some(target)).await;
     // A transfer that timed out may still take effect.
     if matches!(result, Ok(_) | Err(MemberError::NotHandedOver(_))) {
         // This master may not have seen the new term yet, which is at least the next one.

@@ -62,7 +62,7 @@ async fn detect_silent_agents(leader: &Leader) {
     // Agents are expected to be in contact from this time on. Earlier silence does not count.
     let mut expected_since_ms = leader.began_ms;
     // The suspicions in a backup are outdated.
-    while restore::is_idle(&leader.state().state) {
+    while restore::awaits_first_agent(&leader.state().state) {
         let commands = clear_suspicions(leader.state().state.agents());
         if commands.is_empty() {
             break;
@@ -79,7 +79,7 @@ async fn detect_silent_agents(leader: &Leader) {
             continue;
         };
         // After a restore, silence counts from the first attachment.
-        if restore::is_idle(&leader.state().state) {
+        if restore::awaits_first_agent(&leader.state().state) {
             expected_since_ms = now_ms;
         }
         let expected_for = Duration::from_millis(now_ms.saturating_sub(expected_since_ms));
@@ -199,7 +199,7 @@ mod tests {
         }));
         let n_marked = |seconds: u64| {
             let presence = Presence {
-                missed: Duration::from_secs(60),
+                not_listening_for: Duration::from_secs(60),
                 ..silent(seconds - 60)
             };
             judge(&cluster.state, ClusterTime(seconds * 1000), TIMEOUT, |_| {

@@ -136,7 +136,7 @@ mod tests {
             framework: framework.clone(),
             offers: vec![id],
             accepted: true,
-            refuse: DurationMs(10),
+            refuse_for: DurationMs(10),
         }));
         assert_eq!(all(&cluster), [], "it answered");
         for _ in 0..2 {

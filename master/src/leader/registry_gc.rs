@@ -22,7 +22,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let applied = leader.state();
         for command in forget_commands(&applied.state, now, config.registry_limits) {
             // After a failure, the next period tries again.
-            if let Ok(Ok(Outcome::Removed { n })) = leader
+            if let Ok(Ok(Outcome::Affected { n })) = leader
                 .consensus
                 .propose(Command::ForgetAgents(command))
                 .await
@@ -133,7 +133,7 @@ mod tests {
         let agents = forgotten_at(&cluster, 99, 9);
         assert_eq!(agents.len(), 2);
         let outcome = cluster.ok(Command::ForgetAgents(ForgetAgents { agents }));
-        assert_eq!(outcome, Outcome::Removed { n: 2 });
+        assert_eq!(outcome, Outcome::Affected { n: 2 });
         assert!(forgotten_at(&cluster, 99, 0).is_empty());
         assert_eq!(cluster.state.agents().count(), 0);
         assert_eq!(cluster.state.gone_agents().count(), 0);

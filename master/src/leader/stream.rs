@@ -264,7 +264,7 @@ impl FrameworkStream {
     pub(crate) fn rescind(&self, offer: OfferId) {
         let mut inner = self.lock();
         if inner.sent_offers.remove(&offer) {
-            self.counters.offers(OfferOutcome::Rescinded, 1);
+            self.counters.count_offers(OfferOutcome::Rescinded, 1);
             let value = self.cluster.offer_id(offer);
             self.send_locked(
                 &mut inner,
@@ -316,7 +316,7 @@ impl FrameworkStream {
             }
         }
         self.counters
-            .offers(OfferOutcome::Sent, unsent_offers.len());
+            .count_offers(OfferOutcome::Sent, unsent_offers.len());
         for offers in split_into_batches(unsent_offers, OFFERS_MAX, Message::encoded_len) {
             self.send_locked(inner, &Event::offers(offers));
         }
@@ -357,7 +357,7 @@ impl FrameworkStream {
             Ok(()) => {
                 ::metrics::counter!(metrics::EVENTS_SENT, metrics::EVENT => metric_label(event))
                     .increment(1);
-                self.counters.event(event.r#type());
+                self.counters.count_event(event.r#type());
             }
             Err(PushError::Gone) => inner.events = None,
             Err(PushError::TooSlow) => self.close_as_too_slow(inner),

@@ -144,8 +144,8 @@ async fn lead(
         has_ended: watch::Sender::new(false),
     });
     let mut tasks = TaskSet::new();
-    tasks.spawn_endless("effects", effects::run(Arc::clone(&leader), effects));
-    tasks.spawn_endless(
+    tasks.spawn_infallible("effects", effects::run(Arc::clone(&leader), effects));
+    tasks.spawn_infallible(
         "departures",
         frameworks::handle_stream_ends(Arc::clone(&leader), stream_end_receiver),
     );
@@ -154,7 +154,7 @@ async fn lead(
     }
     if let Some(takeover) = initial_leadership.takeover.clone() {
         let record = takeover::run(Arc::clone(&leader), takeover);
-        tasks.spawn_endless("leader-change", record);
+        tasks.spawn_infallible("leader-change", record);
     }
     ::metrics::counter!(metrics::TERMS_LED).increment(1);
     ClusterEvent::LeaderElected {

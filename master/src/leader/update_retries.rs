@@ -29,7 +29,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             };
             for operation in state.operations_of(&framework.id) {
                 let subject = Subject::Operation(operation.key.clone());
-                if retries.is_due(subject, operation.uuid, now_ms) {
+                if retries.reschedule_if_due(subject, operation.uuid, now_ms) {
                     stream.send_operation(state, &operation.key);
                 }
             }
@@ -40,7 +40,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
                 let Some(update) = &task.unacked else {
                     continue;
                 };
-                if retries.is_due(Subject::Task(task.key.clone()), update.uuid, now_ms) {
+                if retries.reschedule_if_due(Subject::Task(task.key.clone()), update.uuid, now_ms) {
                     stream.send_update(state, &task.key);
                 }
             }

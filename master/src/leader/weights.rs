@@ -65,7 +65,7 @@ fn command(weights: &[RoleWeight]) -> Command {
                 (weight.role.clone(), Milli(milli))
             })
             .collect(),
-        initial: true,
+        only_if_none_set: true,
     })
 }
 

@@ -22,7 +22,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         period.tick().await;
-        if consensus.newest_entry_age() + PERIOD >= Consensus::QUIET_MAX {
+        if consensus.newest_entry_age() + PERIOD >= Consensus::ENTRY_INTERVAL_MAX {
             // A failure shows in the age of the newest entry.
             let _ = consensus
                 .propose(Command::ExpireFilters(ExpireFilters))

@@ -166,6 +166,6 @@ pub const CATALOGUE: &[&[Metric]] = &[
 ];
 
 /// Registers all metrics with the recorder, and starts the counters at zero.
-pub(crate) fn begin() {
+pub(crate) fn register_all() {
     CATALOGUE.iter().copied().for_each(catalogue::register);
 }

@@ -111,7 +111,7 @@ fn silent_peers(cx: &MasterContext) -> Vec<SilentPeer> {
         .links()
         .iter()
         .filter_map(|link| {
-            let (silent_for, error) = link.silence()?;
+            let (silent_for, error) = link.poll_failure()?;
             Some(SilentPeer {
                 name: link.name().to_owned(),
                 silent_for,

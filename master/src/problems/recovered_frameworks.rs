@@ -2,7 +2,7 @@
 
 use regency_api::problems::{Problem, ProblemArea};
 use regency_state::model::FrameworkPhase;
-use regency_workload::framework::is_reserved;
+use regency_workload::framework::is_builtin_id;
 
 use super::{Observations, problem, short_duration};
 
@@ -12,7 +12,7 @@ pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
     }
     let mut problems = Vec::new();
     for framework in observations.state.frameworks() {
-        let is_builtin = is_reserved(framework.id.as_str());
+        let is_builtin = is_builtin_id(framework.id.as_str());
         if framework.is_recovered()
             && !is_builtin
             && let FrameworkPhase::Disconnected { deadline, .. } = framework.phase

@@ -68,7 +68,7 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
     }
     if let Some(dispute) = consensus.state_divergence() {
         // `settled` means that no majority can agree on a state any more, not that the dispute is resolved.
-        let writes = if dispute.settled {
+        let writes = if dispute.is_majority_impossible {
             "; no writes are taken"
         } else {
             ""
@@ -79,7 +79,7 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
         add("states-differ", whole_cluster(), text);
     }
     if let Some(overload) = cx
-        .leading()
+        .leader_for_reads()
         .and_then(|leader| leader.overload())
         .filter(|overload| overload.is_lasting())
     {

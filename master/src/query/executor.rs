@@ -7,7 +7,7 @@ use regency_wire::v1::{ExecutorId, ExecutorInfo};
 use super::resource::{allocation, encode};
 
 /// The framework's `ExecutorInfo` without secrets, with the actual ids and with resources in the endpoint format.
-pub(crate) fn info(executor: &Executor) -> ExecutorInfo {
+pub(crate) fn executor_info_without_secrets(executor: &Executor) -> ExecutorInfo {
     // The info was validated at launch. If it still cannot be decoded, only ids and resources are returned.
     let stored_info = ExecutorInfo::decode(executor.info.clone()).unwrap_or_default();
     let mut resources = encode(&executor.resources);
@@ -50,7 +50,7 @@ mod tests {
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            live: &live,
+            local: &live,
             identity: &identity,
         };
         for output in [
@@ -91,7 +91,7 @@ mod tests {
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            live: &live,
+            local: &live,
             identity: &identity,
         };
         let output = v1::answer(&view, Type::GetExecutors).get_executors;

@@ -58,7 +58,7 @@ impl Cluster {
                 process: 11,
                 hostname: "m1.example".into(),
                 http: "10.0.0.9:5050".into(),
-                agent: "10.0.0.9:5061".into(),
+                address_for_agents: "10.0.0.9:5061".into(),
                 version: "0.1.0".into(),
             },
         }));
@@ -152,7 +152,7 @@ impl Cluster {
             framework: id.clone(),
             spec,
             suppressed: Vec::new(),
-            kept,
+            offers_to_keep: kept,
         }));
     }
 
@@ -220,7 +220,7 @@ impl Cluster {
             },
             suppressed: Vec::new(),
             stream: StreamId(self.streams),
-            kept: None,
+            offers_to_keep: None,
         }));
         match outcome {
             Outcome::Subscribed { framework } => framework,
@@ -243,7 +243,7 @@ impl Cluster {
                 agent: agent.clone(),
                 resources: resources(what),
                 // The framework is assumed not to have updated its description.
-                described: 0,
+                description_version: 0,
             }],
             timeout: None,
         }));
@@ -285,9 +285,9 @@ impl Cluster {
             framework: framework.clone(),
             offers: vec![Some(offer)],
             operations: vec![Operation::Launch(launches)],
-            refuse: DurationMs(0),
+            refuse_for: DurationMs(0),
             // The digest by which a retry of the call is recognized; any value will do.
-            content: 42,
+            content_digest: 42,
         }));
         assert_eq!(
             outcome,
@@ -337,8 +337,8 @@ impl Cluster {
                     info: info.encode_to_vec().into(),
                 }),
             })])],
-            refuse: DurationMs(0),
-            content: 43,
+            refuse_for: DurationMs(0),
+            content_digest: 43,
         }));
         assert!(matches!(outcome, Outcome::Accepted { n_launched: 1, .. }));
     }

@@ -53,22 +53,28 @@ pub fn schedule(state: &State) -> Schedule {
 #[must_use]
 pub fn status(state: &State) -> ClusterStatus {
     let mut answers: BTreeMap<&MachineId, Vec<InverseOfferStatus>> = BTreeMap::new();
-    for agent in state.agents().filter(|agent| !agent.answers.is_empty()) {
-        let Some((machine_id, _)) = state.machine_of(&agent.spec) else {
+    for agent in state
+        .agents()
+        .filter(|agent| !agent.inverse_offer_answers.is_empty())
+    {
+        let Some((machine_id, _)) = state.scheduled_machine_of(&agent.spec) else {
             continue;
         };
-        let agent_answers = agent.answers.iter().map(|(framework, answer)| {
-            let status = if answer.accepted {
-                Status::Accept
-            } else {
-                Status::Decline
-            };
-            InverseOfferStatus {
-                status: status as i32,
-                framework_id: framework.into(),
-                timestamp: time_info(answer.wall),
-            }
-        });
+        let agent_answers = agent
+            .inverse_offer_answers
+            .iter()
+            .map(|(framework, answer)| {
+                let status = if answer.accepted {
+                    Status::Accept
+                } else {
+                    Status::Decline
+                };
+                InverseOfferStatus {
+                    status: status as i32,
+                    framework_id: framework.into(),
+                    timestamp: time_info(answer.wall),
+                }
+            });
         answers.entry(machine_id).or_default().extend(agent_answers);
     }
     let mut status = ClusterStatus::default();

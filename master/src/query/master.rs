@@ -20,7 +20,7 @@ pub(crate) const CAPABILITIES: [Type; 2] = [Type::AgentUpdate, Type::AgentDraini
 #[must_use]
 pub fn leader(view: &View<'_>) -> Option<v1::MasterInfo> {
     // This master does not know the fault domains of other masters.
-    let domain = if view.live.leader {
+    let domain = if view.local.is_leader {
         view.identity.domain.as_ref()
     } else {
         None
@@ -80,7 +80,7 @@ pub(crate) fn own_pid(identity: &MasterIdentity) -> String {
 /// Returns the election time of the responding master; `None` if it is not the leader.
 pub(crate) fn own_election_time(view: &View<'_>) -> Option<WallTime> {
     let term = view.state.term()?;
-    view.live.leader.then_some(term.wall)
+    view.local.is_leader.then_some(term.wall)
 }
 
 /// The four bytes of an address in network order, read as a little-endian number: what Mesos

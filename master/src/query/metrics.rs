@@ -30,10 +30,10 @@ const TASK_GAUGES: [(&str, TaskState); 5] = [
 /// All keys with their values.
 #[must_use]
 pub fn snapshot(view: &View<'_>) -> BTreeMap<String, f64> {
-    let mut keys = view.live.measured.clone();
+    let mut keys = view.local.process_metrics.clone();
     let mut set = |key: &str, value: f64| keys.insert(key.to_owned(), value);
-    set("master/elected", f64::from(u8::from(view.live.leader)));
-    let uptime_ms = view.live.now.0.saturating_sub(view.identity.started.0);
+    set("master/elected", f64::from(u8::from(view.local.is_leader)));
+    let uptime_ms = view.local.now.0.saturating_sub(view.identity.started.0);
     set("master/uptime_secs", uptime_ms as f64 / 1000.0);
     set(
         "master/outstanding_offers",
@@ -255,7 +255,7 @@ mod tests {
         let identity = identity();
         let keys = snapshot(&View {
             state: &Cluster::new().state,
-            live: &live,
+            local: &live,
             identity: &identity,
         });
         for name in ["cpus", "mem", "disk"] {
@@ -280,15 +280,15 @@ mod tests {
             .id
             .clone();
         let live = LocalState {
-            leader: true,
-            attached: std::sync::Arc::new([first].into()),
-            connected: [].into(),
+            is_leader: true,
+            attached_agents: std::sync::Arc::new([first].into()),
+            connected_frameworks: [].into(),
             now: regency_types::WallTime(identity.started.0 + 2_500),
             ..LocalState::default()
         };
         let keys = snapshot(&View {
             state: &cluster.state,
-            live: &live,
+            local: &live,
             identity: &identity,
         });
         for (key, value) in [

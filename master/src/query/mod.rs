@@ -43,7 +43,7 @@ pub struct View<'a> {
     /// The replicated state at one index.
     pub state: &'a State,
     /// The current local, non-replicated state of this process.
-    pub live: &'a LocalState,
+    pub local: &'a LocalState,
     /// The identity of the responding master.
     pub identity: &'a MasterIdentity,
 }
@@ -52,17 +52,17 @@ pub struct View<'a> {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct LocalState {
     /// Whether this master leads. The two sets below mean nothing while it does not.
-    pub leader: bool,
+    pub is_leader: bool,
     /// Agents whose stream to this leader is open.
-    pub attached: Arc<BTreeSet<AgentId>>,
+    pub attached_agents: Arc<BTreeSet<AgentId>>,
     /// Frameworks whose stream to this leader is open.
-    pub connected: BTreeSet<FrameworkId>,
+    pub connected_frameworks: BTreeSet<FrameworkId>,
     /// Wall clock when the view was taken; for display.
     pub now: WallTime,
     /// The logging level of this process; 0 unless an operator raised it.
     pub log_level: u32,
     /// The measurements of this process, by Mesos metric key; filled only for metrics requests.
-    pub measured: BTreeMap<String, f64>,
+    pub process_metrics: BTreeMap<String, f64>,
     /// Roles that the reader may not see.
     pub hidden_roles: BTreeSet<String>,
 }
@@ -95,7 +95,8 @@ impl View<'_> {
     /// agent counts.
     #[must_use]
     pub fn is_attached(&self, agent: &Agent) -> bool {
-        agent.is_registered() && (!self.live.leader || self.live.attached.contains(&agent.id))
+        agent.is_registered()
+            && (!self.local.is_leader || self.local.attached_agents.contains(&agent.id))
     }
 
     /// Whether an agent counts as active: it is connected, and no operator took it out of use.
@@ -108,7 +109,7 @@ impl View<'_> {
     #[must_use]
     pub fn is_connected(&self, framework: &Framework) -> bool {
         framework.is_subscribed()
-            && (!self.live.leader || self.live.connected.contains(&framework.id))
+            && (!self.local.is_leader || self.local.connected_frameworks.contains(&framework.id))
     }
 }
 

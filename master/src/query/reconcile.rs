@@ -16,7 +16,7 @@ use regency_wire::v1::task_status::Reason;
 use regency_wire::v1::{self, TaskStatus};
 
 use super::status::{reported_state, time_info};
-use super::task::{forwarded_state, info, last_agent_status};
+use super::task::{forwarded_state, last_agent_status, task_info_without_secrets};
 
 const NEWEST_STATE_MESSAGE: &str = "Reconciliation: the newest state of the task";
 
@@ -104,9 +104,11 @@ pub(crate) fn known_task_status(
         timestamp.as_secs_f64(),
     );
     if state == TaskState::Unreachable {
-        status.unreachable_time = task.unreachable.map(time_info);
+        status.unreachable_time = task.unreachable_since.map(time_info);
     }
-    status.executor_id = info(task).executor.map(|executor| executor.executor_id);
+    status.executor_id = task_info_without_secrets(task)
+        .executor
+        .map(|executor| executor.executor_id);
     if let Some(agent_status) = last_agent_status(task) {
         status.healthy = agent_status.healthy;
         status.check_status = agent_status.check_status;

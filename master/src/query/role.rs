@@ -65,7 +65,7 @@ pub(crate) fn totals<'a>(view: &View<'a>) -> BTreeMap<&'a str, RoleTotals<'a>> {
         roles.entry(&config.role).or_default();
     }
     add_to_ancestors(&mut roles);
-    roles.retain(|name, _| !view.live.hidden_roles.contains(*name));
+    roles.retain(|name, _| !view.local.hidden_roles.contains(*name));
     roles
 }
 
@@ -134,13 +134,13 @@ mod tests {
         cluster.offer(&framework, "eng/web/blue", &agent, "cpus:1;mem:32");
         cluster.ok(Command::UpdateWeights(UpdateWeights {
             weights: vec![("heavy".into(), Milli(2000))],
-            initial: false,
+            only_if_none_set: false,
         }));
         let live = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            live: &live,
+            local: &live,
             identity: &identity,
         };
         let roles = totals(&view);

@@ -50,7 +50,7 @@ pub fn from_master_status(
         status.message.clone(),
         timestamp.as_secs_f64(),
     );
-    wire.unreachable_time = status.unreachable.map(time_info);
+    wire.unreachable_time = status.unreachable_since.map(time_info);
     wire
 }
 
@@ -77,7 +77,7 @@ pub fn from_master_decision(
         reason: cause.map(|cause| reported_reason(cause, capabilities) as i32),
         agent_id: Some((&task.agent).into()),
         timestamp: Some(timestamp.as_secs_f64()),
-        unreachable_time: task.unreachable.map(time_info),
+        unreachable_time: task.unreachable_since.map(time_info),
         ..TaskStatus::default()
     }
 }
@@ -85,7 +85,7 @@ pub fn from_master_decision(
 /// The state as it is reported to a framework with these capabilities.
 #[must_use]
 pub fn reported_state(state: TaskState, capabilities: &Capabilities) -> TaskState {
-    regency_wire::status::state_for(state, capabilities.partition_aware)
+    regency_wire::status::state_for_framework(state, capabilities.partition_aware)
 }
 
 /// The reason as it is reported to a framework with these capabilities: one that is not partition-aware does not learn
@@ -207,7 +207,7 @@ mod tests {
             state: TaskState::Unreachable,
             reason: StatusReason::AgentRemoved,
             message: "m".into(),
-            unreachable: Some(WallTime(1_500)),
+            unreachable_since: Some(WallTime(1_500)),
         };
         let wire = from_master_status(&status, &UNAWARE, WallTime(2_000));
         assert_eq!(

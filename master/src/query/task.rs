@@ -10,7 +10,7 @@ use regency_wire::v1::{self, TaskInfo, TaskStatus};
 use super::status::reported_state;
 
 /// The framework's `TaskInfo` without secrets; an empty one if it cannot be decoded.
-pub(crate) fn info(task: &Task) -> TaskInfo {
+pub(crate) fn task_info_without_secrets(task: &Task) -> TaskInfo {
     let stored_info = TaskInfo::decode(task.info.clone()).unwrap_or_default();
     stored_info.without_secrets()
 }
@@ -101,7 +101,7 @@ pub(crate) fn forwarded_state(task: &Task) -> TaskState {
 
 /// A task in the form of the v1 API.
 pub(crate) fn encode(task: &Task, capabilities: &Capabilities) -> v1::Task {
-    let info = info(task);
+    let info = task_info_without_secrets(task);
     let statuses = statuses(task, capabilities);
     let user = info.user().map(str::to_owned);
     v1::Task {
@@ -240,7 +240,9 @@ mod tests {
         let [whole, compact] = completed_tasks(&launched);
         assert!(whole[0].info.len() > 100_000 && compact[0].info.len() < 300);
         assert_eq!(encode(&whole[0], &AWARE), encode(&compact[0], &AWARE));
-        let exposed_command = info(&compact[0]).command.expect("it stays");
+        let exposed_command = task_info_without_secrets(&compact[0])
+            .command
+            .expect("it stays");
         assert_eq!(
             (
                 exposed_command.value(),

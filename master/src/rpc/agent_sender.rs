@@ -62,7 +62,7 @@ impl AgentSender {
 
     /// Waits while the leadership is in doubt: only a confirmed leader may send messages with its term.
     pub(super) async fn wait_for_confirmed_leadership(&self) -> Result<(), SessionEnded> {
-        let may_speak = self.header.term == 0 || self.gate.confirmed().await;
+        let may_speak = self.header.term == 0 || self.gate.wait_while_in_doubt().await;
         if may_speak { Ok(()) } else { Err(SessionEnded) }
     }
 

@@ -75,7 +75,7 @@ impl AttachService {
         let election = async {
             loop {
                 let leader = local_leader.borrow_and_update().clone();
-                if leader.is_some() && self.consensus.gate().confirmed().await {
+                if leader.is_some() && self.consensus.gate().wait_while_in_doubt().await {
                     return leader;
                 }
                 if leadership.borrow_and_update().role == Role::Follower {

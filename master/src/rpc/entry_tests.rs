@@ -138,7 +138,7 @@ fn tasks_unknown_to_a_restored_cluster_are_adopted_in_parts() {
         epoch: AgentEpoch(1),
         report_seq: 50,
         tasks: tasks.collect(),
-        more: false,
+        continues_in_next_entry: false,
     };
     // Older masters do not know parts.
     let bytes_max = entry_bytes_max(PROPOSAL_BYTES_MAX);
@@ -154,7 +154,7 @@ fn tasks_unknown_to_a_restored_cluster_are_adopted_in_parts() {
     }
     assert_eq!(waiting(&cluster), keys.len());
     let record = cluster.state.agent(&agent).expect("there");
-    assert!(!record.inventory_due && record.report_seq == 50);
+    assert!(!record.awaits_inventory && record.report_seq == 50);
     let kills = record.outbox.values();
     let kills = kills.filter(|command| matches!(command, AgentCommand::Kill { .. }));
     assert_eq!(kills.count(), 0);

@@ -48,7 +48,7 @@ pub(super) fn read(
         })
         .map(|(id, roles)| RecoveredFramework {
             spec: framework_spec(&id, roles, &message.frameworks, config),
-            timeout: DurationMs(ms(config.recovered_framework_timeout)),
+            subscribe_timeout: DurationMs(ms(config.recovered_framework_timeout)),
             id,
         })
         .collect();
@@ -159,7 +159,7 @@ fn inventory_task(
     status_bytes_max: usize,
 ) -> Result<InventoryTask, MessageError> {
     // Tasks of apps and jobs may hold the values of secrets, which must not reach the log.
-    let info = if regency_workload::framework::is_reserved(&message.framework_id) {
+    let info = if regency_workload::framework::is_builtin_id(&message.framework_id) {
         crate::secrets::delivery::redact(&message.task_info)
     } else {
         message.task_info.clone()

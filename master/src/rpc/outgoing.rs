@@ -247,7 +247,7 @@ mod tests {
             spec,
             suppressed: Vec::new(),
             stream,
-            kept: None,
+            offers_to_keep: None,
         }));
 
         let sent = commands(&cluster, &agent);
@@ -284,8 +284,8 @@ mod tests {
             framework: framework.clone(),
             offers: vec![Some(offer)],
             operations: vec![Operation::LaunchGroup(vec![task("b"), task("a")])],
-            refuse: DurationMs(0),
-            content: 44,
+            refuse_for: DurationMs(0),
+            content_digest: 44,
         }));
         let sent = |cluster: &Cluster| {
             let mut sent = commands(cluster, &agent).into_iter();

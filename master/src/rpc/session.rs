@@ -28,7 +28,7 @@ use regency_state::{Command, Verdict};
 use regency_telemetry::ClusterEvent;
 use regency_types::{AgentId, DurationMs};
 use regency_wire::v1::scheduler::Event;
-use regency_workload::framework::is_reserved;
+use regency_workload::framework::is_builtin_id;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep_until;
 
@@ -139,7 +139,7 @@ impl<'a> SessionDriver<'a> {
         let arrivals = incoming.arrivals();
         loop {
             let step = tokio::select! {
-                message = arrivals.observe(incoming.message(), || driver.record_contact()) => {
+                message = arrivals.read_with_progress(incoming.message(), || driver.record_contact()) => {
                     let Ok(Some(message)) = message else { return Ok(()) };
                     driver.handle_with_backlog(message, incoming).boxed()
                 }
@@ -406,7 +406,7 @@ impl<'a> SessionDriver<'a> {
         if let Instruction::Launch {
             launch, task_info, ..
         } = &mut command.instruction
-            && is_reserved(launch.task.framework.as_str())
+            && is_builtin_id(launch.task.framework.as_str())
             && let Err(error) = delivery::resolve(
                 &leader.state().state,
                 &leader.config.secret_keys.keyring(),

@@ -106,7 +106,7 @@ impl GroupRounds {
             .take()
             .unwrap_or_else(|| Scaler::new(self.ids.uuid()));
         while let Ok((operation, result)) = memory.results.try_recv() {
-            scaler.record(&operation, result);
+            scaler.record_call_result(&operation, result);
         }
         // A deposed leader must not call the program.
         leader
@@ -163,7 +163,7 @@ impl GroupRounds {
                 state,
                 is_attached: &|agent| leader.attachments.is_attached(agent),
                 // A pool pauses its lending while an outside framework has recently wanted offers in it.
-                is_idle: &|pool| !planner.paused_lenders.contains(pool),
+                is_pool_idle: &|pool| !planner.paused_lenders.contains(pool),
                 runs: &regency_jobs::planning::active_runs(&job_catalog),
                 pending: &pending,
                 on_every_agent: &catalog.every_agent_shapes(default_roles),

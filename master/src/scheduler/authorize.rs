@@ -107,7 +107,7 @@ pub(super) fn mark_denied_operations(
     let caller = &acl_subject(access, caller, &framework.spec);
     // A task is decoded and checked only if the caller may not run tasks as every user.
     let denial = |task: &LaunchSpec| match task {
-        LaunchSpec::Valid(spec) if !caller.may_all(Action::RunTasks) => {
+        LaunchSpec::Valid(spec) if !caller.is_allowed_for_all_objects(Action::RunTasks) => {
             let mut info = TaskInfo::decode(spec.info.clone()).expect("this master encoded it");
             // The stored task has only the ids of its executor.
             info.executor = spec.executor.as_ref().map(|executor| {
@@ -193,7 +193,7 @@ mod tests {
             spec,
             suppressed: Vec::new(),
             stream: StreamId(99),
-            kept: None,
+            offers_to_keep: None,
         }));
         let Outcome::Subscribed { framework } = outcome else {
             panic!("{outcome:?}");

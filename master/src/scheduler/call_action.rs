@@ -138,8 +138,8 @@ fn accept(
         framework,
         offers,
         operations,
-        refuse: refuse_duration(accept.filters.as_ref()),
-        content: content_hash,
+        refuse_for: refuse_duration(accept.filters.as_ref()),
+        content_digest: content_hash,
     }))
 }
 
@@ -151,7 +151,7 @@ fn decline(state: &State, framework: FrameworkId, decline: call::Decline) -> Cal
             .iter()
             .filter_map(|id| offer_id(state, id))
             .collect(),
-        refuse: refuse_duration(decline.filters.as_ref()),
+        refuse_for: refuse_duration(decline.filters.as_ref()),
     }))
 }
 
@@ -166,7 +166,7 @@ fn answer_inverse(
         framework,
         offers: ids.iter().filter_map(|id| offer_id(state, id)).collect(),
         accepted,
-        refuse: refuse_duration(filters.as_ref()),
+        refuse_for: refuse_duration(filters.as_ref()),
     }))
 }
 
@@ -198,12 +198,12 @@ fn kill(framework: FrameworkId, kill: call::Kill) -> CallAction {
     CallAction::Propose(Command::KillTask(KillTask {
         task: TaskKey { framework, task },
         agent,
-        grace: kill.kill_policy.as_ref().and_then(grace),
+        grace: kill.kill_policy.as_ref().and_then(kill_grace_period),
     }))
 }
 
 /// The grace of a policy, in whole milliseconds.
-pub(crate) fn grace(policy: &KillPolicy) -> Option<DurationMs> {
+pub(crate) fn kill_grace_period(policy: &KillPolicy) -> Option<DurationMs> {
     let nanoseconds = policy.grace_period.as_ref()?.nanoseconds;
     Some(DurationMs(u64::try_from(nanoseconds).ok()? / 1_000_000))
 }

@@ -11,9 +11,9 @@ use crate::metrics::mesos::{Count, OfferOutcome, count, count_either, framework_
 /// Counts a call of a subscribed framework.
 pub(super) fn count_call(framework: &FrameworkId, state: &State, call: &Call, call_type: Type) {
     let counters = framework_counters(framework, state);
-    counters.call(call_type);
+    counters.count_call(call_type);
     for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
-        counters.operation(operation.r#type());
+        counters.count_operation(operation.r#type());
     }
     let launches_tasks = |call: &Call| {
         let mut operations = call.accept.iter().flat_map(|accept| &accept.operations);
@@ -79,7 +79,7 @@ impl CountedCommand {
         verdict: &Result<Outcome, Refusal>,
     ) {
         let is_valid = verdict.is_ok();
-        let offers = |outcome, n| framework_counters(framework, state).offers(outcome, n);
+        let offers = |outcome, n| framework_counters(framework, state).count_offers(outcome, n);
         match self {
             Self::Acknowledgement => count_either(
                 is_valid,

@@ -83,13 +83,13 @@ async fn revive(leader: &Leader, call: ReviveOffers) -> Result<(), ProposeError>
 /// Records that a framework knows its id, which any call proves; an unconfirmed framework is not awaited for long. For
 /// calls that change nothing else, an empty DECLINE is proposed, once in the framework's life.
 async fn record_id_confirmed(leader: &Leader, state: &State, framework: &FrameworkId) {
-    if state.framework(framework).is_none_or(|f| f.confirmed) {
+    if state.framework(framework).is_none_or(|f| f.has_used_its_id) {
         return;
     }
     let empty_decline = Command::DeclineOffers(DeclineOffers {
         framework: framework.clone(),
         offers: Vec::new(),
-        refuse: DurationMs(0),
+        refuse_for: DurationMs(0),
     });
     if let Err(error) = leader.consensus.propose(empty_decline).await {
         // The framework's next call tries again.

@@ -53,7 +53,7 @@ pub(super) fn spec_of_any_type(
         (Type::Default, Some(_)) => {
             return Err(LaunchError::DefaultExecutorCommand);
         }
-        (_, Some(command)) => validate::command_in(command, info.container.as_deref())
+        (_, Some(command)) => validate::command_in_container(command, info.container.as_deref())
             .map_err(LaunchError::Validation)?,
         (_, None) => {
             return Err(LaunchError::CustomExecutorWithoutCommand);

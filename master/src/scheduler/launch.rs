@@ -52,7 +52,7 @@ fn conversion(
         uuid: ids.update_uuid(),
         info: Bytes::from(operation.encode_to_vec()),
     });
-    let converted = resource_operation::read(operation, Some(target.role)).map_err(|error| {
+    let converted = resource_operation::from_wire(operation, Some(target.role)).map_err(|error| {
         let type_number = u32::try_from(operation.r#type() as i32).ok();
         InvalidOperation {
             kind: type_number.and_then(OperationKind::from_number),
@@ -127,11 +127,13 @@ fn task_spec(info: &mut TaskInfo, target: LaunchTarget<'_>) -> Result<TaskSpec, 
     let executor = match (&info.command, &info.executor) {
         // Reserved ids are those of the built-in frameworks of apps and jobs. Their tasks were validated with their
         // definitions, and may name secrets, which the leader resolves later.
-        (Some(_), None) if regency_workload::framework::is_reserved(target.framework.as_str()) => {
+        (Some(_), None)
+            if regency_workload::framework::is_builtin_id(target.framework.as_str()) =>
+        {
             None
         }
         (Some(command), None) => {
-            validate::command_in(command, info.container.as_ref())
+            validate::command_in_container(command, info.container.as_ref())
                 .map_err(LaunchError::Validation)?;
             None
         }

@@ -58,7 +58,8 @@ impl LaunchTarget<'_> {
             return Ok(());
         };
         let agent_abilities = abilities::from_names(&agent.abilities);
-        let Some(missing) = abilities::missing(&abilities::needed_by_task(task), &agent_abilities)
+        let Some(missing) =
+            abilities::explain_missing(&abilities::needed_by_task(task), &agent_abilities)
         else {
             return Ok(());
         };

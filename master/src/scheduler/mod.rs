@@ -29,7 +29,7 @@ use regency_types::FrameworkId;
 use regency_wire::v1::scheduler::Call;
 use regency_wire::v1::scheduler::call::Type;
 
-pub(crate) use self::call_action::grace;
+pub(crate) use self::call_action::kill_grace_period;
 pub(crate) use self::framework_info::recovered_spec;
 pub(crate) use self::subscribe::{SubscribeError, subscribe};
 use crate::leader::Leader;
@@ -71,7 +71,7 @@ pub(crate) async fn call(
     call_counters::count_call(&framework, &cx.leader.state().state, &call, call_type);
     let kind = call_kind(call_type);
     let queued_call = match kind {
-        Some(kind) => Some(cx.leader.calls.enter(&framework, kind).await?),
+        Some(kind) => Some(cx.leader.calls.wait_for_turn(&framework, kind).await?),
         None => None,
     };
     if call_type == Type::Accept {

@@ -330,7 +330,7 @@ mod tests {
             role: "eng".into(),
             agent: regency_types::AgentId::new(&master.ids.agent).unwrap(),
             resources: resources("cpus:1"),
-            described: 0,
+            description_version: 0,
         };
         let issue = Command::IssueOffers(IssueOffers {
             plans: vec![plan],

@@ -13,7 +13,7 @@ use regency_types::{FrameworkId, StreamId};
 use regency_wire::ContentType;
 use regency_wire::v1::scheduler::call::Type as CallType;
 use regency_wire::v1::scheduler::{Call, Event};
-use regency_workload::framework::is_reserved;
+use regency_workload::framework::is_builtin_id;
 
 use super::framework_info::{self, FrameworkRegistration, ParsedRegistration};
 use super::{CallContext, CallError, authorize, update_framework};
@@ -54,7 +54,7 @@ pub(crate) async fn subscribe(
     let registration =
         framework_info::read(FrameworkRegistration::from(&subscribe), limits).map_err(refused)?;
     if let Some(id) = &registration.framework
-        && is_reserved(id.as_str())
+        && is_builtin_id(id.as_str())
     {
         return Err(refused(format!(
             "Framework ID '{id}' is reserved for the services and jobs of the masters"
@@ -82,7 +82,7 @@ pub(crate) async fn subscribe(
         queued_call = Some(
             leader
                 .calls
-                .enter(id, CallKind::Update)
+                .wait_for_turn(id, CallKind::Update)
                 .await
                 .map_err(failed)?,
         );
@@ -110,7 +110,7 @@ pub(crate) async fn subscribe(
     let body = body.while_serving(move || {
         let gate = gate.clone();
         async move {
-            let may_serve = gate.confirmed().await;
+            let may_serve = gate.wait_while_in_doubt().await;
             gate.note_send("an event");
             may_serve
         }
@@ -153,7 +153,7 @@ pub(super) fn command(
         spec: parsed.spec,
         suppressed,
         stream,
-        kept,
+        offers_to_keep: kept,
     })
 }
 
@@ -172,7 +172,7 @@ pub(super) fn open_stream(
     content: ContentType,
 ) -> Result<EventBody, OpenStreamError> {
     let counters = framework_counters(framework, &leader.state().state);
-    counters.call(CallType::Subscribe);
+    counters.count_call(CallType::Subscribe);
     let master = match leader.state().state.term() {
         Some(term) => query::master::info(&term.master, leader.config.domain.as_ref()),
         None => return Err(OpenStreamError::NoTerm),

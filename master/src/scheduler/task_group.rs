@@ -94,7 +94,7 @@ fn check(task: &TaskInfo, executor: &ExecutorInfo) -> Result<(), LaunchError> {
         return Err(LaunchError::GroupTaskExecutor);
     }
     match &task.command {
-        Some(command) => validate::command_in(command, task.container.as_ref())
+        Some(command) => validate::command_in_container(command, task.container.as_ref())
             .map_err(LaunchError::Validation)?,
         None if executor.r#type() == Type::Default => {
             return Err(LaunchError::GroupTaskWithoutCommand);

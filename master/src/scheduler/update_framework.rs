@@ -55,7 +55,7 @@ pub(super) fn command(
         framework,
         spec: registration.spec,
         suppressed: call.suppressed_roles.clone(),
-        kept,
+        offers_to_keep: kept,
     })
 }
 

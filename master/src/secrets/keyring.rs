@@ -80,7 +80,7 @@ impl Keyring {
         }
     }
 
-    pub(crate) fn is_first(&self, key: &str) -> bool {
+    pub(crate) fn is_encryption_key(&self, key: &str) -> bool {
         self.0.first().is_some_and(|it| it.id == key)
     }
 
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(serde_json::json!(written), stored);
         let both = Keyring::parse(&format!("# rotated\r\n {NEW}\r\n\r\n{OLD} ")).unwrap();
         assert_eq!(both.decrypt("db", &written).unwrap(), "hunter2");
-        assert!(!both.is_first(&written.key));
+        assert!(!both.is_encryption_key(&written.key));
         assert!(
             both.decrypt("other", &written)
                 .unwrap_err()

@@ -98,7 +98,7 @@ pub(crate) fn put(
 
 pub(crate) fn remove(state: &State, name: &str) -> Result<DocumentWrite, Error> {
     let removal = document::remove(state, format!("{PREFIX}{name}"));
-    let exists = removal.expected.is_some();
+    let exists = removal.expected_version.is_some();
     if !exists {
         return Err(Error::unknown("Secret", name));
     }

@@ -73,7 +73,7 @@ impl Rounds for RollbackRounds {
                 let command = Command::Audited(Audited {
                     principal: rollback.author.map(str::to_owned),
                     action: "auto_roll_back".to_owned(),
-                    object: audit::list(&plan.deployment.scope),
+                    object: audit::abbreviated_list(&plan.deployment.scope),
                     command: Some(Box::new(Command::WriteDocuments(WriteDocuments {
                         writes: plan.writes,
                     }))),

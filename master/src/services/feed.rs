@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use regency_services::Catalog;
-use regency_services::events::{self, Event};
+use regency_services::events::{self, StreamEvent};
 use regency_state::State;
 use tokio::sync::watch;
 
@@ -28,7 +28,7 @@ pub(crate) struct ServiceFeed {
 struct EventLog {
     /// All events after this position are kept.
     complete_after: EventPosition,
-    events: VecDeque<(EventPosition, Arc<Event>)>,
+    events: VecDeque<(EventPosition, Arc<StreamEvent>)>,
     bytes: usize,
 }
 
@@ -69,7 +69,7 @@ impl ServiceFeed {
         }
     }
 
-    fn append(&self, index: u64, events: Vec<Event>) {
+    fn append(&self, index: u64, events: Vec<StreamEvent>) {
         if events.is_empty() {
             return;
         }
@@ -106,7 +106,7 @@ impl ServiceFeed {
     pub(crate) async fn events_after(
         &self,
         after: EventPosition,
-    ) -> Option<Vec<(EventPosition, Arc<Event>)>> {
+    ) -> Option<Vec<(EventPosition, Arc<StreamEvent>)>> {
         let mut log = self.log.subscribe();
         let has_new_events = |log: &EventLog| {
             let newest = log

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use regency_auth::Access;
 use regency_runtime::IdGenerator;
-use regency_services::engine::{Engine, Inputs, Round};
+use regency_services::engine::{Engine, Round, RoundInputs};
 use regency_state::{ClaimChange, Command, ExpireFilters, WriteDocuments};
 use regency_types::ClusterTime;
 use regency_workload::Call;
@@ -85,7 +85,8 @@ impl Rounds for ServiceRounds {
             )
         });
         let (round, _engine_guard) = decision.await?;
-        let mut has_work = !round.calls.is_empty() || !round.writes.is_empty() || round.needs_entry;
+        let mut has_work =
+            !round.calls.is_empty() || !round.writes.is_empty() || round.needs_timestamp_entry;
         let session = cx.session();
         let to_wire = |call: Call| call.into_wire(cx.leader.cluster, SERVICES, &session.framework);
         session
@@ -122,7 +123,7 @@ impl Rounds for ServiceRounds {
             cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
                 .await?;
         }
-        if round.needs_entry {
+        if round.needs_timestamp_entry {
             // The engine needs only the timestamp of a new log entry, for example to end an instance's warm-up. This
             // command is harmless: it only removes expired filters.
             cx.commit(Command::ExpireFilters(ExpireFilters)).await?;
@@ -154,7 +155,7 @@ fn decide_and_publish(
     let index = leader.state().index;
     // Read before the catalog, so that the catalog contains every offer that the report names.
     let planner = leader.planner_report();
-    let round = engine.round(Inputs {
+    let round = engine.round(RoundInputs {
         catalog: &rounds.services.catalog(&leader.consensus),
         is_attached: &|agent| leader.attachments.is_attached(agent),
         authorize: &|definition| {

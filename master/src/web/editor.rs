@@ -6,7 +6,7 @@ use regency_api::plan::{ChangePlan, FieldChange};
 use regency_definitions::short_form::{self, UNRESERVED_ROLE};
 use regency_definitions::{fields, syntax, yaml};
 use regency_services::app::schema::APP;
-use regency_services::app::{App, KEPT_FIELDS};
+use regency_services::app::{App, NON_MARATHON_FIELDS};
 use regency_services::view::app::Embed;
 use regency_services::{PathId, view};
 use regency_workload::preview::text_diff;
@@ -76,7 +76,7 @@ pub(super) fn parse(text: &str) -> Result<Value, DefinitionError> {
     // so the user has deleted any that is absent. Pasted output of `/v2/apps` is the exception, as it hides them.
     let is_api_output = app.get("versionInfo").is_some();
     if !is_api_output && let Some(fields) = app.as_object_mut() {
-        for field in KEPT_FIELDS {
+        for field in NON_MARATHON_FIELDS {
             fields.entry(field).or_insert(Value::Null);
         }
     }

@@ -82,7 +82,9 @@ fn sees_everything(caller: &Caller) -> bool {
         Action::AdministerCluster,
     ];
     ViewFilter::for_caller(caller).hides_nothing()
-        && actions.into_iter().all(|action| caller.may_all(action))
+        && actions
+            .into_iter()
+            .all(|action| caller.is_allowed_for_all_objects(action))
 }
 
 /// Subscribes to the events of a page; `None` if too many other pages have viewers.

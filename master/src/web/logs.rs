@@ -51,7 +51,7 @@ fn logged_instance(app: AppRow<'_>) -> Option<&Instance> {
         .service
         .instances()
         .filter(|instance| instance.state() == TaskState::Running)
-        .max_by_key(|instance| instance.reached(TaskState::Running))
+        .max_by_key(|instance| instance.time_of_state(TaskState::Running))
         .map(AsRef::as_ref);
     match app.status {
         Status::Failing => last_failure.or(newest),

@@ -50,7 +50,7 @@ pub(super) fn page(context: &PageContext) -> Markup {
                 .unwrap_or_default()
         }),
         Column::text("Version", |row: &MasterRow<'_>| {
-            let program = row.member.program.as_ref();
+            let program = row.member.build_version.as_ref();
             program.map_or_else(String::new, |program| program.version.clone())
         }),
     ];
@@ -67,7 +67,7 @@ pub(super) fn page(context: &PageContext) -> Markup {
             ]))
         }
         (short_table("members", &columns, &rows))
-        @if !context.live.leader { p.dim { "Only the leader's page has the health, lag and disks of all members." } }
+        @if !context.live.is_leader { p.dim { "Only the leader's page has the health, lag and disks of all members." } }
         (timeline(context.state()))
     }
 }

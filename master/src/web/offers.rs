@@ -42,7 +42,7 @@ pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
             .rendered_by(|row| agent_link(row.offer.agent.as_str(), row.host)),
     ];
     columns.extend(Column::<OfferRow<'_>>::amounts(|row| &row.amounts));
-    columns.push(Column::time("Made", |row| Some(row.offer.made)));
+    columns.push(Column::time("Made", |row| Some(row.offer.created_at)));
     html! {
         h1 { "Offers" }
         (paginated_table("offers", &columns, rows.collect(), table_query))

@@ -110,7 +110,8 @@ fn external_tasks(state: &State) -> Markup {
     let mut active_tasks = Vec::new();
     let mut unreachable_tasks = Vec::new();
     let mut completed_tasks = Vec::new();
-    for row in TaskRow::all(state).filter(|row| !framework::is_reserved(row.framework.id.as_str()))
+    for row in
+        TaskRow::all(state).filter(|row| !framework::is_builtin_id(row.framework.id.as_str()))
     {
         match row.task.state {
             TaskState::Unreachable => unreachable_tasks.push(row),

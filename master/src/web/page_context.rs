@@ -106,7 +106,7 @@ impl PageContext {
         let consensus = &cx.consensus;
         // Read before the state, so that the state is never older than the reported age.
         let status_line = StatusLine::now(cx);
-        let live = cx.live();
+        let live = cx.local_state();
         let applied = consensus.state().get();
         Self {
             state: applied.state.clone(),
@@ -122,7 +122,7 @@ impl PageContext {
             rights: WorkloadRights(visitor.caller.clone()),
             endpoint_cache: cx.endpoints.snapshot(),
             is_filtered: false,
-            health: live.leader.then(|| consensus.health().1),
+            health: live.is_leader.then(|| consensus.health().1),
             live,
         }
     }
@@ -134,7 +134,7 @@ impl PageContext {
     pub(super) fn view(&self) -> View<'_> {
         View {
             state: self.state(),
-            live: &self.live,
+            local: &self.live,
             identity: &self.identity,
         }
     }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::page::percent_encoded;
 use super::visitor::{ApiFailure, Visitor};
 use crate::context::MasterContext;
-use crate::query::task::info;
+use crate::query::task::task_info_without_secrets;
 
 /// Maximum size of the part of a file that is shown at a time.
 const EXCERPT_BYTES: u64 = 50 * 1024;
@@ -52,7 +52,7 @@ impl SandboxPath {
             path: match &task.executor {
                 None => format!("{executors}/{id}/runs/latest"),
                 // Only a member of a group has both an executor and a command.
-                Some(executor_ref) if info(task).command.is_some() => {
+                Some(executor_ref) if task_info_without_secrets(task).command.is_some() => {
                     format!(
                         "{executors}/{}/runs/latest/tasks/{id}",
                         executor_ref.executor

@@ -46,7 +46,7 @@ pub(super) fn page(context: &PageContext, id: &str, table_query: &TableQuery) ->
         }
         @if let Some(instance) = &service.last_failure {
             p #failure .note.bad[status != Status::Running] {
-                "Last failure" @if let Some(time) = instance.reached(instance.state()) { ", " (time_element(time)) } ": "
+                "Last failure" @if let Some(time) = instance.time_of_state(instance.state()) { ", " (time_element(time)) } ": "
                 (clip_text(&instance.cause_of_end())) " (" (task_link(&instance.task.key)) ")"
             }
         }
@@ -150,7 +150,7 @@ fn instance_table(service: &Service, table_query: &TableQuery) -> Markup {
             .rendered_by(|row| badge(health(row.instance)))
             .hidden_if_empty(),
         Column::time("Started", |row: &Row<'_>| {
-            row.instance.reached(TaskState::Running)
+            row.instance.time_of_state(TaskState::Running)
         }),
         Column::text("Host", |row: &Row<'_>| row.instance.hostname().to_owned()).rendered_by(
             |row| agent_link(row.instance.task.agent.as_str(), row.instance.hostname()),
@@ -173,7 +173,7 @@ fn failure_table(service: &Service) -> Markup {
     };
     let columns = [
         Column::markup("ID", |row: &&Instance| task_link(&row.task.key)),
-        Column::time("Ended", |row: &&Instance| row.reached(row.state())),
+        Column::time("Ended", |row: &&Instance| row.time_of_state(row.state())),
         Column::text("Host", |row: &&Instance| row.hostname().to_owned()),
         Column::text("Cause", |row: &&Instance| row.cause_of_end()),
         Column::markup("Logs", |row: &&Instance| logs::links(&row.task)),

@@ -105,7 +105,7 @@ fn columns<'a>() -> [Column<AppRow<'a>>; 8] {
         Column::time("Changed", |row| Some(row.definition.version.0)),
         Column::time("Last failure", |row| {
             let instance = row.service.last_failure.as_ref()?;
-            instance.reached(instance.state())
+            instance.time_of_state(instance.state())
         }),
     ]
 }

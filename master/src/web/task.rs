@@ -15,12 +15,12 @@ use super::page_context::PageContext;
 use super::sandbox::SandboxPath;
 use super::tasks::TaskRow;
 use super::{service, terminal};
-use crate::query::task::{info, last_agent_status};
+use crate::query::task::{last_agent_status, task_info_without_secrets};
 
 pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<Markup> {
     let row = TaskRow::find(context.state(), framework, id)?;
     let task = row.task;
-    let info = info(task);
+    let info = task_info_without_secrets(task);
     // The agent's last status does not explain a state that the masters set later, such as unreachable.
     let status = last_agent_status(task)
         .filter(|status| status.state == task.state.number())

@@ -74,9 +74,9 @@ pub(crate) fn run_as(state: &State, task: &Task) -> RunAs {
     let framework_user = state
         .framework(&task.key.framework)
         .map_or(regency_workload::framework::USER, |it| &it.spec.user);
-    let mut info = query::task::info(task);
+    let mut info = query::task::task_info_without_secrets(task);
     if let Some(executor) = state.executor_of(task) {
-        info.executor = Some(query::executor::info(executor));
+        info.executor = Some(query::executor::executor_info_without_secrets(executor));
     }
     RunAs {
         secrets: crate::secrets::delivery::referenced_names(&mut info),

@@ -23,7 +23,7 @@ fn required_actions(app: &RunAs) -> impl Iterator<Item = (Action, &str)> {
 
 impl WorkloadRights {
     pub(crate) fn sees_frameworks_and_roles(&self) -> bool {
-        self.may_view_frameworks() && self.0.may_all(Action::ViewRoles)
+        self.may_view_frameworks() && self.0.is_allowed_for_all_objects(Action::ViewRoles)
     }
 
     /// Checks that the author of an app or job may still run it, and that its secrets can be read. Refusals are not
@@ -59,7 +59,7 @@ impl Rights for WorkloadRights {
     fn may_view(&self, app: Option<&RunAs>) -> bool {
         match app {
             Some(app) => self.0.may(Action::ViewTasks, Some(&app.user)),
-            None => self.0.may_all(Action::ViewTasks),
+            None => self.0.is_allowed_for_all_objects(Action::ViewTasks),
         }
     }
 
@@ -70,7 +70,7 @@ impl Rights for WorkloadRights {
     }
 
     fn may_view_frameworks(&self) -> bool {
-        self.0.may_all(Action::ViewFrameworks)
+        self.0.is_allowed_for_all_objects(Action::ViewFrameworks)
     }
 
     fn has_acls(&self) -> bool {

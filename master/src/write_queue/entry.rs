@@ -161,9 +161,18 @@ impl EntryDraft {
         self.bytes += change.bytes();
         for write in change.writes {
             // Two writes of one document are merged: the first one's precondition with the last one's value.
-            let expected = self.writes.get(&write.key).unwrap_or(&write).expected;
-            self.writes
-                .insert(write.key.clone(), DocumentWrite { expected, ..write });
+            let expected = self
+                .writes
+                .get(&write.key)
+                .unwrap_or(&write)
+                .expected_version;
+            self.writes.insert(
+                write.key.clone(),
+                DocumentWrite {
+                    expected_version: expected,
+                    ..write
+                },
+            );
         }
         self.commands.extend(change.command);
         self.audit_records.extend(change.audit);

@@ -146,9 +146,11 @@ impl FakeMaster {
             events: EventHub::new(Arc::new(identity()), limits, 17, state.clone()),
             view: OwnedView {
                 live: LocalState {
-                    leader: true,
-                    attached: std::sync::Arc::new(state.agents().map(|a| a.id.clone()).collect()),
-                    connected: state.frameworks().map(|f| f.id.clone()).collect(),
+                    is_leader: true,
+                    attached_agents: std::sync::Arc::new(
+                        state.agents().map(|a| a.id.clone()).collect(),
+                    ),
+                    connected_frameworks: state.frameworks().map(|f| f.id.clone()).collect(),
                     now: WallTime(WALL + cluster.at),
                     ..LocalState::default()
                 },
@@ -371,7 +373,7 @@ pub(crate) fn reserved() -> Cluster {
             role: ROLE.into(),
             agent,
             resources,
-            described: 0,
+            description_version: 0,
         }],
         timeout: None,
     }));
@@ -410,7 +412,7 @@ pub(crate) fn operator() -> Cluster {
     }));
     cluster.ok(Command::UpdateWeights(UpdateWeights {
         weights: vec![(ROLE.into(), Milli(2500))],
-        initial: false,
+        only_if_none_set: false,
     }));
     cluster
 }
@@ -459,7 +461,7 @@ pub(crate) fn maintenance() -> Cluster {
         framework,
         offers: offer_ids.collect(),
         accepted: true,
-        refuse: DurationMs(5_000),
+        refuse_for: DurationMs(5_000),
     }));
     cluster
 }

@@ -144,7 +144,7 @@ impl AdaptiveTiming {
     /// that no stretching would cover it.
     fn near_miss_level(&self, delay: Duration) -> Option<u32> {
         let level = covering_level(delay, self.tolerated_delay());
-        (level > 0 && delay <= self.configured.ceiling().support_max()).then_some(level)
+        (level > 0 && delay <= self.configured.ceiling().quorum_ack_age_max()).then_some(level)
     }
 
     /// Returns the longest median round trip that stretches nothing. It leaves a margin for a slower probe of a silent

@@ -83,7 +83,7 @@ impl Consensus {
     /// The newest comparison of this master's state with that of the others in which a majority
     /// agreed. `None` when there was none since it started.
     #[must_use]
-    pub fn audited(&self) -> Option<AuditedState> {
+    pub fn last_state_agreement(&self) -> Option<AuditedState> {
         self.audit().last_agreement()
     }
 }

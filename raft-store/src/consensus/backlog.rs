@@ -17,7 +17,7 @@ pub struct Backlog {
     /// log that were not removed. `None` until the log was measured.
     pub stored_bytes: Option<u64>,
     /// Time that this process took to read the snapshot and the log at startup.
-    pub read_in: Duration,
+    pub startup_read_time: Duration,
 }
 
 /// A guard that counts a proposal as pending until it is dropped.
@@ -47,7 +47,7 @@ impl Consensus {
             proposals: inner.proposals.load(Ordering::Relaxed),
             effect_batches: inner.effects.queued(),
             stored_bytes: inner.log.live_bytes().map(|log| log + snapshot_bytes),
-            read_in: inner.read_in,
+            startup_read_time: inner.read_in,
         }
     }
 }

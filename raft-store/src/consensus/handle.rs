@@ -289,7 +289,7 @@ impl Consensus {
     /// Returns a member's disk space. The leader knows it for all members that report it, other masters only for
     /// themselves.
     #[must_use]
-    pub fn disk_room(&self, node: NodeId) -> Option<DiskSpace> {
+    pub fn disk_space(&self, node: NodeId) -> Option<DiskSpace> {
         self.inner.peer_statuses.disk_space(node)
     }
 

@@ -21,7 +21,7 @@ struct Outage {
 
 impl Consensus {
     /// The longest time that a leader lets pass without an entry.
-    pub const QUIET_MAX: Duration = Duration::from_secs(5);
+    pub const ENTRY_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
     /// Returns the time since this master applied the newest entry, or since it started.
     #[must_use]

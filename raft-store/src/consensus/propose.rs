@@ -89,7 +89,7 @@ impl Consensus {
             }
             if inner.gate.is_in_doubt() {
                 // A leader in doubt appends nothing. The proposal gets a new timestamp after the wait.
-                inner.gate.confirmed().await;
+                inner.gate.wait_while_in_doubt().await;
                 continue;
             }
             inner.gate.note_send("a proposal");

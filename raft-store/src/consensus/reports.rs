@@ -32,7 +32,8 @@ impl Consensus {
         let has_recent_contact = self
             .last_leader_contact()
             .is_some_and(|age| age < ONE_WAY_AFTER);
-        if has_recent_contact || self.newest_entry_age() < Self::QUIET_MAX + ONE_WAY_AFTER {
+        if has_recent_contact || self.newest_entry_age() < Self::ENTRY_INTERVAL_MAX + ONE_WAY_AFTER
+        {
             return None;
         }
         let mut members = self.status().members.into_iter();

@@ -75,7 +75,7 @@ pub struct MemberStatus {
     /// Its free disk space; a non-leader knows only its own.
     pub disk_room: Option<DiskSpace>,
     /// The member's build version; a non-leader knows only its own.
-    pub program: Option<BuildVersion>,
+    pub build_version: Option<BuildVersion>,
     /// As leader: the progress of the snapshot transfer to it.
     pub snapshot_sending: Option<SnapshotProgress>,
     /// As leader: the last entry known to be durable there.
@@ -136,7 +136,7 @@ impl Consensus {
                     agent: info.agent.clone(),
                     voter: voters.contains(node),
                     disk_room: inner.peer_statuses.disk_space(NodeId(*node)),
-                    program: inner.peer_statuses.build_version(NodeId(*node)),
+                    build_version: inner.peer_statuses.build_version(NodeId(*node)),
                     snapshot_sending: inner.outgoing.progress(NodeId(*node)),
                     matched_index,
                     lag_entries: matched.map(|_| {

@@ -150,7 +150,7 @@ impl Vitals {
     pub(crate) fn unfit_reason(&self, now: Duration) -> Option<UnfitReason> {
         let quorum_acked_at_us = self.quorum_acked_at_us.load(Ordering::Acquire);
         let quorum_age = now.saturating_sub(Duration::from_micros(quorum_acked_at_us));
-        let support_max = self.timing.shortest_among_members().support_max();
+        let support_max = self.timing.shortest_among_members().quorum_ack_age_max();
         if self.core_age(now) > support_max {
             Some(UnfitReason::CoreStalled)
         } else if self.disk_stall() >= self.timing.disk_stall_max() * STOP_FACTOR {
@@ -203,7 +203,7 @@ impl ServingGate {
     }
 
     /// Waits while this leader is in doubt. Returns whether the gate is open then.
-    pub async fn confirmed(&self) -> bool {
+    pub async fn wait_while_in_doubt(&self) -> bool {
         loop {
             if self.is_open() {
                 return true;
@@ -269,12 +269,12 @@ mod tests {
 
         let vitals = Arc::new(vitals());
         let gate = ServingGate::new(Arc::clone(&vitals), watch::channel(true).1);
-        assert_eq!(gate.confirmed().now_or_never(), Some(false));
+        assert_eq!(gate.wait_while_in_doubt().now_or_never(), Some(false));
         vitals.set_leading(true);
         for recovers in [true, false] {
             vitals.note_quorum_ack(Some(SUPPORT * 2));
             assert!(gate.is_in_doubt() && !gate.is_open());
-            let mut held = Box::pin(gate.confirmed());
+            let mut held = Box::pin(gate.wait_while_in_doubt());
             assert_eq!((&mut held).now_or_never(), None);
             if !recovers {
                 vitals.step_down();
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(vitals.unfit_reason(now), None, "the watchdog did not run");
         vitals.set_disk_stall(Duration::from_millis(2));
         assert_eq!(vitals.unfit_reason(now), Some(UnfitReason::DiskStalled));
-        disk.end(false);
+        disk.note_write_finished(false);
         assert_eq!(vitals.unfit_reason(now), None);
     }
 }

@@ -196,7 +196,7 @@ mod tests {
         }
         let reason = stalls.stall_message(LIMIT).expect("the disk stands still");
         assert!(reason.contains("disk"), "{reason}");
-        vitals.disk().end(false);
+        vitals.disk().note_write_finished(false);
         stalls.update(&vitals, AWAKE);
         assert_eq!(stalls.stall_message(LIMIT), None);
         for _ in 0..10 {

@@ -88,7 +88,7 @@ impl Heartbeats {
     /// Otherwise a master that hears it and both halves of a partition would never vote for another one.
     fn is_paused(&self) -> bool {
         let timing = self.timing.for_log_syncs();
-        let step_down_after = timing.support_max() + timing.doubt_max();
+        let step_down_after = timing.quorum_ack_age_max() + timing.doubt_max();
         let Some(since_step_down) = self.since_ack.checked_sub(step_down_after) else {
             return false;
         };

@@ -169,7 +169,7 @@ impl Writer {
         std::thread::sleep(delay);
         // Requests that arrived during the sleep wait for disk space, not for a stalled disk.
         let has_pending_writes = false;
-        self.shared.watch.end(has_pending_writes);
+        self.shared.watch.note_write_finished(has_pending_writes);
         loop {
             match self.queue.try_recv() {
                 Ok(request) => group.add(request),

@@ -164,7 +164,7 @@ impl Writer {
     /// Tells the detector of stalled disks that the write in progress has ended.
     pub(super) fn note_write_finished(&self) {
         let has_pending_writes = !self.queue.is_empty();
-        self.shared.watch.end(has_pending_writes);
+        self.shared.watch.note_write_finished(has_pending_writes);
     }
 
     /// Performs one step of tidying. Returns whether more steps are needed.

@@ -38,7 +38,7 @@ impl Consensus {
         let history = self.health_history();
         let now = Instant::now();
         for member in &mut health.members {
-            member.lasting = history.time_in_state(term, member.node, now);
+            member.time_in_state = history.time_in_state(term, member.node, now);
         }
         health
     }
@@ -150,7 +150,7 @@ impl Consensus {
         let others = members.members.iter().zip(&health.members);
         for (member, health) in others.filter(|(member, _)| member.node != self.node()) {
             // A member that never responded to this leader counts as silent since the election.
-            let silence = member.last_contact.or(health.lasting);
+            let silence = member.last_contact.or(health.time_in_state);
             metrics::follower(member.node, member.lag_entries, silence);
         }
         *exported_nodes = nodes;

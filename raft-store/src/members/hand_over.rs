@@ -16,7 +16,7 @@ impl Consensus {
     ///
     /// # Errors
     /// When this master does not lead, the target is dead or behind, or no master took over.
-    pub async fn hand_over(&self, to: Option<NodeId>) -> Result<NodeId, MemberError> {
+    pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<NodeId, MemberError> {
         if to == Some(self.node()) {
             self.members_as_leader()?;
             return Ok(self.node());

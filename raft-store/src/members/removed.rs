@@ -54,7 +54,7 @@ struct OwnMembership {
 impl Consensus {
     /// Waits until this master learns that it was removed, or that its node id cannot be used. Never completes
     /// otherwise.
-    pub async fn removed(&self) -> Exclusion {
+    pub async fn wait_for_exclusion(&self) -> Exclusion {
         let mut tick = tokio::time::interval(QUERY_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {

@@ -184,7 +184,7 @@ fn compare(
     let (new, reopened) = engine::open(kind, dir)?;
     // `unfinished` reports a half-written last entry of the old log, which is not copied.
     let expected = RecoveredLog {
-        unfinished: None,
+        torn_entry_index: None,
         ..recovered.clone()
     };
     if reopened != expected {

@@ -103,7 +103,7 @@ impl DataDir {
 
     /// Returns the directory's summary.
     #[must_use]
-    pub fn facts(&self) -> &DataDirSummary {
+    pub fn summary(&self) -> &DataDirSummary {
         &self.facts
     }
 
@@ -207,6 +207,6 @@ fn facts(identity: &identity::IdentityFile, recovered: &RecoveredLog) -> DataDir
         purged: pair(recovered.purged),
         last: pair(recovered.last),
         committed: pair(recovered.committed),
-        unfinished: recovered.unfinished,
+        unfinished: recovered.torn_entry_index,
     }
 }

@@ -39,7 +39,7 @@ pub struct MemberHealth {
     pub problem: Option<String>,
     /// Time that the member has been in its current state, as far as this leader observed; filled in by a caller that
     /// tracks it.
-    pub lasting: Option<Duration>,
+    pub time_in_state: Option<Duration>,
 }
 
 /// Returns the health of a cluster with these members. `joint`: a membership change is unfinished.
@@ -87,7 +87,7 @@ pub fn health(member_states: &[MemberState], joint: bool, lag_entries_max: u64) 
                 node: member.node,
                 reason: unhealthy_reason(member, lag_entries_max),
                 problem: problem(member, lag_entries_max),
-                lasting: None,
+                time_in_state: None,
             })
             .collect(),
     }

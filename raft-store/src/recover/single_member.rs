@@ -68,7 +68,7 @@ impl Recovery {
     /// When the directory cannot be read, or its master cannot continue alone.
     pub fn plan(dir: &Path) -> Result<Self, RecoverError> {
         let data = DataDir::open(dir)?;
-        let summary = data.facts().clone();
+        let summary = data.summary().clone();
         let cluster = summary
             .cluster
             .ok_or_else(|| RecoverError::NoCluster(dir.to_path_buf()))?;
@@ -124,7 +124,7 @@ impl Recovery {
 
     /// Returns what the recovery would do.
     #[must_use]
-    pub fn facts(&self) -> &RecoveryPlan {
+    pub fn recovery_plan(&self) -> &RecoveryPlan {
         &self.plan
     }
 
@@ -194,7 +194,7 @@ impl Recovery {
     }
 
     fn plan_engine(&self) -> EngineKind {
-        self.data.facts().engine
+        self.data.summary().engine
     }
 }
 

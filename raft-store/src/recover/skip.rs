@@ -29,7 +29,7 @@ pub struct SkipPlan {
     /// Digest of the bytes: equal on all masters.
     pub digest: u128,
     /// Whether the directory already skips it.
-    pub already: bool,
+    pub is_already_skipped: bool,
     /// Whether this directory records the entry as committed. An uncommitted entry may still be replaced.
     pub committed: bool,
 }
@@ -58,7 +58,7 @@ pub fn run(dir: &Path, index: u64, digest: u128) -> Result<SkipPlan, RecoverErro
             ),
         });
     }
-    if !plan.already {
+    if !plan.is_already_skipped {
         let mut content = data.identity().clone();
         content.skips.retain(|skip| skip.index != index);
         content.skips.push(SkippedEntry { index, digest });
@@ -74,7 +74,7 @@ fn inspect_entry(dir: &Path, index: u64) -> Result<(SkipPlan, DataDir), RecoverE
         why: reason.to_owned(),
     };
     let data = DataDir::open(dir)?;
-    let cluster = data.facts().cluster;
+    let cluster = data.summary().cluster;
     let newest = SnapshotStore::read_only(&dir.join("snapshots")).load_newest(cluster)?;
     let applied = newest.and_then(|(loaded, _)| loaded.meta.last_log_id);
     if applied.is_some_and(|applied| applied.index >= index) {
@@ -108,9 +108,9 @@ fn inspect_entry(dir: &Path, index: u64) -> Result<(SkipPlan, DataDir), RecoverE
             .map(|proposal| format!("{:?}", proposal.command)),
         payload: record.payload.to_vec(),
         digest,
-        already: data.identity().skips.contains(&skip),
+        is_already_skipped: data.identity().skips.contains(&skip),
         committed: data
-            .facts()
+            .summary()
             .committed
             .is_some_and(|(_, committed)| committed >= index),
     };

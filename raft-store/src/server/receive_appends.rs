@@ -66,7 +66,10 @@ impl RaftService {
                             let _ = responses.try_send(Ok(service.receipt()));
                         }
                     };
-                    match arrivals.observe(incoming.message(), on_progress).await? {
+                    match arrivals
+                        .read_with_progress(incoming.message(), on_progress)
+                        .await?
+                    {
                         Some(next) => message = next,
                         None => return Ok::<(), Status>(()),
                     }

@@ -90,7 +90,10 @@ impl RaftService {
         );
         // Even a part of a chunk counts as contact with the leader, so that a slow link causes no election.
         let on_progress = || self.note_bytes_from(raft, vote);
-        while let Some(message) = arrivals.observe(incoming.message(), on_progress).await? {
+        while let Some(message) = arrivals
+            .read_with_progress(incoming.message(), on_progress)
+            .await?
+        {
             let Some(Message::Chunk(chunk)) = message.message else {
                 return Err(malformed(&ConvertError::Missing("chunk")));
             };

@@ -100,7 +100,7 @@ async fn enable_huge_pages_when_large() {
     let mut huge_pages = regency_runtime::huge_pages::HugePages::default();
     loop {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        if let Err(error) = huge_pages.follow_heap() {
+        if let Err(error) = huge_pages.advise_if_heap_grew() {
             return tracing::info!(%error, "cannot use transparent huge pages");
         }
     }

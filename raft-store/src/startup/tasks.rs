@@ -254,7 +254,7 @@ impl TaskContext {
                     process,
                     hostname: self.own.hostname.clone(),
                     http: with_ip_address(&self.own.http, self.ip),
-                    agent: self.own.agent.clone(),
+                    address_for_agents: self.own.agent.clone(),
                     version: self.peer_statuses.own_build_version().version.clone(),
                 },
                 timing: Arc::clone(&self.timing),

@@ -131,7 +131,8 @@ impl StateAudit {
         if !self.stops_writes.load(Ordering::Relaxed) {
             return None;
         }
-        self.divergence().filter(|divergence| divergence.settled)
+        self.divergence()
+            .filter(|divergence| divergence.is_majority_impossible)
     }
 
     /// Recomputes the divergence from the reports in `state`. Call it whenever the reports or the members change.
@@ -143,7 +144,7 @@ impl StateAudit {
         let current = divergence::find_unresolved(reported_digests, voters);
         let settled = current
             .as_ref()
-            .is_some_and(|divergence| divergence.settled);
+            .is_some_and(|divergence| divergence.is_majority_impossible);
         self.stops_writes.store(settled, Ordering::Relaxed);
         metrics::states_differ(current.is_some());
         let mut previous = lock(&self.divergence);

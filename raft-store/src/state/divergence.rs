@@ -19,7 +19,7 @@ pub struct StateDivergence {
     /// The digest of each voter that reported one.
     pub digests: BTreeMap<NodeId, u128>,
     /// Whether the missing reports can no longer produce a majority. Writes are then rejected.
-    pub settled: bool,
+    pub is_majority_impossible: bool,
 }
 
 impl fmt::Display for StateDivergence {
@@ -73,10 +73,10 @@ pub(super) fn find_unresolved(
         let divergence = result.get_or_insert(StateDivergence {
             index: *index,
             digests,
-            settled,
+            is_majority_impossible: settled,
         });
-        divergence.settled |= settled;
-        if divergence.settled {
+        divergence.is_majority_impossible |= settled;
+        if divergence.is_majority_impossible {
             break;
         }
     }
@@ -96,7 +96,7 @@ mod tests {
             (*index, reports.collect())
         });
         let result = find_unresolved(&reports.collect(), &voters.iter().copied().collect());
-        result.map(|divergence| (divergence.index, divergence.settled))
+        result.map(|divergence| (divergence.index, divergence.is_majority_impossible))
     }
 
     #[test]
@@ -147,7 +147,7 @@ mod tests {
         let divergence = StateDivergence {
             index: 10,
             digests,
-            settled: true,
+            is_majority_impossible: true,
         };
         let text = divergence.to_string();
         assert!(

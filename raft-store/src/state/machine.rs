@@ -443,7 +443,7 @@ mod tests {
                 process: 1,
                 hostname: "h".into(),
                 http: "h:1".into(),
-                agent: "h:2".into(),
+                address_for_agents: "h:2".into(),
                 version: "test".into(),
             },
         })

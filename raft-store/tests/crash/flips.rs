@@ -233,7 +233,7 @@ impl LogContents {
             Ok(())
         })?;
         Ok(Self {
-            vote: opened.facts().vote,
+            vote: opened.summary().vote,
             entries,
         })
     }

@@ -123,7 +123,10 @@ async fn hand_over_to_first(cluster: &Cluster) {
     until("the first master leads", || async {
         let leader = cluster.leader().await;
         if leader != 0 {
-            let _ = cluster.master(leader).hand_over(Some(first)).await;
+            let _ = cluster
+                .master(leader)
+                .transfer_leadership(Some(first))
+                .await;
         }
         (leader == 0).then_some(())
     })

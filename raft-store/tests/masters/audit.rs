@@ -35,7 +35,9 @@ async fn masters_report_the_same_state_and_agree_on_it() {
     }
     for (i, master) in cluster.masters() {
         let audited = until("it has compared", || async {
-            master.audited().filter(|audited| audited.n_agree == 3)
+            master
+                .last_state_agreement()
+                .filter(|audited| audited.n_agree == 3)
         })
         .await;
         assert_eq!((audited.index, audited.digest), (index, digest), "{i}");
@@ -92,7 +94,9 @@ async fn without_a_majority_of_equal_states_no_writes_are_taken() {
     report_digests(1000, [7, 8, 9]).await;
     for (_, master) in cluster.masters() {
         let dispute = until("everybody knows", || async {
-            master.state_divergence().filter(|dispute| dispute.settled)
+            master
+                .state_divergence()
+                .filter(|dispute| dispute.is_majority_impossible)
         });
         assert_eq!(dispute.await.index, 1000);
     }

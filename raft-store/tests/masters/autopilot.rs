@@ -46,7 +46,7 @@ async fn candidates_are_promoted_and_replace_dead_voters() {
     until("the dead one counts as dead", || async {
         let (_, health) = leader.health();
         let silent = |m: &&regency_raft_store::members::decide::MemberHealth| {
-            m.node == NodeId(3) && m.reason.is_some() && m.lasting > Some(STABLE)
+            m.node == NodeId(3) && m.reason.is_some() && m.time_in_state > Some(STABLE)
         };
         health.members.iter().find(silent).map(|_| ())
     })
@@ -75,7 +75,7 @@ async fn stable(leader: &Consensus, node: u64) {
         let (_, health) = leader.health();
         let mut members = health.members.iter().filter(|m| m.node == NodeId(node));
         let member = members.next()?;
-        (member.reason.is_none() && member.lasting > Some(STABLE)).then_some(())
+        (member.reason.is_none() && member.time_in_state > Some(STABLE)).then_some(())
     })
     .await;
 }

@@ -193,5 +193,10 @@ async fn a_follower_that_alone_finds_the_leader_silent_does_not_depose_it() {
         link.black_hole();
     }
     let is_same_term = || (0..3).all(|i| term(&cluster, i) == before);
-    assert_holds_throughout(cluster.timing.support_max(), "no election", is_same_term).await;
+    assert_holds_throughout(
+        cluster.timing.quorum_ack_age_max(),
+        "no election",
+        is_same_term,
+    )
+    .await;
 }

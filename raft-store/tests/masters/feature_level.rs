@@ -21,7 +21,7 @@ fn beyond_first() -> UnsupportedFeatureLevel {
 async fn reported_levels(cluster: &Cluster, leader: usize) -> Vec<u32> {
     until("the leader knows what all run", || async {
         let members = cluster.master(leader).status().members;
-        let programs = members.into_iter().map(|member| member.program);
+        let programs = members.into_iter().map(|member| member.build_version);
         programs
             .map(|program| Some(program?.feature_level_max))
             .collect()

@@ -285,13 +285,13 @@ async fn leadership_is_not_handed_to_a_dead_voter_and_writes_go_on() {
     .await;
     let term = master.status().term;
     assert_eq!(
-        master.hand_over(Some(dead_id)).await,
+        master.transfer_leadership(Some(dead_id)).await,
         Err(ChangeRefusal::Silent(dead_id).into())
     );
     cluster.write(2).await;
     assert_eq!(master.status().term, term, "nobody had to be elected");
     // Without a named target, a live voter is chosen.
-    assert_eq!(master.hand_over(None).await, Ok(living_id));
+    assert_eq!(master.transfer_leadership(None).await, Ok(living_id));
     assert_eq!(cluster.leader().await, living);
 }
 
@@ -328,7 +328,7 @@ async fn a_leader_that_is_removed_hands_over_and_then_learns_it() {
         change_members(next, &replace)
     })
     .await;
-    let index = tokio::time::timeout(PATIENCE, leader.removed()).await;
+    let index = tokio::time::timeout(PATIENCE, leader.wait_for_exclusion()).await;
     let removal = next.members().index.map(|index| Exclusion::Left { index });
     assert_eq!(index.ok(), removal, "it learns which entry removed it");
     let seats = next.members().member_states();
@@ -339,7 +339,7 @@ async fn a_leader_that_is_removed_hands_over_and_then_learns_it() {
     );
     // Its answer may have been lost. Asked for again, it is done.
     assert_eq!(next.change_members(&replace, &none).await, Ok(()));
-    let removed = next.removed();
+    let removed = next.wait_for_exclusion();
     let waited = tokio::time::timeout(Duration::from_secs(1), removed).await;
     assert!(waited.is_err(), "a member stays");
 }

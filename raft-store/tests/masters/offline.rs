@@ -48,7 +48,7 @@ async fn the_log_of_a_stopped_master_is_read_and_nothing_is_changed() {
 
         let before = files(&dir);
         let data = DataDir::open(&dir).expect("opens");
-        let facts = data.facts().clone();
+        let facts = data.summary().clone();
         assert_eq!(facts.engine, engine);
         assert_eq!(facts.cluster, id);
         assert!(facts.vote.is_some_and(|vote| vote.node == 1), "{facts:?}");

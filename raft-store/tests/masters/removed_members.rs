@@ -45,7 +45,7 @@ async fn a_member_that_left_stays_out_also_after_snapshots_and_restarts() {
     // With the directory it had.
     let again = master.add_learner(&all[3]).await;
     assert_eq!(again, Err(refused.clone()));
-    let exclusion = tokio::time::timeout(PATIENCE, cluster.master(3).removed()).await;
+    let exclusion = tokio::time::timeout(PATIENCE, cluster.master(3).wait_for_exclusion()).await;
     assert!(
         matches!(exclusion, Ok(Exclusion::Left { .. })),
         "{exclusion:?}"
@@ -87,7 +87,7 @@ async fn a_member_that_left_stays_out_also_after_snapshots_and_restarts() {
     assert_ne!(wiped.incarnation(), known);
     let master = cluster.master(leader);
     assert_eq!(master.add_learner(&all[3]).await, Err(refused.clone()));
-    let exclusion = tokio::time::timeout(PATIENCE, wiped.removed()).await;
+    let exclusion = tokio::time::timeout(PATIENCE, wiped.wait_for_exclusion()).await;
     let used = Exclusion::IdUsed {
         cluster: cluster_id,
         known,

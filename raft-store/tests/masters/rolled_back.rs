@@ -62,7 +62,7 @@ async fn a_rolled_back_master_does_not_start_even_after_a_leader_change() {
     let heir = cluster.master(1 - leader).node();
     cluster
         .master(leader)
-        .hand_over(Some(heir))
+        .transfer_leadership(Some(heir))
         .await
         .expect("handed over");
     cluster.write(20).await;

@@ -46,7 +46,7 @@ async fn check(packed: &[u8], engine: EngineKind) {
     let dir = cluster.dir(0);
     unpack(packed, &dir);
     let data = DataDir::open(&dir).expect("opens");
-    let facts = data.facts().clone();
+    let facts = data.summary().clone();
     assert_eq!((facts.node, facts.engine), (NodeId(1), engine));
     assert!(facts.vote.is_some_and(|vote| vote.node == 1));
     let purged = facts.purged.expect("purged");

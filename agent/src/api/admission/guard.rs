@@ -116,7 +116,7 @@ impl Guard {
                 caller
             }
             // An unknown path needs authentication if either realm does.
-            RoutePolicy::Unknown if self.access.authenticates(Realm::ReadWrite) => {
+            RoutePolicy::Unknown if self.access.requires_authentication(Realm::ReadWrite) => {
                 self.access.admit(head, Realm::ReadWrite).await?
             }
             RoutePolicy::Unknown => self.access.admit(head, Realm::ReadOnly).await?,
@@ -152,7 +152,7 @@ impl Guard {
         }
         let Some(exempt_executors) = &self.exempt else {
             // Tokens are optional. A remote caller is admitted only while operators need no authentication either.
-            if self.access.authenticates(Realm::ReadWrite) && !self.is_local(head) {
+            if self.access.requires_authentication(Realm::ReadWrite) && !self.is_local(head) {
                 return Err(CallError::NoToken);
             }
             return Ok(AllowedInstances::Any);

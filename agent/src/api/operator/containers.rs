@@ -229,7 +229,7 @@ pub(super) async fn list(
     let now = operator.now().as_secs_f64();
     let mut containers =
         container_stats::framework_containers(&view, &operator.paths, &processes, now);
-    container_stats::add_disk_usage(&mut containers, &operator.context.disk);
+    container_stats::add_disk_usage(&mut containers, &operator.context.disk_usages);
     if call.show_nested != Some(true) {
         containers.retain(|stats| stats.id.parent.is_none());
     }

@@ -47,7 +47,7 @@ pub(super) async fn launch(
             arguments,
             ..v1::CommandInfo::default()
         },
-        placement: Placement::Beside(ParentContainer {
+        placement: Placement::InParentSandbox(ParentContainer {
             config,
             process: parent.process,
             confinement: Default::default(),

@@ -49,7 +49,7 @@ pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> imp
     let context = Arc::clone(&operator.context);
     let roles = operator.run_blocking(move || {
         count_dropped_output(&context.paths.dropped_output());
-        context.isolation.by_role()
+        context.isolation.usage_by_role()
     });
     // The other metrics are served even if these are unavailable.
     let roles = roles.await.unwrap_or_default();
@@ -220,7 +220,7 @@ impl OperatorContext {
         let now = self.now().as_secs_f64();
         let mut containers =
             container_stats::framework_containers(&view, &self.paths, &processes, now);
-        container_stats::add_disk_usage(&mut containers, &self.context.disk);
+        container_stats::add_disk_usage(&mut containers, &self.context.disk_usages);
         containers.retain(|stats| stats.id.parent.is_none() && stats.is_visible_to(caller));
         self.with_cgroup_usage(containers).await
     }

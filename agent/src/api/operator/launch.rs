@@ -179,9 +179,9 @@ pub(super) async fn launch(
             let enclosing = parent_container(operator, &view, &parent)?;
             authorization.authorize_user(&command, enclosing.config.owner.map(|(uid, _)| uid))?;
             if is_session {
-                Placement::Beside(enclosing)
+                Placement::InParentSandbox(enclosing)
             } else {
-                Placement::Within(enclosing)
+                Placement::BelowParentSandbox(enclosing)
             }
         }
     };
@@ -307,7 +307,8 @@ fn parent_container(
     let spec = spec
         .map_err(HttpError::bad_request)?
         .ok_or_else(not_found)?;
-    let confinement = ShimFolder::for_task(&operator.context, running.container).inside();
+    let confinement =
+        ShimFolder::for_task(&operator.context, running.container).confinement_to_join();
     Ok(ParentContainer {
         config: ContainerConfig {
             environment: spec.environment,

@@ -67,7 +67,7 @@ fn find_member(view: &View, name: &ContainerName) -> Option<RunningContainer> {
     let member = task
         .members()
         .iter()
-        .find(|member| nested_container_id(&member.spec.name) == name.own())?;
+        .find(|member| nested_container_id(&member.spec.name) == name.leaf_id())?;
     Some(RunningContainer {
         id: member.id.clone(),
         container: member.container,

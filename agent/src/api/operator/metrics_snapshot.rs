@@ -219,7 +219,7 @@ fn count_executors(view: &View) -> ExecutorCounts {
     for executor in executors.filter(|executor| executor.is_started()) {
         if executor.ending {
             terminating += 1;
-        } else if executor.used {
+        } else if executor.was_handed_a_task {
             running += 1;
         } else {
             registering += 1;

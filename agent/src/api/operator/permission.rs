@@ -140,7 +140,7 @@ impl AuthorizationRequest<'_> {
         if let Client::Operator(caller) = self.client
             && can_expose_secrets
             && !caller.is_forwarded()
-            && !caller.may_all(Action::UseSecrets)
+            && !caller.is_allowed_for_all_objects(Action::UseSecrets)
             && self.has_stored_secrets()
         {
             caller.authorize_all(Action::UseSecrets)?;
@@ -155,7 +155,7 @@ impl AuthorizationRequest<'_> {
             return Ok(caller.authorize(action, None)?);
         }
         let action = self.operation.nested_action();
-        if caller.may_all(action) {
+        if caller.is_allowed_for_all_objects(action) {
             return Ok(());
         }
         Ok(caller.authorize(action, Some(&self.outermost_user()))?)

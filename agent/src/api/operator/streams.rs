@@ -99,7 +99,7 @@ pub(super) async fn launch_session(
     call: Call,
     format: StreamFormat,
 ) -> Result<Response<Body>, HttpError> {
-    let attachment = operator.containers.attachment()?;
+    let attachment = operator.containers.reserve_attachment()?;
     let (sender, output) = mpsc::channel(operator.containers.output_messages_max());
     let session = call
         .launch_nested_container_session
@@ -135,7 +135,7 @@ pub(super) async fn attach_output(
         &id,
     )
     .await?;
-    let attachment = operator.containers.attachment()?;
+    let attachment = operator.containers.reserve_attachment()?;
     let output = operator.containers.attach_output(&name)?;
     let revocation =
         permission::wait_until_revoked(operator, client, Operation::AttachOutput, name);
@@ -261,10 +261,10 @@ pub(super) async fn attach_input(
         &id,
     )
     .await?;
-    let _attachment = operator.containers.attachment()?;
+    let _attachment = operator.containers.reserve_attachment()?;
     let input = operator.containers.attach_input(&name)?;
     // The caller is authorized, so its body may now stream indefinitely, and have larger records.
-    stream.accept();
+    stream.allow_endless_streaming();
     records.decoder.set_record_bytes_max(RECORD_BYTES_MAX);
     tokio::select! {
         result = copy_input(&mut records, &input) => result,

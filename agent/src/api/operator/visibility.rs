@@ -21,7 +21,8 @@ pub(super) fn frameworks(
         } = framework;
         // The ACLs decide by the user that a thing runs as, which defaults to that of its framework.
         let may = |action, user: Option<&str>| {
-            caller.may_all(action) || caller.may(action, Some(&user_or_default(user, info)))
+            caller.is_allowed_for_all_objects(action)
+                || caller.may(action, Some(&user_or_default(user, info)))
         };
         if !may(Action::ViewFrameworks, None) {
             return false;

@@ -99,7 +99,7 @@ async fn run(
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .with_context(|| format!("cannot start {}", context.shim))?;
+        .with_context(|| format!("cannot start {}", context.shim_program))?;
     let mut socket = tokio::net::UnixStream::from_std(ours)?;
     let mut line = serde_json::to_vec(spec)?;
     line.push(b'\n');

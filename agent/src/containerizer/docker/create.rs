@@ -81,7 +81,7 @@ pub(crate) async fn create(
         sandbox: launch.sandbox,
         output_directory: launch.output_directory,
         owner: launch.owner,
-        output: context.output,
+        output: context.output_limits,
         is_interactive: launch.arguments.is_interactive,
     })
 }
@@ -156,13 +156,13 @@ async fn create_once(
         .current_dir(&launch.sandbox)
         .stdout(Stdio::piped())
         .arg("create")
-        .args(log_limit::options(log_driver, context.output))
+        .args(log_limit::options(log_driver, context.output_limits))
         .args(parent.map(|parent| format!("--cgroup-parent={parent}")))
         .args(image_options)
         .args(env_file.context("cannot write the secrets of the container")?)
         .args(list)
         .envs(arguments.secrets.environment.iter().cloned());
-    let output = client.finish(command, CREATE_TIMEOUT).await?;
+    let output = client.run_to_completion(command, CREATE_TIMEOUT).await?;
     parse_container_id(&output).context("'docker create' gave no container id")
 }
 

@@ -62,10 +62,10 @@ async fn poll_daemon(
     collector: &mut OrphanCollector,
     view_requests: &mpsc::Sender<ViewRequest>,
 ) -> Result<(), CallError> {
-    if !docker.without_predecessors.initialized() {
+    if !docker.predecessors_removed.initialized() {
         remove_predecessors(context, docker).await?;
         // This is the only place that sets it.
-        let _ = docker.without_predecessors.set(());
+        let _ = docker.predecessors_removed.set(());
     }
     collector.collect(context, docker, view_requests).await
 }
@@ -76,7 +76,7 @@ fn record_reachability(docker: &Docker, poll: &Result<(), CallError>) {
     ::metrics::gauge!(metrics::DOCKER_UNREACHABLE).set(u8::from(poll.is_err()));
     match poll {
         Ok(()) if was_unreachable => tracing::info!("the Docker daemon answers again"),
-        Err(error) if !was_unreachable && !docker.without_predecessors.initialized() => {
+        Err(error) if !was_unreachable && !docker.predecessors_removed.initialized() => {
             tracing::error!(
                 %error,
                 "waiting for the Docker daemon, which may run containers of an earlier agent in this place"

@@ -86,7 +86,7 @@ pub(super) async fn pull_if_needed(
         .as_ref()
         .and_then(|it| it.pull_config.clone());
     let owner = launch.owner;
-    let limits = context.output;
+    let limits = context.output_limits;
     let preparation = tokio::task::spawn_blocking(move || {
         let task_config = match secret_config {
             Some(bytes) => Some(config::parse(&bytes).context("cannot use 'image.docker.config'")?),
@@ -116,7 +116,10 @@ pub(super) async fn pull_if_needed(
         .args(platform.map(|platform| format!("--platform={platform}")))
         .arg(&launch.image)
         .stdout(Stdio::from(pull.progress));
-    let result = docker.client.finish(command, docker.pull_timeout).await;
+    let result = docker
+        .client
+        .run_to_completion(command, docker.pull_timeout)
+        .await;
     if let Err(error) = tokio::task::spawn_blocking(move || removal::remove(&directory)).await? {
         tracing::warn!(%error, "cannot remove the credentials of a pull");
     }

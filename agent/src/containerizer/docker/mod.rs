@@ -76,7 +76,7 @@ pub(crate) struct Docker {
     /// Whether the agent takes no tasks without the daemon.
     is_required: bool,
     /// Set once no container of an earlier agent with the same address or work directory runs.
-    pub(crate) without_predecessors: SetOnce<()>,
+    pub(crate) predecessors_removed: SetOnce<()>,
     /// The mount point of the cgroup file systems.
     cgroups: PathBuf,
     /// Name servers of containers that bring none.
@@ -129,7 +129,7 @@ impl Docker {
             limits: limit_rules,
             cgroup_parent: flags.docker_cgroup_parent.clone().unwrap_or(cgroup_parent),
             is_required: flags.docker_required,
-            without_predecessors: SetOnce::new(),
+            predecessors_removed: SetOnce::new(),
             cgroups,
             dns: flags.default_container_dns.clone(),
             is_unreachable: AtomicBool::new(false),

@@ -44,7 +44,7 @@ const EXECUTABLE_MODE: u32 = 0o755;
 
 /// The settings of the fetcher.
 #[derive(Debug, Clone)]
-pub(crate) struct Limits {
+pub(crate) struct FetcherSettings {
     /// The directory of cached files.
     pub(crate) cache_dir: PathBuf,
     /// Most bytes of all cached files.
@@ -68,7 +68,7 @@ pub(crate) struct Destination {
 /// Fetches for all tasks of this agent.
 #[derive(Debug)]
 pub(crate) struct Fetcher {
-    limits: Limits,
+    limits: FetcherSettings,
     /// The program that reads files in the name of other users.
     shim: ShimProgram,
     http: reqwest::Client,
@@ -79,7 +79,7 @@ pub(crate) struct Fetcher {
 impl Fetcher {
     /// # Errors
     /// When the cache directory cannot be used, or there is no TLS.
-    pub(crate) fn new(limits: Limits, shim: ShimProgram) -> anyhow::Result<Self> {
+    pub(crate) fn new(limits: FetcherSettings, shim: ShimProgram) -> anyhow::Result<Self> {
         let folder = limits.cache_dir.clone();
         let cache = Cache::open(folder, limits.cache_bytes_max).with_context(|| {
             format!(

@@ -59,7 +59,10 @@ impl GpuClaim {
         Self {
             id: id.clone(),
             // The masters refuse fractions.
-            count: model::sum(resources).scalar("gpus").to_f64().ceil() as usize,
+            count: model::sum_resources(resources)
+                .scalar("gpus")
+                .to_f64()
+                .ceil() as usize,
             custom_executor: None,
             group_executor: None,
             assignment: None,
@@ -77,7 +80,10 @@ impl GpuClaim {
 
     fn for_task(launch: &Launch, durable: &DurableState) -> Self {
         let info = v1::TaskInfo::decode(launch.task_info.clone()).unwrap_or_default();
-        let custom_executor = launch.executor.as_ref().filter(|_| !launch.has_command());
+        let custom_executor = launch
+            .executor
+            .as_ref()
+            .filter(|_| !launch.is_run_by_agent());
         Self {
             custom_executor: custom_executor
                 .and_then(|id| Some(durable.executors.get(id)?.container)),
@@ -121,7 +127,7 @@ impl GpuTable {
             let mut claim = old_claim.unwrap_or_else(|| GpuClaim::for_executor(id, executor));
             // The first task follows in a later command than the one that launched its executor.
             claim.awaits_first_task = durable.command_seq == executor.command_seq;
-            claim.is_torn_down = executor.silent;
+            claim.is_torn_down = executor.is_framework_gone;
             self.claims.insert(executor.container, claim);
         }
         for task in durable

@@ -274,7 +274,7 @@ impl Isolation {
     }
 
     /// Kills and removes the cgroups of containers that were not adopted, unless `is_spared`. Blocks.
-    pub(crate) fn clean(&self, is_spared: impl Fn(&str) -> bool) {
+    pub(crate) fn remove_unknown_cgroups(&self, is_spared: impl Fn(&str) -> bool) {
         self.table.clean(is_spared);
     }
 
@@ -286,7 +286,7 @@ impl Isolation {
     }
 
     /// Returns the containers' usage by the role that they were launched for, if cgroups report it. Reads some files.
-    pub(crate) fn by_role(&self) -> BTreeMap<String, RoleUsage> {
+    pub(crate) fn usage_by_role(&self) -> BTreeMap<String, RoleUsage> {
         self.table.by_role()
     }
 

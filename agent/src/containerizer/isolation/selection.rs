@@ -122,7 +122,7 @@ fn stored_default(stored: &HostFactFiles) -> Result<Option<String>, SelectionErr
         path: path.clone(),
         source,
     };
-    if stored.is_new {
+    if stored.is_new_work_dir {
         files::write_durably(path, DEFAULT.as_bytes()).map_err(error)?;
     }
     files::read_if_exists(path).map_err(error)
@@ -195,7 +195,7 @@ mod tests {
             resources: folder.join("resources"),
             hostname: folder.join("hostname"),
             isolation: folder.join("isolation"),
-            is_new,
+            is_new_work_dir: is_new,
         }
     }
 

@@ -118,7 +118,7 @@ impl FakeCgroupFs {
             resources: self.folder.path().join("resources"),
             hostname: self.folder.path().join("hostname"),
             isolation: self.folder.path().join("isolation"),
-            is_new: true,
+            is_new_work_dir: true,
         };
         let choice = IsolatorSelection::new(&flags, &remembered).expect("a choice");
         Isolation::new(choice, &flags, EPOCH, Milli::from_units(4)).expect("control groups")
@@ -340,7 +340,7 @@ fn usage_has_the_fields_of_mesos() {
                 .is_none()
         );
         for _ in 0..2 {
-            let used = isolation.by_role()["eng"];
+            let used = isolation.usage_by_role()["eng"];
             assert!((used.cpu_seconds - 3.0).abs() < 1e-9, "{used:?}");
         }
     }

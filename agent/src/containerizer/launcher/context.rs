@@ -30,7 +30,7 @@ pub(crate) struct LaunchContext {
     pub(crate) faults: Arc<Faults>,
     pub(crate) discovery: DiscoveryClient,
     /// The executable of shims, the processes that supervise commands.
-    pub(crate) shim: ShimProgram,
+    pub(crate) shim_program: ShimProgram,
     pub(crate) fork_server: ForkServer,
     pub(crate) epoch: AgentEpoch,
     pub(crate) boot: BootId,
@@ -53,14 +53,14 @@ pub(crate) struct LaunchContext {
     /// Runs Docker tasks, when this agent does (`--containerizers`).
     pub(crate) docker: Option<Arc<Docker>>,
     /// The size limits of a command's output.
-    pub(crate) output: OutputLimits,
-    pub(crate) volumes: Arc<VolumeRules>,
+    pub(crate) output_limits: OutputLimits,
+    pub(crate) volume_rules: Arc<VolumeRules>,
     /// The capabilities that tasks of other users than root may have.
     pub(crate) capabilities: AllowedCapabilities,
     /// The measured disk usage of containers.
-    pub(crate) disk: Arc<DiskUsages>,
+    pub(crate) disk_usages: Arc<DiskUsages>,
     /// Notified when something finds no space on the disk: old sandboxes go then.
-    pub(crate) full: Arc<Notify>,
+    pub(crate) disk_full: Arc<Notify>,
     /// The isolation of containers.
     pub(crate) isolation: Arc<Isolation>,
     /// Assigns GPUs, when this agent does (`--nvidia-gpu-devices`).

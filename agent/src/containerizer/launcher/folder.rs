@@ -51,7 +51,7 @@ impl ShimFolder {
     ///
     /// # Errors
     /// When it cannot be read.
-    pub(crate) fn inside(&self) -> io::Result<Confinement> {
+    pub(crate) fn confinement_to_join(&self) -> io::Result<Confinement> {
         confinement_file::read_for_joining(&self.path)
     }
 

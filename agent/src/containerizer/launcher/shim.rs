@@ -104,7 +104,7 @@ impl Shim {
                 return Ok(RecoveredShim::Ended(if is_own_exit {
                     end
                 } else {
-                    end.interrupted()
+                    end.with_success_as_sigterm()
                 }));
             }
         }
@@ -177,7 +177,7 @@ impl Shim {
         let was_term_sent = self.process.was_term_sent.load(Ordering::Relaxed);
         let end = move || {
             if !was_term_sent && folder.has_received_sigterm() {
-                folder.collect_termination().interrupted()
+                folder.collect_termination().with_success_as_sigterm()
             } else {
                 folder.collect_termination()
             }

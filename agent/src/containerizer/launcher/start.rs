@@ -88,7 +88,7 @@ fn ended_at_once() -> io::Error {
 /// The command that starts a shim, still without its mode and folder. `markers` are the environment variables that
 /// identify the processes of its container.
 pub(crate) fn shim_command(context: &LaunchContext, markers: &EnvMarkers) -> Command {
-    let mut command = context.shim.command();
+    let mut command = context.shim_program.command();
     command
         .env_clear()
         .env("PATH", PATH_DEFAULT)
@@ -159,7 +159,7 @@ fn fork(
     let (pid, start) =
         context
             .fork_server
-            .fork(&context.shim, command, (&agent_end, shim_end), log)?;
+            .fork(&context.shim_program, command, (&agent_end, shim_end), log)?;
     Ok((ShimProcess::open(context, pid, start, None)?, agent_end))
 }
 
@@ -181,7 +181,7 @@ fn spawn(
         ShimProcess::open(context, pid, start, Some(child))
     });
     let process = process.map_err(|source| SetupError::Spawn {
-        program: context.shim.to_string(),
+        program: context.shim_program.to_string(),
         source,
     })?;
     Ok((process, agent_end))

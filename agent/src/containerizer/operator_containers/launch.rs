@@ -276,9 +276,8 @@ fn set_up_container(
     } = request;
     let mut confinement = match &placement {
         Placement::Standalone => Confinement::default(),
-        Placement::Within(parent_container) | Placement::Beside(parent_container) => {
-            parent_container.confinement.clone()
-        }
+        Placement::BelowParentSandbox(parent_container)
+        | Placement::InParentSandbox(parent_container) => parent_container.confinement.clone(),
     };
     let (config, parent) = sandbox::make(context, &name, &command, placement)?;
     let setup = write_record(context, folder.path(), &name, &config, &io, resources_json)
@@ -306,7 +305,7 @@ fn set_up_container(
         parent: parent.map(|process| (process.pid, process.start_ticks)),
         io,
         confinement,
-        output: context.output,
+        output: context.output_limits,
     };
     Ok((spec, config))
 }

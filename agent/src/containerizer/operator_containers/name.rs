@@ -87,7 +87,7 @@ impl ContainerName {
     }
 
     /// Its own id alone.
-    pub(crate) fn own(&self) -> &str {
+    pub(crate) fn leaf_id(&self) -> &str {
         self.0.last().map_or("", String::as_str)
     }
 
@@ -139,7 +139,7 @@ mod tests {
         assert_eq!(wire.value, "b");
         let name = ContainerName::from_wire("id", &wire).expect("an id");
         assert_eq!(name.to_string(), "root.a.b");
-        assert_eq!((name.root(), name.own()), ("root", "b"));
+        assert_eq!((name.root(), name.leaf_id()), ("root", "b"));
         assert_eq!(name.to_wire(), wire);
         let parent = name.parent().expect("a parent");
         assert_eq!(parent.to_string(), "root.a");

@@ -25,7 +25,7 @@ impl Containers {
         limits: Limits,
     ) -> io::Result<Arc<Self>> {
         let containers = Self::new(context, fetcher, limits);
-        let root = containers.context.paths.launched();
+        let root = containers.context.paths.operator_container_records();
         if let Err(error) = std::fs::create_dir_all(&root) {
             tracing::warn!(folder = %root.display(), %error, "cannot create the directory of launched containers");
         }

@@ -31,9 +31,9 @@ pub(crate) enum Placement {
     /// In a directory of its own below the agent's.
     Standalone,
     /// In a directory of its own below its parent's sandbox.
-    Within(ParentContainer),
+    BelowParentSandbox(ParentContainer),
     /// In its parent's sandbox, with its parent's environment: a session.
-    Beside(ParentContainer),
+    InParentSandbox(ParentContainer),
 }
 
 /// The container that a nested one runs in.

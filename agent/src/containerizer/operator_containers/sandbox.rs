@@ -39,29 +39,34 @@ pub(super) fn make(
     match placement {
         Placement::Standalone => {
             let owner = requested_or_parent_owner(context, command, None)?;
-            let root = context.paths.standalone();
-            files::create_passable(context.paths.root(), &root)?;
+            let root = context.paths.standalone_sandboxes();
+            files::create_traversable(context.paths.root(), &root)?;
             let config = own_sandbox_config(
                 context,
                 name,
                 command,
                 owner,
-                root.join(name.own()),
+                root.join(name.leaf_id()),
                 ".".into(),
             );
-            sandbox::make(&root, Path::new(name.own()), owner, context.volumes.mode)
-                .with_context(|| format!("cannot make the sandbox {}", config.base.display()))?;
+            sandbox::make(
+                &root,
+                Path::new(name.leaf_id()),
+                owner,
+                context.volume_rules.mode,
+            )
+            .with_context(|| format!("cannot make the sandbox {}", config.base.display()))?;
             Ok((config, None))
         }
-        Placement::Within(parent) => {
+        Placement::BelowParentSandbox(parent) => {
             let owner = requested_or_parent_owner(context, command, parent.config.owner)?;
             let base = parent.config.base;
             let within = if parent.config.within == Path::new(".") {
-                Path::new(NESTED).join(name.own())
+                Path::new(NESTED).join(name.leaf_id())
             } else {
-                parent.config.within.join(NESTED).join(name.own())
+                parent.config.within.join(NESTED).join(name.leaf_id())
             };
-            sandbox::make(&base, &within, owner, context.volumes.mode)
+            sandbox::make(&base, &within, owner, context.volume_rules.mode)
                 .with_context(|| format!("cannot make the sandbox {}", within.display()))?;
             let mut config = own_sandbox_config(context, name, command, owner, base, within);
             if context.gpus.is_some() {
@@ -72,7 +77,7 @@ pub(super) fn make(
             }
             Ok((config, Some(parent.process)))
         }
-        Placement::Beside(parent) => {
+        Placement::InParentSandbox(parent) => {
             let owner = requested_or_parent_owner(context, command, parent.config.owner)?;
             let mut config = parent.config;
             config.owner = owner;

@@ -14,7 +14,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::metrics;
-use crate::shim::protocol::frame::{self, FRAME_BYTES_MAX, FrameKind, StdioFrame};
+use crate::shim::protocol::frame::{self, FRAME_BYTES_MAX, StdioFrame, StdioFrameKind};
 
 /// The output of a container, as one connection receives it.
 pub(crate) type Output = mpsc::Receiver<ProcessIo>;
@@ -97,14 +97,14 @@ impl ContainerIo {
             };
             let message = match frame.kind {
                 // The shim is ready for more input.
-                FrameKind::Taken => {
+                StdioFrameKind::Taken => {
                     self.input_credit.add_permits(1);
                     continue;
                 }
-                FrameKind::Stdout => data_message(process_io::data::Type::Stdout, frame.data),
-                FrameKind::Stderr => data_message(process_io::data::Type::Stderr, frame.data),
+                StdioFrameKind::Stdout => data_message(process_io::data::Type::Stdout, frame.data),
+                StdioFrameKind::Stderr => data_message(process_io::data::Type::Stderr, frame.data),
                 // Only the agent sends these, so they are invalid from a shim.
-                FrameKind::Stdin | FrameKind::Size => break,
+                StdioFrameKind::Stdin | StdioFrameKind::Size => break,
             };
             self.broadcast(&message);
             if let Some(session_client) = &session_client {
@@ -183,7 +183,7 @@ impl Input {
             .map_err(|_| ContainerEnded)?;
         // The permit is returned when the shim sends `Taken`.
         input_credit.forget();
-        self.send_frame(StdioFrame::new(FrameKind::Stdin, bytes.to_vec()))
+        self.send_frame(StdioFrame::new(StdioFrameKind::Stdin, bytes.to_vec()))
             .await
     }
 
@@ -236,12 +236,12 @@ mod tests {
         let frame = frame::read(&mut shim).await.expect("a frame");
         assert_eq!(
             frame,
-            Some(StdioFrame::new(FrameKind::Stdin, b"one".to_vec()))
+            Some(StdioFrame::new(StdioFrameKind::Stdin, b"one".to_vec()))
         );
         let mut second = Box::pin(input.write(b"two"));
         let early = futures_poll(&mut second).await;
         assert!(early.is_none(), "the first was not taken yet");
-        let taken = StdioFrame::new(FrameKind::Taken, Vec::new()).to_bytes();
+        let taken = StdioFrame::new(StdioFrameKind::Taken, Vec::new()).to_bytes();
         shim.write_all(&taken).await.expect("a socket");
         second.await.expect("it lives");
         drop(shim);
@@ -261,7 +261,7 @@ mod tests {
         let mut reads = container_io.attach_output().expect("it lives");
         let mut sleeps = container_io.attach_output().expect("it lives");
         for n in 0..5_u8 {
-            let frame = StdioFrame::new(FrameKind::Stdout, vec![n]);
+            let frame = StdioFrame::new(StdioFrameKind::Stdout, vec![n]);
             shim.write_all(&frame.to_bytes()).await.expect("a socket");
             let message = reads.recv().await.expect("output");
             assert_eq!(message.data.expect("data").data.as_deref(), Some(&[n][..]));

@@ -141,7 +141,7 @@ impl Containers {
 
     /// Returns the folder of a container's shim, with the markers that identify its processes.
     pub(super) fn folder(&self, name: &ContainerName) -> ShimFolder {
-        let path = name.folder(&self.context.paths.launched());
+        let path = name.folder(&self.context.paths.operator_container_records());
         let markers =
             EnvMarkers::for_operator_container(&self.context, name.root(), &name.to_string());
         ShimFolder::new(path, markers)
@@ -262,7 +262,7 @@ impl Containers {
     ///
     /// # Errors
     /// When there are too many.
-    pub(crate) fn attachment(&self) -> Result<Attachment, ContainerError> {
+    pub(crate) fn reserve_attachment(&self) -> Result<Attachment, ContainerError> {
         let permit = Arc::clone(&self.attachments).try_acquire_owned();
         let permit = permit.map_err(|_| ContainerError::Full)?;
         Ok(Attachment::new(permit))
@@ -307,7 +307,7 @@ impl Containers {
             return None;
         };
         let config = entry.state().config.clone()?;
-        let confinement = entry.folder.inside();
+        let confinement = entry.folder.confinement_to_join();
         let confinement = confinement.inspect_err(|error| {
             tracing::warn!(container_id = %name, %error, "cannot enter container");
         });

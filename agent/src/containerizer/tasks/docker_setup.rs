@@ -232,7 +232,7 @@ pub(super) fn check_spec(
         sandbox: context.paths.sandbox_of(agent_id, launch),
         owner: None,
         confinement: Confinement::default(),
-        output: context.output,
+        output: context.output_limits,
         output_directory: None,
     })
 }

@@ -35,7 +35,7 @@ pub(super) async fn follow(
     let start = Arc::new(StartCall::default());
     // The call that starts the container counts as ended, since the shim cannot make it any more. A call that the shim
     // left running finds no container once that is removed.
-    start.end();
+    start.mark_ended();
     let log = |words: &str| tracing::warn!(error = words, "cannot ask Docker for a container");
     let mut follower = ContainerWatcher::new(spec, start, stops, log);
     loop {

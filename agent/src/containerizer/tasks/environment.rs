@@ -258,7 +258,7 @@ fn role_variable(
     resources: &[v1::Resource],
     framework: &v1::FrameworkInfo,
 ) -> Option<(String, String)> {
-    let allocation_role = model::role(resources).map(str::to_owned);
+    let allocation_role = model::allocation_role(resources).map(str::to_owned);
     let role = allocation_role.or_else(|| framework.roles.first().cloned())?;
     Some(("MESOS_ALLOCATION_ROLE".to_owned(), role))
 }

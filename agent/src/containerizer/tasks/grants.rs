@@ -15,7 +15,7 @@ use super::part::{MemberRef, TaskProcess};
 use crate::containerizer::isolation::{CgroupName, Grant, ResourceLimits};
 use crate::containerizer::launcher::LaunchContext;
 use crate::containerizer::launcher::command::SpecError;
-use crate::state::model::role;
+use crate::state::model::allocation_role;
 use crate::store::work_dir::container_name;
 
 /// The resources of a task whose command this agent runs.
@@ -38,7 +38,7 @@ pub(super) fn for_task(launch: &Launch, task: &v1::TaskInfo) -> Result<Grant, Sp
         cgroup_name,
         resource_limits: resource_limits(&task.resources, &task.limits)?,
         has_own_limits: linux.and_then(|linux| linux.share_cgroups) == Some(false),
-        role: role(&task.resources).map(str::to_owned),
+        role: allocation_role(&task.resources).map(str::to_owned),
     })
 }
 
@@ -51,7 +51,7 @@ pub(super) fn for_executor(
         cgroup_name: CgroupName::top_level(container_name(executor.container)),
         resource_limits: resource_limits(&info.resources, &BTreeMap::new())?,
         has_own_limits: false,
-        role: role(&info.resources).map(str::to_owned),
+        role: allocation_role(&info.resources).map(str::to_owned),
     })
 }
 
@@ -77,7 +77,7 @@ pub(super) fn within_executor(executor: &Executor, launch: &Launch) -> Result<Gr
         },
         resource_limits: resource_limits(&task.resources, &task.limits)?,
         has_own_limits: false,
-        role: role(&task.resources).map(str::to_owned),
+        role: allocation_role(&task.resources).map(str::to_owned),
     })
 }
 
@@ -105,7 +105,8 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
             let launch = &task.launch;
             let info =
                 v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
-            let is_docker = launch.has_command() && info.container.as_ref().is_some_and(has_image);
+            let is_docker =
+                launch.is_run_by_agent() && info.container.as_ref().is_some_and(has_image);
             let executor = launch.executor.as_ref().filter(|_| !is_docker);
             let grant = match executor.and_then(|executor| durable.executors.get(executor)) {
                 Some(executor) => within_executor(executor, launch),

@@ -61,7 +61,7 @@ pub(crate) use output_file::OutputFileError;
 pub(crate) use part::MemberRef;
 #[cfg(test)]
 pub(crate) use recover::tests::started as started_for_test;
-pub(crate) use recover::{clean, find, running_containers};
+pub(crate) use recover::{recover_processes, remove_unused_shim_folders, running_containers};
 pub(crate) use spec::{for_check as check_spec, running_spec};
 
 /// Limit of queued stop requests for a Docker container; the last one counts.
@@ -209,7 +209,7 @@ impl Tasks {
     }
 
     /// Keeps a prepared shim until `go` is given.
-    pub(crate) fn keep(&mut self, id: LaunchId, prepared_shim: PreparedShim) {
+    pub(crate) fn track_prepared(&mut self, id: LaunchId, prepared_shim: PreparedShim) {
         self.preparations.remove(&id);
         let PreparedShim { shim, socket } = prepared_shim;
         let entry = TrackedShim {
@@ -317,7 +317,7 @@ impl Tasks {
     }
 
     /// Cleans up after a process that has exited, or never started. Secret files in use stay until [`Self::forget`].
-    pub(crate) fn ended(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
+    pub(crate) fn clean_up_after_exit(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
         self.preparations.remove(id);
         if let Some(entry) = self.shims.remove(id) {
             // Whatever else joined the container, such as checks, ends with it.

@@ -228,7 +228,7 @@ pub(super) async fn retry_on_full_disk<T: Send + 'static>(
         let attempt = Arc::clone(&step);
         match tokio::task::spawn_blocking(move || attempt(&attempt_context)).await? {
             Err(error) if error.is_disk_full() && begun.elapsed() < SPACE_TIMEOUT => {
-                context.full.notify_one();
+                context.disk_full.notify_one();
                 tokio::time::sleep(SPACE_INTERVAL).await;
             }
             result => return Ok(result?),

@@ -22,7 +22,7 @@ pub(crate) type LiveShims = Vec<(LaunchId, Shim)>;
 ///
 /// # Errors
 /// When a process cannot be inspected.
-pub(crate) fn find(
+pub(crate) fn recover_processes(
     context: &LaunchContext,
     durable: &DurableState,
 ) -> io::Result<(BTreeMap<LaunchId, RecoveredProcess>, LiveShims)> {
@@ -62,9 +62,10 @@ fn started(durable: &DurableState) -> impl Iterator<Item = (&LaunchId, ProcessRe
         .iter()
         .filter_map(|(id, task)| match task.phase {
             TaskPhase::Started(process) => Some((id, process, task.launch.container)),
-            TaskPhase::Intended | TaskPhase::Waiting | TaskPhase::HandedOver | TaskPhase::Ended => {
-                None
-            }
+            TaskPhase::Intended
+            | TaskPhase::WaitingForMembers
+            | TaskPhase::HandedOver
+            | TaskPhase::Ended => None,
         });
     let members = durable.tasks.values().flat_map(Task::members);
     let members =
@@ -78,7 +79,7 @@ fn started(durable: &DurableState) -> impl Iterator<Item = (&LaunchId, ProcessRe
 }
 
 /// Removes the folders of shims that belong to no task, member or executor in `durable`.
-pub(crate) fn clean(context: &LaunchContext, durable: &DurableState) {
+pub(crate) fn remove_unused_shim_folders(context: &LaunchContext, durable: &DurableState) {
     let executors = durable.executors.values();
     let tasks = durable.tasks.values().map(|task| task.launch.container);
     let members = durable.tasks.values().flat_map(Task::members);
@@ -138,7 +139,7 @@ pub(crate) mod tests {
             container: CONTAINER,
             task_info: Bytes::new(),
             kill_grace: DurationMs(1),
-            killing_state: false,
+            framework_accepts_task_killing: false,
             health: None,
             check: None,
             max_completion: None,
@@ -167,7 +168,7 @@ pub(crate) mod tests {
             requires_tokens: false,
             paths: directory.paths(),
             fork_server: ForkServer::new(std::time::Duration::from_secs(1)),
-            shim: ShimProgram::at("/nowhere".into()),
+            shim_program: ShimProgram::at("/nowhere".into()),
             epoch: AgentEpoch(1),
             boot: BootId(2),
             address: ([127, 0, 0, 1], 1).into(),
@@ -178,11 +179,11 @@ pub(crate) mod tests {
             backoff_max: Duration::ZERO,
             docker: None,
             gpus: None,
-            output: OutputLimits::default(),
-            volumes: Arc::default(),
+            output_limits: OutputLimits::default(),
+            volume_rules: Arc::default(),
             capabilities: crate::flags::AllowedCapabilities::default(),
-            disk: Arc::default(),
-            full: Arc::default(),
+            disk_usages: Arc::default(),
+            disk_full: Arc::default(),
             isolation: Arc::new(Isolation::measuring()),
         };
         let left = context.paths.shim(CONTAINER);
@@ -191,7 +192,10 @@ pub(crate) mod tests {
             std::fs::write(left.join(name), content).expect("a writable disk");
         }
         let (id, durable) = started(process);
-        find(&context, &durable).expect("a readable /proc").0[&id].clone()
+        recover_processes(&context, &durable)
+            .expect("a readable /proc")
+            .0[&id]
+            .clone()
     }
 
     fn process(pid: u32, start_ticks: u64, boot: u128) -> ProcessRef {

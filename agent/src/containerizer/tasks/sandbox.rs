@@ -110,8 +110,8 @@ fn create(
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
-    files::create_passable(work_dir, parent)?;
-    sandbox::make_again(parent, Path::new(name), owner, mode)
+    files::create_traversable(work_dir, parent)?;
+    sandbox::create_if_missing(parent, Path::new(name), owner, mode)
 }
 
 /// Creates or atomically replaces a symlink.
@@ -119,7 +119,7 @@ fn replace_symlink(work_dir: &Path, link: &Path, target: &Path) -> io::Result<()
     let Some(folder) = link.parent() else {
         return Ok(());
     };
-    files::create_passable(work_dir, folder)?;
+    files::create_traversable(work_dir, folder)?;
     // Named after the container, since the link's own name may already have the maximum length.
     let name = target.file_name().unwrap_or_default();
     let temporary_link = folder.join(format!(".{}", name.to_string_lossy()));

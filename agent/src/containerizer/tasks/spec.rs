@@ -161,7 +161,7 @@ fn launch_spec(
         sandbox,
         owner,
         confinement,
-        output: context.output,
+        output: context.output_limits,
         output_directory: task_process.output_directory.clone(),
     })
 }
@@ -190,7 +190,7 @@ pub(crate) fn for_check(
     Ok(CommandSpec {
         program: program(check.clone()).ok_or(SpecError::NoCommand)?,
         environment,
-        confinement: ShimFolder::for_task(context, launch.container).inside()?,
+        confinement: ShimFolder::for_task(context, launch.container).confinement_to_join()?,
         ..task
     })
 }
@@ -280,7 +280,7 @@ pub(super) fn executor_setup(
         sandbox,
         owner,
         confinement,
-        output: context.output,
+        output: context.output_limits,
         output_directory: None,
     };
     let runnable = Runnable::Command(spec, grant);

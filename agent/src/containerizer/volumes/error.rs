@@ -28,7 +28,7 @@ impl VolumeSetupError {
     pub(crate) fn is_disk_full(&self) -> bool {
         match &self.source {
             MountError::Io(error) => files::is_disk_full(error),
-            MountError::Persistent(error) => error.is_full(),
+            MountError::Persistent(error) => error.is_disk_full(),
             _ => false,
         }
     }

@@ -52,7 +52,7 @@ pub(crate) enum VolumeError {
 
 impl VolumeError {
     /// Whether there was no space on the disk; then it may be tried again.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if files::is_disk_full(source))
     }
 }
@@ -174,11 +174,11 @@ impl PersistentData {
         if let (DataLocation::Directory { root, .. }, Some(parent), Some(name)) =
             (&self.location, data.parent(), data.file_name())
         {
-            let result = files::create_passable(root, parent).and_then(|()| {
+            let result = files::create_traversable(root, parent).and_then(|()| {
                 if self.shared {
                     std::fs::create_dir_all(data)
                 } else {
-                    sandbox::make_again(parent, Path::new(name), None, mode)
+                    sandbox::create_if_missing(parent, Path::new(name), None, mode)
                 }
             });
             result.map_err(io_error("make the volume", data))?;
@@ -279,7 +279,7 @@ pub(crate) fn remove(path: &Path) {
 }
 
 /// Returns the directory where an earlier run of the agent may have left data of destroyed volumes.
-pub(crate) fn leftovers(work_dir: &Path) -> PathBuf {
+pub(crate) fn trash_directory(work_dir: &Path) -> PathBuf {
     work_dir.join("volumes").join(DESTROYED)
 }
 
@@ -350,7 +350,7 @@ mod tests {
                 remove(&trash.expect("there was data"));
                 let again = destroy(work_dir, &bytes(&volume), 8).expect("nothing to do");
                 assert_eq!(again, None);
-                let left = std::fs::read_dir(leftovers(work_dir)).expect("a folder");
+                let left = std::fs::read_dir(trash_directory(work_dir)).expect("a folder");
                 assert_eq!(left.count(), 0);
             }
         }

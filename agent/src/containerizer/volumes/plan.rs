@@ -86,7 +86,7 @@ impl VolumePlan {
         Ok(Self {
             volumes,
             method,
-            rules: Arc::clone(&context.volumes),
+            rules: Arc::clone(&context.volume_rules),
             is_for_built_in_executor: false,
         })
     }
@@ -396,7 +396,7 @@ fn make_directory(
     }
     let root = Dir::open_ambient_dir(sandbox, ambient_authority())?;
     if let Some(parent) = path.parent() {
-        files::create_passable_in(&root, parent)?;
+        files::create_traversable_in(&root, parent)?;
     }
     match mode {
         Some(mode) => mode.create_if_missing(&root, path)?,
@@ -446,7 +446,7 @@ fn make_mount_point(volume: &Volume, source: &Path, sandbox: &Path) -> Result<()
     }
     let root = Dir::open_ambient_dir(sandbox, ambient_authority())?;
     if let Some(parent) = target.parent() {
-        files::create_passable_in(&root, parent)?;
+        files::create_traversable_in(&root, parent)?;
     }
     if is_directory {
         root.create_dir_all(target)?;
@@ -472,7 +472,7 @@ fn link(volume: &Volume, source: &Path, sandbox: &Path) -> Result<(), MountError
     }
     let root = Dir::open_ambient_dir(sandbox, ambient_authority())?;
     if let Some(parent) = target.parent() {
-        files::create_passable_in(&root, parent)?;
+        files::create_traversable_in(&root, parent)?;
     }
     Ok(files::link(source, &root, target)?)
 }

@@ -24,7 +24,7 @@ use super::outbound::OUTBOUND_MAX;
 use super::search::{self, LeaderSearch};
 use super::timeouts::REGISTRATION_TIMEOUT;
 use super::transfer::TransferMonitor;
-use super::{Event, Leave};
+use super::{LeaveRequest, StreamEvent};
 
 /// The longest wait that a master can ask for.
 const DELAY_MAX: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ pub(super) struct AttemptOutcome {
 }
 
 impl AttemptOutcome {
-    fn note_leave_request(&mut self, leave: Option<Leave>) {
+    fn note_leave_request(&mut self, leave: Option<LeaveRequest>) {
         if let Some(leave) = leave {
             self.reason = Some(leave.why);
             self.redirect = leave.hint;
@@ -101,15 +101,19 @@ pub(super) struct AttemptContext<'a> {
 pub(super) async fn run_attempt(
     master: AttemptContext<'_>,
     stream: StreamNo,
-    events: &mpsc::Sender<Event>,
-    leave_requests: &mut mpsc::Receiver<Leave>,
+    events: &mpsc::Sender<StreamEvent>,
+    leave_requests: &mut mpsc::Receiver<LeaveRequest>,
     search: &mut LeaderSearch,
     next_hint: impl Future<Output = LeaderHint>,
 ) -> AttemptOutcome {
     let mut attempt = AttemptOutcome::default();
     let (outbound, inbound) = mpsc::channel(OUTBOUND_MAX);
     // The first message must wait in the channel already: a master answers nothing before it.
-    if events.send(Event::Opened(stream, outbound)).await.is_err() {
+    if events
+        .send(StreamEvent::Opened(stream, outbound))
+        .await
+        .is_err()
+    {
         return attempt;
     }
     let exchange = exchange_messages(
@@ -138,7 +142,7 @@ pub(super) async fn run_attempt(
         Err(error) => attempt.reason = Some(error.to_string()),
     }
     // The driver is gone when this fails.
-    let _ = events.send(Event::Closed(stream)).await;
+    let _ = events.send(StreamEvent::Closed(stream)).await;
     attempt
 }
 
@@ -148,8 +152,8 @@ async fn exchange_messages(
     master: AttemptContext<'_>,
     stream: StreamNo,
     mut outbound: mpsc::Receiver<rpc::AgentMessage>,
-    events: &mpsc::Sender<Event>,
-    leave_requests: &mut mpsc::Receiver<Leave>,
+    events: &mpsc::Sender<StreamEvent>,
+    leave_requests: &mut mpsc::Receiver<LeaveRequest>,
     attempt: &mut AttemptOutcome,
     search: &mut LeaderSearch,
 ) -> anyhow::Result<()> {
@@ -249,7 +253,7 @@ async fn exchange_messages(
             }
         }
         if events
-            .send(Event::Received(stream, envelope))
+            .send(StreamEvent::Received(stream, envelope))
             .await
             .is_err()
         {
@@ -262,7 +266,7 @@ async fn exchange_messages(
         let mut report_bytes = || {
             if transfer.take_due_report(tokio::time::Instant::now()) {
                 // A driver whose queue is full has messages of this stream to read.
-                let _ = events.try_send(Event::Receiving(stream));
+                let _ = events.try_send(StreamEvent::Receiving(stream));
             }
         };
         report_bytes();
@@ -273,7 +277,7 @@ async fn exchange_messages(
                 attempt.note_leave_request(leave);
                 return Ok(());
             }
-            next = arrivals.observe(inbound.message(), report_bytes) => {
+            next = arrivals.read_with_progress(inbound.message(), report_bytes) => {
                 message = next.map_err(|status| anyhow!(search::describe_error(&status)))?;
             }
         }
@@ -295,8 +299,8 @@ fn changes_watches(message: &rpc::MasterMessage) -> bool {
 /// Waits until the driver requests to close `stream`.
 async fn wait_for_leave(
     stream: StreamNo,
-    leave_requests: &mut mpsc::Receiver<Leave>,
-) -> Option<Leave> {
+    leave_requests: &mut mpsc::Receiver<LeaveRequest>,
+) -> Option<LeaveRequest> {
     loop {
         match leave_requests.recv().await {
             Some(leave) if leave.stream == stream => return Some(leave),
@@ -310,8 +314,8 @@ async fn wait_for_leave(
 /// The driver answers a refusal with a [`Leave`]; it may still be under way when the stream ends.
 async fn wait_for_late_leave(
     stream: StreamNo,
-    leave_requests: &mut mpsc::Receiver<Leave>,
-) -> Option<Leave> {
+    leave_requests: &mut mpsc::Receiver<LeaveRequest>,
+) -> Option<LeaveRequest> {
     const LATE_LEAVE_TIMEOUT: Duration = Duration::from_millis(100);
     tokio::time::timeout(LATE_LEAVE_TIMEOUT, wait_for_leave(stream, leave_requests))
         .await

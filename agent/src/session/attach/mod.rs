@@ -47,7 +47,7 @@ const REDIRECTS_MAX: usize = 3;
 
 /// An event of a stream.
 #[derive(Debug)]
-pub enum Event {
+pub enum StreamEvent {
     /// A stream is about to be opened. The sender takes the agent's messages for it.
     Opened(StreamNo, mpsc::Sender<rpc::AgentMessage>),
     /// A message from the master.
@@ -60,7 +60,7 @@ pub enum Event {
 
 /// A request of the driver to close a stream.
 #[derive(Debug)]
-pub struct Leave {
+pub struct LeaveRequest {
     /// The stream to close.
     pub stream: StreamNo,
     /// For the log.
@@ -93,8 +93,8 @@ pub async fn keep_attached(
     dial_watch: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
     backoff_max: Duration,
     is_new_agent: bool,
-    events: mpsc::Sender<Event>,
-    mut leave_requests: mpsc::Receiver<Leave>,
+    events: mpsc::Sender<StreamEvent>,
+    mut leave_requests: mpsc::Receiver<LeaveRequest>,
 ) {
     let mut backoff = Backoff::new(BACKOFF_FIRST, backoff_max);
     let mut last_stream = StreamNo(0);

@@ -178,7 +178,7 @@ fn encode_report(
     constants: &AgentConstants,
     agent_id: Option<&AgentId>,
 ) -> rpc::Report {
-    let head = report.head.as_ref();
+    let head = report.oldest_unacknowledged_update.as_ref();
     let status =
         head.map(|head| task_status::encode_for_master(head, &report, constants, agent_id));
     rpc::Report {
@@ -247,7 +247,7 @@ mod tests {
             executor_pid: Some(77),
             executor: None,
             description: Bytes::new(),
-            head,
+            oldest_unacknowledged_update: head,
             latest_state: TaskState::Finished,
             task_info: Bytes::new(),
         }

@@ -11,7 +11,7 @@ use regency_types::DurationMs;
 use regency_wire::abilities;
 use regency_wire::v1;
 use regency_wire::v1::framework_info::capability::Type as Capability;
-use regency_wire::validate::extension::extension;
+use regency_wire::validate::extension::validate_extension;
 use regency_wire::validate::task as validate;
 
 use super::ids::{MessageError, decode_instance, launch_id};
@@ -148,7 +148,7 @@ fn duration_ms(duration: Option<&v1::DurationInfo>) -> Option<DurationMs> {
 /// Returns the reason why an agent with these features cannot run a task, if any.
 fn defect(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
     let is_in_group = false;
-    if let Err(error) = extension(task, is_in_group) {
+    if let Err(error) = validate_extension(task, is_in_group) {
         return Some(error.to_string());
     }
     if task.executor.is_some() {
@@ -165,7 +165,7 @@ fn defect(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
 /// Returns the reason why an agent with these features cannot run a task of a group, if any.
 fn defect_in_group(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
     let is_in_group = true;
-    if let Err(error) = extension(task, is_in_group) {
+    if let Err(error) = validate_extension(task, is_in_group) {
         return Some(error.to_string());
     }
     let built_in = v1::executor_info::Type::Default;
@@ -194,14 +194,16 @@ fn command_defect(
         return Some("Task has no command".to_owned());
     };
     let container = task.container.as_ref();
-    if let Err(error) = validate::command_in(command, container) {
+    if let Err(error) = validate::command_in_container(command, container) {
         return Some(error.to_string());
     }
     let is_docker_in_group = consumer == VolumeConsumer::DockerInGroup;
     if is_docker_in_group && is_docker(container) {
         return Some("Tasks of a group cannot run in Docker containers".to_owned());
     }
-    if let Some(defect) = abilities::missing(&abilities::needed_by_task(task), &support.abilities) {
+    if let Some(defect) =
+        abilities::explain_missing(&abilities::needed_by_task(task), &support.abilities)
+    {
         return Some(defect);
     }
     if let Some(container) = container
@@ -210,7 +212,7 @@ fn command_defect(
         return Some(error.to_string());
     }
     if consumer.is_docker() {
-        return arguments::defect(task, is_docker_in_group, support.assigns_gpus);
+        return arguments::why_unrunnable(task, is_docker_in_group, support.assigns_gpus);
     }
     None
 }

@@ -31,10 +31,10 @@ impl<H: Host> Driver<H> {
             Action::Abort(id) => self.host.abort(&id),
             Action::Check(id) => self.start_checks(&id),
             Action::Terminate(id) => self.host.terminate(&id),
-            Action::Destroy(id) => self.host.destroy(&id),
+            Action::SendSigkill(id) => self.host.destroy(&id),
             Action::SendToExecutor(_, event) if self.is_launch_with_failed_grant(&event) => {}
             Action::SendToExecutor(id, event) => self.send_to_executor(&id, event),
-            Action::Forget(id, container) => {
+            Action::RemoveLaunchFiles(id, container) => {
                 let agent = self.core.durable().agent_id.clone();
                 self.host.forget(&id, container, agent.as_ref());
             }

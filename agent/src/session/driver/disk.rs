@@ -54,7 +54,7 @@ impl DiskError {
     fn is_full(&self) -> bool {
         match self {
             Self::Checkpoint(error) => matches!(error, WriteError::Full { .. }),
-            Self::Volume(error) => error.is_full(),
+            Self::Volume(error) => error.is_disk_full(),
         }
     }
 }

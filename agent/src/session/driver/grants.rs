@@ -78,7 +78,7 @@ fn is_same_task_or_group(launch: &Launch, failed_launch: &Launch) -> bool {
 /// The launch in a record, if an executor of a framework is to run it.
 fn launch_for_custom_executor(record: &Record) -> Option<&Launch> {
     match record {
-        Record::Launched { launch, .. } if !launch.has_command() => Some(launch),
+        Record::Launched { launch, .. } if !launch.is_run_by_agent() => Some(launch),
         _ => None,
     }
 }

@@ -14,7 +14,7 @@ use super::Driver;
 use super::batch::Batch;
 use crate::containerizer::docker;
 use crate::metrics::counters;
-use crate::session::attach::{Event, Leave, must_drop_to_keep_reserve};
+use crate::session::attach::{LeaveRequest, StreamEvent, must_drop_to_keep_reserve};
 use crate::session::convert;
 use crate::session::host::Host;
 use crate::session::resync;
@@ -22,13 +22,13 @@ use crate::state::discovery::Attachment;
 
 impl<H: Host> Driver<H> {
     /// Turns an event of a stream into an input of `batch`.
-    pub(super) fn add_stream_event(&mut self, event: Event, batch: &mut Batch) {
+    pub(super) fn add_stream_event(&mut self, event: StreamEvent, batch: &mut Batch) {
         match event {
-            Event::Opened(stream, outbound) => {
+            StreamEvent::Opened(stream, outbound) => {
                 self.stream = Some((stream, outbound));
                 batch.inputs.push(Input::StreamOpened(stream));
             }
-            Event::Received(stream, mut message) => {
+            StreamEvent::Received(stream, mut message) => {
                 batch.bytes += message.encoded_len();
                 match &mut message.message {
                     Some(WireMessage::Attached(attached)) => {
@@ -62,8 +62,8 @@ impl<H: Host> Driver<H> {
                     }
                 }
             }
-            Event::Receiving(stream) => batch.inputs.push(Input::Receiving(stream)),
-            Event::Closed(stream) => {
+            StreamEvent::Receiving(stream) => batch.inputs.push(Input::Receiving(stream)),
+            StreamEvent::Closed(stream) => {
                 self.drop_sender_if_current(stream);
                 batch.inputs.push(Input::StreamClosed(stream));
             }
@@ -147,7 +147,7 @@ impl<H: Host> Driver<H> {
     pub(super) fn leave_stream(&mut self, stream: StreamNo, reason: String, hint: Option<String>) {
         self.drop_sender_if_current(stream);
         // The channel is full only when streams end faster than they can be left; this stream is then ending anyway.
-        let _ = self.leave_requests.try_send(Leave {
+        let _ = self.leave_requests.try_send(LeaveRequest {
             stream,
             why: reason,
             hint,

@@ -37,7 +37,7 @@ use crate::containerizer::docker;
 use crate::containerizer::tasks::TaskEvent;
 use crate::metrics;
 use crate::metrics::counters;
-use crate::session::attach::{Event, Leave};
+use crate::session::attach::{LeaveRequest, StreamEvent};
 use crate::session::executors::{ExecutorCall, ExecutorRequest, ExecutorStreams};
 use crate::session::host::Host;
 use crate::state::constants::AgentConstants;
@@ -51,7 +51,7 @@ use inventory::Reservations;
 
 /// The channels on which the driver receives its inputs.
 pub(crate) struct Inbox<Prepared> {
-    pub(crate) streams: mpsc::Receiver<Event>,
+    pub(crate) streams: mpsc::Receiver<StreamEvent>,
     pub(crate) tasks: mpsc::Receiver<TaskEvent<Prepared>>,
     pub(crate) view_requests: mpsc::Receiver<ViewRequest>,
     pub(crate) calls: mpsc::Receiver<ExecutorCall>,
@@ -84,7 +84,7 @@ pub(crate) struct Driver<H> {
     /// The newest stream, and where to send on it.
     stream: Option<(StreamNo, mpsc::Sender<rpc::AgentMessage>)>,
     /// Takes requests to close a stream.
-    leave_requests: mpsc::Sender<Leave>,
+    leave_requests: mpsc::Sender<LeaveRequest>,
     was_attached: bool,
     disk_full: bool,
     /// The hostname of the master of the latest attachment.
@@ -116,7 +116,7 @@ impl<H: Host> Driver<H> {
         host: H,
         constants: AgentConstants,
         history: History,
-        leave_requests: mpsc::Sender<Leave>,
+        leave_requests: mpsc::Sender<LeaveRequest>,
     ) -> Self {
         Self {
             written_cursors: CheckpointCursors::from(core.durable()),
@@ -247,7 +247,7 @@ impl<H: Host> Driver<H> {
         let mut cx = Cx {
             now_ms: self.clock.monotonic_ms(),
             wall: self.clock.wall(),
-            mint: &mut self.id_source,
+            id_source: &mut self.id_source,
             step: &mut step,
         };
         decide(&mut self.core, &mut cx);

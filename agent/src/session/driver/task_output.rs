@@ -20,7 +20,7 @@ impl<H: Host> Driver<H> {
         let durable = self.core.durable();
         let task = durable.tasks.get(id)?;
         let has_succeeded = matches!(exit, Exit::Exited(0) | Exit::Container(0));
-        if !has_succeeded || limitation.is_some() || task.kill.is_some() {
+        if !has_succeeded || limitation.is_some() || task.ordered_kill_grace.is_some() {
             return None;
         }
         match self

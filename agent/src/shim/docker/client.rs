@@ -130,14 +130,14 @@ impl DockerClient {
     ) -> Result<Vec<u8>, CallError> {
         let mut command = self.command();
         command.args(arguments).stdout(Stdio::piped());
-        self.finish(command, CALL_TIMEOUT).await
+        self.run_to_completion(command, CALL_TIMEOUT).await
     }
 
     /// Runs a client command to completion. Returns its standard output, if that is piped.
     ///
     /// # Errors
     /// As [`Self::call`].
-    pub(crate) async fn finish(
+    pub(crate) async fn run_to_completion(
         &self,
         mut command: Command,
         limit: Duration,

@@ -64,7 +64,7 @@ impl StartCall {
     }
 
     /// Marks the call as over. Also used for later calls that end with the container.
-    pub(crate) fn end(&self) {
+    pub(crate) fn mark_ended(&self) {
         self.is_over.store(true, Ordering::Release);
         self.ended.notify_one();
     }
@@ -173,7 +173,7 @@ impl ContainerWatcher {
                     && self.daemon_may_have_restarted
                     && !self.was_stopped;
                 return if is_doubtful && ended_with_daemon(&self.spec).await {
-                    ContainerEvent::Ended(end.interrupted())
+                    ContainerEvent::Ended(end.with_success_as_sigterm())
                 } else {
                     ContainerEvent::Ended(end)
                 };

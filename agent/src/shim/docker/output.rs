@@ -124,7 +124,7 @@ async fn copy_output(
         if call[0] == "start" && code.is_some_and(|code| code != 0) {
             start.fail();
         }
-        start.end();
+        start.mark_ended();
         if call[0] == "logs" && !result.is_ok_and(|status| status.success()) {
             can_read_log = false;
         }

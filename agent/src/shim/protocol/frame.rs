@@ -11,8 +11,8 @@ const HEAD_BYTES: usize = 5;
 
 /// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FrameKind {
-    /// To the shim: input, or the end of input if empty. The next one is sent only after [`FrameKind::Taken`].
+pub(crate) enum StdioFrameKind {
+    /// To the shim: input, or the end of input if empty. The next one is sent only after [`StdioFrameKind::Taken`].
     Stdin,
     /// To the shim: rows and columns of the terminal.
     Size,
@@ -24,7 +24,7 @@ pub(crate) enum FrameKind {
     Taken,
 }
 
-impl FrameKind {
+impl StdioFrameKind {
     /// Each kind with its byte on the wire.
     const ALL: [(Self, u8); 5] = [
         (Self::Stdin, b'i'),
@@ -38,23 +38,23 @@ impl FrameKind {
 /// One message between agent and shim about a container's standard streams or terminal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StdioFrame {
-    pub(crate) kind: FrameKind,
+    pub(crate) kind: StdioFrameKind,
     pub(crate) data: Vec<u8>,
 }
 
 impl StdioFrame {
     /// `data` must not be longer than [`FRAME_BYTES_MAX`].
-    pub(crate) fn new(kind: FrameKind, data: Vec<u8>) -> Self {
+    pub(crate) fn new(kind: StdioFrameKind, data: Vec<u8>) -> Self {
         debug_assert!(data.len() <= FRAME_BYTES_MAX);
         Self { kind, data }
     }
 
     pub(crate) fn window_size(rows: u16, columns: u16) -> Self {
         let data = [rows.to_be_bytes(), columns.to_be_bytes()].concat();
-        Self::new(FrameKind::Size, data)
+        Self::new(StdioFrameKind::Size, data)
     }
 
-    /// Decodes the rows and columns of a [`FrameKind::Size`] frame.
+    /// Decodes the rows and columns of a [`StdioFrameKind::Size`] frame.
     pub(crate) fn size(&self) -> Option<(u16, u16)> {
         let [a, b, c, d] = self.data[..] else {
             return None;
@@ -63,7 +63,9 @@ impl StdioFrame {
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let entry = FrameKind::ALL.iter().find(|(kind, _)| *kind == self.kind);
+        let entry = StdioFrameKind::ALL
+            .iter()
+            .find(|(kind, _)| *kind == self.kind);
         let byte = entry.map_or(0, |(_, byte)| *byte);
         let length = u32::try_from(self.data.len()).unwrap_or(u32::MAX);
         [&[byte], &length.to_be_bytes()[..], &self.data].concat()
@@ -82,7 +84,7 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Opti
     from.read_exact(&mut head[1..]).await?;
     let [byte, length @ ..] = head;
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
-    let kind = FrameKind::ALL.iter().find(|(_, known)| *known == byte);
+    let kind = StdioFrameKind::ALL.iter().find(|(_, known)| *known == byte);
     let Some((kind, _)) = kind.filter(|_| length <= FRAME_BYTES_MAX) else {
         return Err(io::ErrorKind::InvalidData.into());
     };
@@ -98,10 +100,10 @@ mod tests {
     #[tokio::test]
     async fn frames_are_read_as_they_were_written() {
         let frames = [
-            StdioFrame::new(FrameKind::Stdin, b"a".to_vec()),
+            StdioFrame::new(StdioFrameKind::Stdin, b"a".to_vec()),
             StdioFrame::window_size(24, 80),
-            StdioFrame::new(FrameKind::Taken, Vec::new()),
-            StdioFrame::new(FrameKind::Stdout, vec![0; FRAME_BYTES_MAX]),
+            StdioFrame::new(StdioFrameKind::Taken, Vec::new()),
+            StdioFrame::new(StdioFrameKind::Stdout, vec![0; FRAME_BYTES_MAX]),
         ];
         let bytes: Vec<u8> = frames.iter().flat_map(StdioFrame::to_bytes).collect();
         let mut from = &bytes[..];

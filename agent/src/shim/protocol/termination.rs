@@ -13,7 +13,7 @@ pub(crate) struct Termination {
 impl Termination {
     /// The end of a command that was terminated by something other than the agent. It did not finish its work, even if
     /// it exited with 0.
-    pub(crate) fn interrupted(self) -> Self {
+    pub(crate) fn with_success_as_sigterm(self) -> Self {
         let exit = match self.exit {
             Exit::Exited(0) | Exit::Container(0) => Exit::Signaled(nix::libc::SIGTERM),
             exit => exit,

@@ -306,7 +306,7 @@ impl Log {
                 self.io_error(error)
             });
         }
-        let file = files::replace(&self.path)
+        let file = files::commit_temporary(&self.path)
             .and_then(|()| OpenOptions::new().append(true).open(&self.path))
             .map_err(|source| self.io_error(source))?;
         self.file = file;

@@ -98,7 +98,7 @@ fn subscribe(n: u64) -> Command {
         },
         suppressed: Vec::new(),
         stream: StreamId(u128::from(n) + 1),
-        kept: None,
+        offers_to_keep: None,
     })
 }
 
@@ -153,7 +153,7 @@ async fn launch(
                 role,
                 agent: agent.clone(),
                 resources: cpus(1 << 20),
-                described: 0,
+                description_version: 0,
             }],
             timeout: None,
         }),
@@ -186,8 +186,8 @@ async fn launch(
             framework: framework.clone(),
             offers: offers.into_iter().map(Some).collect(),
             operations: vec![Operation::Launch(specs)],
-            refuse: DurationMs(0),
-            content: n,
+            refuse_for: DurationMs(0),
+            content_digest: n,
         }),
     )
     .await?;

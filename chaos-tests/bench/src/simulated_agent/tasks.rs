@@ -52,7 +52,7 @@ impl Tasks {
                 _ => regency_types::TaskState::Running,
             };
             let head = task.status.uuid.as_deref().and_then(UpdateUuid::from_bytes);
-            digest.task(key, Generation(task.generation), state, head);
+            digest.add_task(key, Generation(task.generation), state, head);
         }
         rpc::Attach {
             report_seq: self.report_seq,

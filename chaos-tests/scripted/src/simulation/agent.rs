@@ -168,7 +168,7 @@ impl World {
         let frameworks = machine.processes.iter().map(|it| RecoveredFramework {
             id: it.launch.task.framework.clone(),
             spec: it.framework.clone(),
-            timeout: DurationMs::from_secs(3600),
+            subscribe_timeout: DurationMs::from_secs(3600),
         });
         let frameworks = frameworks
             .filter(|it| self.masters.state.framework(&it.id).is_none())

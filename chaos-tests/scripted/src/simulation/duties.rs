@@ -7,7 +7,7 @@ use regency_allocator::Cycle;
 use regency_leader_core::{allocation, expiry, liveness, maintenance};
 use regency_scaling::Scaler;
 use regency_services::autoscaler::{Measurements, QueryError};
-use regency_services::engine::{Engine, Inputs};
+use regency_services::engine::{Engine, RoundInputs};
 use regency_services::restore::review_writes;
 use regency_services::{AcceptedRoles, Catalog, auto_rollback};
 use regency_state::model::RestoreKind;
@@ -76,7 +76,7 @@ impl World {
         let Masters {
             state, now, leader, ..
         } = &mut self.masters;
-        if restore::is_idle(state) {
+        if restore::awaits_first_agent(state) {
             leader.began = *now;
         }
         let presence = |agent: &AgentId| {
@@ -92,7 +92,7 @@ impl World {
             }
         };
         let mut commands = liveness::judge(state, *now, AGENT_TIMEOUT, presence);
-        if restore::is_idle(state) {
+        if restore::awaits_first_agent(state) {
             commands.extend(liveness::clear_suspicions(state.agents()));
         }
         commands.extend(expiry::due(
@@ -167,7 +167,7 @@ impl World {
     fn assign_offers(&mut self) {
         let Masters { state, leader, .. } = &mut self.masters;
         if !leader.in_flight.contains_key(&Proposer::Allocator) {
-            leader.planner.assign(state);
+            leader.planner.assign_offers_to_owners(state);
         }
     }
 
@@ -202,7 +202,7 @@ impl World {
             apps, now, leader, ..
         } = &mut self.masters;
         let before = leader.services.waiting().cloned();
-        let round = leader.services.round(Inputs {
+        let round = leader.services.round(RoundInputs {
             catalog: apps,
             is_attached: &|it| leader.attached.contains(it),
             authorize: &|_| Ok(()),
@@ -232,7 +232,9 @@ impl World {
     /// Returns whether the demands of runs have changed.
     pub(super) fn run_jobs(&mut self) -> bool {
         let has_framework = JOBS.current(&self.masters.state).is_some();
-        if !(self.begin_round(Proposer::Jobs) && (has_framework || self.masters.jobs.is_used())) {
+        if !(self.begin_round(Proposer::Jobs)
+            && (has_framework || self.masters.jobs.has_job_documents()))
+        {
             return false;
         }
         self.subscribe(JOBS);

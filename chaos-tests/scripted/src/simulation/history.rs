@@ -202,7 +202,7 @@ impl World {
         if self.has_machine_program {
             self.change_cluster(ClusterStep::SetGroup { min: 0, max: 20 });
         }
-        if self.masters.jobs.is_used() {
+        if self.masters.jobs.has_job_documents() {
             self.change_job("ann", JobStep::Remove(JobKind::Scheduled));
         }
         for n in 0..REPAIRS_MAX {

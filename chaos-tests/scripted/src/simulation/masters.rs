@@ -7,7 +7,7 @@ use regency_api::scaling::GroupList;
 use regency_jobs::view::{Reader, View};
 use regency_leader_core::held_offers::HeldOffers;
 use regency_leader_core::session::Session;
-use regency_planner::{Conditions, Planner};
+use regency_planner::{LeaderKnowledge, Planner};
 use regency_scaling::Scaler;
 use regency_services::autoscaler::Autoscaler;
 use regency_services::{AcceptedRoles, problems};
@@ -75,8 +75,8 @@ impl Masters {
     }
 
     /// Reads with what the leader knows of agents and loans.
-    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(Conditions<'_>) -> T) -> T {
-        read(Conditions {
+    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(LeaderKnowledge<'_>) -> T) -> T {
+        read(LeaderKnowledge {
             is_attached: &|agent| self.leader.attached.contains(agent),
             is_idle: &|pool| !self.leader.planner.paused_lenders().contains(pool),
         })
@@ -84,7 +84,7 @@ impl Masters {
 
     /// The jobs, for what does not depend on the leader's conditions.
     pub(super) fn job_view(&self, wall: WallTime) -> View<'_> {
-        self.job_view_under(Conditions::ASSUMED, wall)
+        self.job_view_under(LeaderKnowledge::ASSUMED, wall)
     }
 
     /// Reads the jobs as the leader shows them.
@@ -92,11 +92,15 @@ impl Masters {
         self.with_conditions(|conditions| read(&self.job_view_under(conditions, wall)))
     }
 
-    fn job_view_under<'a>(&'a self, conditions: Conditions<'a>, wall: WallTime) -> View<'a> {
+    fn job_view_under<'a>(&'a self, conditions: LeaderKnowledge<'a>, wall: WallTime) -> View<'a> {
         View::new(&self.jobs, self.job_reader(conditions, wall))
     }
 
-    pub(super) fn job_reader<'a>(&self, conditions: Conditions<'a>, wall: WallTime) -> Reader<'a> {
+    pub(super) fn job_reader<'a>(
+        &self,
+        conditions: LeaderKnowledge<'a>,
+        wall: WallTime,
+    ) -> Reader<'a> {
         Reader {
             rights: &Unrestricted,
             may_read_sandbox: &|_| true,

@@ -60,14 +60,14 @@ impl World {
                     framework: framework.id.clone(),
                     offers: vec![Some(offer.id)],
                     operations: vec![Operation::Launch(vec![LaunchSpec::Valid(task)])],
-                    refuse: DurationMs(0),
-                    content: 0,
+                    refuse_for: DurationMs(0),
+                    content_digest: 0,
                 }));
             } else if !outside.holds_offers {
                 commands.push(Command::DeclineOffers(DeclineOffers {
                     framework: framework.id.clone(),
                     offers: vec![offer.id],
-                    refuse: DurationMs::from_secs(120),
+                    refuse_for: DurationMs::from_secs(120),
                 }));
             }
         }

@@ -36,7 +36,7 @@ impl World {
                 on_every_agent: &masters.apps.every_agent_shapes(AcceptedRoles::Any),
                 state: &masters.state,
                 is_attached: &|it| masters.leader.attached.contains(it),
-                is_idle: &|it| !masters.leader.planner.paused_lenders().contains(it),
+                is_pool_idle: &|it| !masters.leader.planner.paused_lenders().contains(it),
                 runs: &regency_jobs::planning::active_runs(&masters.jobs),
                 pending: &pending,
                 replacements: &|it| {
@@ -47,7 +47,7 @@ impl World {
             })
         };
         for call in round.calls {
-            scaler.record(&call.operation, self.call_program(&call));
+            scaler.record_call_result(&call.operation, self.call_program(&call));
         }
         self.masters.leader.scaler = scaler;
         self.masters.leader.groups = round.status;

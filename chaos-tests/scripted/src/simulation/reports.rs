@@ -2,7 +2,7 @@
 
 use regency_api::pools::Amounts;
 use regency_jobs::planning::active_runs;
-use regency_jobs::request::{Request as JobRequest, Subject};
+use regency_jobs::request::{Request as JobRequest, ResponseSubject};
 use regency_planner::Cluster;
 use regency_services::request::Request as AppRequest;
 use regency_services::view::queue::QueueView;
@@ -84,8 +84,9 @@ impl World {
     fn survey(&self) -> Cluster<'_> {
         let masters = &self.masters;
         let runs = active_runs(&masters.jobs);
-        let mut cluster = masters
-            .with_conditions(|it| Cluster::survey(&masters.state, masters.apps.hosts(), it, &runs));
+        let mut cluster = masters.with_conditions(|it| {
+            Cluster::for_status_queries(&masters.state, masters.apps.hosts(), it, &runs)
+        });
         cluster.add_claims(|_| true);
         cluster
     }
@@ -107,7 +108,7 @@ impl World {
         let mut after = masters.apps.clone();
         after.advance(&state_after(&masters.state, plan.writes).unwrap());
         let changes = masters.with_conditions(|conditions| {
-            let surroundings = view::plan::Surroundings {
+            let surroundings = view::plan::PlacementContext {
                 conditions,
                 runs: &active_runs(&masters.jobs),
                 default_roles: AcceptedRoles::Any,
@@ -142,7 +143,7 @@ impl World {
         job["id"] = json!("copy");
         let context = job_engine::context(&masters.state, masters.now, self.wall);
         let plan = JobRequest::Apply(job).plan(&masters.jobs, context).unwrap();
-        let Subject::Jobs(applied) = plan.subject else {
+        let ResponseSubject::Jobs(applied) = plan.subject else {
             unreachable!("it applies jobs");
         };
         let after = state_after(&masters.state, plan.writes).unwrap();

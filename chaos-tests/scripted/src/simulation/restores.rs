@@ -72,7 +72,7 @@ impl World {
             let scheduled = self
                 .masters
                 .state
-                .machine_of(&self.machines[at].checkpoint.spec);
+                .scheduled_machine_of(&self.machines[at].checkpoint.spec);
             if scheduled.is_some_and(|(_, it)| it.down) {
                 self.change_machine(at, MachineStep::PowerOff);
             }

@@ -76,7 +76,7 @@ impl BackgroundFaults {
             let pace = DiskBehavior {
                 delay: Duration::from_millis(ms),
                 inline: !over && kind == 1,
-                lies: self.lies,
+                ignored_syncs: self.lies,
             };
             simulation::set_disk_behavior(dir, pace);
         }

@@ -36,7 +36,7 @@ impl Crashes {
             member,
             // As the command would have it.
             code: Some(i32::from(ended.is_err())),
-            how: match ended {
+            description: match ended {
                 Ok(()) => "done".to_owned(),
                 Err(error) => format!("{error:#}"),
             },

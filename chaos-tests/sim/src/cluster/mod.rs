@@ -22,9 +22,9 @@ use anyhow::Context as _;
 use regency_chaos::driver::{Kind, Member, ProcessState};
 use regency_chaos::links::{LinkRule, Links};
 use regency_chaos::report::Report;
-use regency_chaos::run::{Plan, SIMULATED};
+use regency_chaos::run::{RunPlan, SIMULATED};
 use regency_chaos::scenario::Scenario;
-use regency_chaos::schedule::{Step, draw};
+use regency_chaos::schedule::{Step, random_schedule};
 use regency_raft_store::simulation::{self, IgnoredSyncs};
 use regency_testkit::Rng;
 use tokio::sync::mpsc;
@@ -54,7 +54,7 @@ fn scenario() -> anyhow::Result<Scenario> {
 
 /// The faults of a seed.
 pub(crate) fn schedule(seed: u64) -> anyhow::Result<Vec<Step>> {
-    Ok(draw(&scenario()?, seed, FAULTY))
+    Ok(random_schedule(&scenario()?, seed, FAULTY))
 }
 
 /// Runs a seed on this thread, without the faults numbered in `without`.
@@ -125,8 +125,10 @@ impl Cluster {
             dirs.insert(place.member, dir);
             members.push(place);
         }
-        let steps = draw(&scenario, seed, FAULTY).into_iter().enumerate();
-        let plan = Plan {
+        let steps = random_schedule(&scenario, seed, FAULTY)
+            .into_iter()
+            .enumerate();
+        let plan = RunPlan {
             scenario,
             seed,
             run_for: FAULTY,
@@ -273,11 +275,11 @@ impl Cluster {
                 // Masters speak several times a second, so something is lost.
                 LinkRule::Lose => {
                     self.sim.partition_oneway(from, to);
-                    self.links.struck.count_blocked(both);
+                    self.links.counters.count_blocked(both);
                 }
                 LinkRule::Delay(by) => {
                     self.sim.set_link_max_message_latency(from, to, *by);
-                    self.links.struck.count_delayed(both);
+                    self.links.counters.count_delayed(both);
                 }
                 LinkRule::Pass | LinkRule::Reset => {}
             }

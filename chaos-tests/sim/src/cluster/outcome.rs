@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use regency_chaos::history::{History, Outcome as Answer, RegisterCall};
+use regency_chaos::history::{History, OperationOutcome as Answer, RegisterCall};
 use regency_chaos::report::{Report, RunResult};
 
 use crate::run::Outcome;

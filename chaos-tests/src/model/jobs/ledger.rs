@@ -85,7 +85,7 @@ impl Ledger {
             .chain(after.tasks())
             .filter(|it| it.is_terminal())
         {
-            if task.lost
+            if task.is_lost_by_agent
                 || !after
                     .agent(&task.agent)
                     .is_some_and(|it| it.is_registered())

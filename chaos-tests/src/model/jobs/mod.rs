@@ -122,7 +122,7 @@ impl History {
             return Ok(());
         }
         let now = leader.cluster_time(self.world.now_ms);
-        if !self.replica.catalog.is_used() {
+        if !self.replica.catalog.has_job_documents() {
             self.defined = self.wall();
             return self.request(&Request::Apply(self.workload.json()), "author", now);
         }
@@ -171,7 +171,7 @@ impl History {
         let Some(leader) = &mut self.world.leader else {
             return Ok(());
         };
-        leader.planner.assign(&self.replica.state);
+        leader.planner.assign_offers_to_owners(&self.replica.state);
         let round = self.engine.round(Inputs {
             is_attached: &|agent: &AgentId| leader.attached.contains_key(agent),
             is_wall_agreed,
@@ -278,7 +278,7 @@ impl History {
                 let runs = self.replica.runs();
                 if let Some(client) = self
                     .unanswered(&runs)?
-                    .filter(|_| self.replica.catalog.is_used())
+                    .filter(|_| self.replica.catalog.has_job_documents())
                 {
                     self.submit(client, self.replica.state.now())?;
                 }
@@ -336,7 +336,7 @@ impl History {
                 task.state.name()
             ));
         }
-        if !self.replica.catalog.is_used() {
+        if !self.replica.catalog.has_job_documents() {
             return never("the jobs were never stored".to_owned());
         }
         let started = |due| {

@@ -214,7 +214,7 @@ impl AgentHarness {
         let mut cx = Cx {
             now_ms: self.now_ms,
             wall: WallTime(self.now_ms),
-            mint: &mut self.mint,
+            id_source: &mut self.mint,
             step: &mut step,
         };
         decide(&mut self.core, &mut cx);
@@ -346,18 +346,18 @@ impl AgentHarness {
             Action::Terminate(id) => {
                 self.asked_to_end.insert(id);
             }
-            Action::Destroy(id) => {
+            Action::SendSigkill(id) => {
                 if self.processes.get(&id) == Some(&ProcessPhase::Running) {
                     self.end(id, Exit::Signaled(9));
                 }
             }
-            Action::Forget(id, container) => {
+            Action::RemoveLaunchFiles(id, container) => {
                 let process = self.processes.get(&id);
                 assert!(
                     process != Some(&ProcessPhase::Running),
                     "I1: {id} runs and is forgotten"
                 );
-                self.said.push(Action::Forget(id, container));
+                self.said.push(Action::RemoveLaunchFiles(id, container));
             }
             Action::SendToExecutor(id, event) => self.deliver_to_executor(&id, event),
             Action::Send(..) | Action::Reattach { .. } | Action::Stop(_) => self.said.push(action),
@@ -374,7 +374,7 @@ impl AgentHarness {
         );
         let task = self.core.durable().tasks.get(id);
         assert!(
-            task.is_some_and(|task| task.kill.is_none()),
+            task.is_some_and(|task| task.ordered_kill_grace.is_none()),
             "{id} is checked while it is killed"
         );
     }

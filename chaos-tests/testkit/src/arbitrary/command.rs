@@ -175,7 +175,7 @@ pub fn command(rng: &mut Rng, place: usize) -> Command {
                     status: bytes(rng),
                 }),
             }),
-            more: rng.chance(20),
+            continues_in_next_entry: rng.chance(20),
         }),
         25 => Command::RaiseFeatureLevel(RaiseFeatureLevel {
             level: u32::try_from(rng.below(100)).unwrap_or(1),
@@ -216,7 +216,7 @@ pub fn command(rng: &mut Rng, place: usize) -> Command {
         51 => Command::WriteDocuments(WriteDocuments {
             writes: rng.several(3, |rng| DocumentWrite {
                 key: text(rng),
-                expected: rng.maybe(Rng::any_size),
+                expected_version: rng.maybe(Rng::any_size),
                 value: rng.maybe(bytes),
                 principal: rng.maybe(text),
             }),
@@ -260,13 +260,13 @@ fn prepare_inventory(rng: &mut Rng) -> PrepareInventory {
             spec: None,
             role: None,
         }),
-        frameworks: rng.several(2, |rng| RecoveredFramework {
+        unknown_frameworks: rng.several(2, |rng| RecoveredFramework {
             id: framework_id(rng),
             spec: framework_spec(rng),
-            timeout: duration(rng),
+            subscribe_timeout: duration(rng),
         }),
         checkpointed: rng.maybe(resources),
-        of_ended_tasks: rng.several(2, resources),
+        reservations_of_ended_tasks: rng.several(2, resources),
     }
 }
 
@@ -328,7 +328,7 @@ fn executor_command(rng: &mut Rng, place: usize) -> Command {
                 spec: rng.maybe(executor_spec),
                 role: rng.maybe(text),
             }),
-            more: rng.chance(20),
+            continues_in_next_entry: rng.chance(20),
         }),
         _ => Command::ShutdownExecutor(ShutdownExecutor {
             executor: executor_key(rng),
@@ -354,7 +354,7 @@ fn role_command(rng: &mut Rng, place: usize) -> Command {
         33 => Command::RemoveQuota(RemoveQuota { role: text(rng) }),
         _ => Command::UpdateWeights(UpdateWeights {
             weights: rng.several(3, |rng| (text(rng), Milli(rng.any_size().cast_signed()))),
-            initial: rng.chance(50),
+            only_if_none_set: rng.chance(50),
         }),
     }
 }
@@ -378,7 +378,7 @@ fn maintenance_command(rng: &mut Rng, place: usize) -> Command {
             framework: framework_id(rng),
             offers: rng.several(3, |rng| OfferId(rng.any_size())),
             accepted: rng.chance(50),
-            refuse: duration(rng),
+            refuse_for: duration(rng),
         }),
     }
 }
@@ -417,13 +417,13 @@ fn framework_command(rng: &mut Rng, place: usize) -> Command {
             spec: framework_spec(rng),
             suppressed: rng.several(3, text),
             stream: StreamId(rng.wide_number()),
-            kept: rng.maybe(|rng| rng.several(3, offer_id)),
+            offers_to_keep: rng.maybe(|rng| rng.several(3, offer_id)),
         }),
         35 => Command::UpdateFramework(UpdateFramework {
             framework,
             spec: framework_spec(rng),
             suppressed: rng.several(3, text),
-            kept: rng.several(3, offer_id),
+            offers_to_keep: rng.several(3, offer_id),
         }),
         9 => Command::FrameworkDisconnected(FrameworkDisconnected {
             framework,
@@ -452,13 +452,13 @@ fn offer_command(rng: &mut Rng, place: usize) -> Command {
             framework: framework_id(rng),
             offers: rng.several(4, |rng| rng.maybe(offer_id)),
             operations: rng.several(2, operation),
-            refuse: duration(rng),
-            content: rng.any_size(),
+            refuse_for: duration(rng),
+            content_digest: rng.any_size(),
         }),
         14 => Command::DeclineOffers(DeclineOffers {
             framework: framework_id(rng),
             offers: rng.several(4, offer_id),
-            refuse: duration(rng),
+            refuse_for: duration(rng),
         }),
         15 => Command::RescindOffers(RescindOffers {
             offers: rng.several(4, offer_id),
@@ -494,7 +494,7 @@ fn plans(rng: &mut Rng) -> Vec<OfferPlan> {
         role: roles[rng.index(roles.len())].clone(),
         agent: agents[rng.index(agents.len())].clone(),
         resources: resources(rng),
-        described: if rng.chance(50) { 0 } else { rng.any_size() },
+        description_version: if rng.chance(50) { 0 } else { rng.any_size() },
     })
 }
 

@@ -215,7 +215,7 @@ fn placed_inverse_offer(
         agent: rng.pick(agents)?.clone(),
         unavailability: unavailability(rng),
         deadline: rng.maybe(time),
-        made: wall(rng),
+        created_at: wall(rng),
     })
 }
 
@@ -315,7 +315,7 @@ fn placed_offer(rng: &mut Rng, agents: &[AgentId], frameworks: &[FrameworkId]) -
         agent: rng.pick(agents)?.clone(),
         resources: resources(rng),
         deadline: rng.maybe(time),
-        made: wall(rng),
+        created_at: wall(rng),
     })
 }
 
@@ -326,7 +326,7 @@ pub(super) fn master_info(rng: &mut Rng) -> MasterInfo {
         process: rng.wide_number(),
         hostname: text(rng),
         http: text(rng),
-        agent: text(rng),
+        address_for_agents: text(rng),
         version: text(rng),
     }
 }
@@ -368,11 +368,11 @@ fn agent(rng: &mut Rng) -> Agent {
             },
         },
         suspect_since: rng.maybe(time),
-        inventory_due: rng.chance(20),
+        awaits_inventory: rng.chance(20),
         deactivated: rng.chance(50),
         evacuation: super::evacuation(rng),
         drain: rng.maybe(drain),
-        answers: rng
+        inverse_offer_answers: rng
             .several(3, |rng| (framework_id(rng), inverse_answer(rng)))
             .into_iter()
             .collect(),
@@ -410,7 +410,7 @@ fn executor(rng: &mut Rng) -> Executor {
         info: bytes(rng),
         resources: resources(rng),
         launch_seq: rng.any_size(),
-        shutdown: rng.chance(50),
+        is_shutdown_requested: rng.chance(50),
         launched: time(rng),
     }
 }
@@ -426,7 +426,7 @@ fn agent_command(rng: &mut Rng) -> AgentCommand {
             task,
             generation,
             max_grace: rng.maybe(duration),
-            gone: rng.chance(50),
+            report_as_gone: rng.chance(50),
         },
         0 => AgentCommand::DestroyVolume {
             volume: resources(rng),
@@ -485,7 +485,7 @@ fn framework(rng: &mut Rng) -> Framework {
         id: framework_id(rng),
         spec: framework_spec(rng),
         suppressed: rng.several(3, text).into_iter().collect::<BTreeSet<_>>(),
-        described: rng.any_size(),
+        description_version: rng.any_size(),
         phase: if rng.chance(50) {
             FrameworkPhase::Subscribed {
                 stream: StreamId(rng.wide_number()),
@@ -496,7 +496,7 @@ fn framework(rng: &mut Rng) -> Framework {
                 deadline: time(rng),
             }
         },
-        confirmed: rng.chance(50),
+        has_used_its_id: rng.chance(50),
         subscribed_term: Term(rng.any_size()),
         registered: wall(rng),
         reregistered: rng.maybe(wall),
@@ -512,7 +512,7 @@ fn framework(rng: &mut Rng) -> Framework {
             .several(3, |rng| Arc::new(task(rng)))
             .into_iter()
             .collect(),
-        retained: rng
+        statuses_to_resend: rng
             .several(3, |rng| (time(rng), master_status(rng)))
             .into_iter()
             .collect(),
@@ -554,7 +554,7 @@ fn task(rng: &mut Rng) -> Task {
         launch_seq: rng.any_size(),
         state: task_state(rng),
         state_before_unreachable: rng.maybe(task_state),
-        unreachable: rng.maybe(wall),
+        unreachable_since: rng.maybe(wall),
         status: bytes(rng),
         task_seq: rng.any_size(),
         unacked: rng.maybe(|rng| UnackedUpdate {
@@ -562,7 +562,7 @@ fn task(rng: &mut Rng) -> Task {
             state: task_state(rng),
             status: bytes(rng),
         }),
-        lost: rng.chance(50),
+        is_lost_by_agent: rng.chance(50),
         kill: rng.maybe(|rng| PendingKill {
             grace: rng.maybe(duration),
             command_seq: rng.any_size(),
@@ -595,7 +595,7 @@ fn master_status(rng: &mut Rng) -> MasterStatus {
         state: task_state(rng),
         reason: reasons[rng.index(reasons.len())],
         message: text(rng),
-        unreachable: rng.maybe(wall),
+        unreachable_since: rng.maybe(wall),
     }
 }
 
@@ -606,7 +606,7 @@ fn consumed(rng: &mut Rng) -> ConsumedOffer {
             Consumption::Rescinded
         } else {
             Consumption::Call {
-                content: rng.any_size(),
+                content_digest: rng.any_size(),
                 verdict: verdict(rng),
             }
         },
@@ -671,6 +671,6 @@ fn outcome(rng: &mut Rng) -> Outcome {
             n_refused: rng.any_size(),
         },
         6 => Outcome::TaskUnknown,
-        _ => Outcome::Removed { n: rng.any_size() },
+        _ => Outcome::Affected { n: rng.any_size() },
     }
 }

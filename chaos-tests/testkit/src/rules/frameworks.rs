@@ -44,7 +44,7 @@ fn deadline_is_its_own(old: &Framework, new: &Framework) -> Result<(), String> {
         return Ok(());
     };
     let mut timeout = new.spec.failover_timeout;
-    if !new.confirmed {
+    if !new.has_used_its_id {
         timeout = timeout.min(UNCONFIRMED_LIFE_MAX);
     }
     if old.phase != new.phase && deadline != since + timeout {

@@ -39,10 +39,10 @@ impl Ids {
             // One that never showed that it knows its id may have it again.
             let torn_down = matches!(step.proposal.command, Command::TeardownFramework(_));
             let had_tasks = !framework.tasks.is_empty() || !framework.completed_tasks.is_empty();
-            let for_good = framework.confirmed || torn_down || had_tasks;
+            let for_good = framework.has_used_its_id || torn_down || had_tasks;
             if for_good && step.after.framework(&framework.id).is_none() {
                 self.removed_frameworks.insert(framework.id.clone());
-                if !step.after.is_removed(&framework.id) {
+                if !step.after.is_framework_removed(&framework.id) {
                     return Err(format!("that {} was removed is forgotten", framework.id));
                 }
             }

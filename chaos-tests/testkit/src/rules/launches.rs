@@ -27,7 +27,8 @@ impl Launches {
     pub fn follow(&mut self, step: &Step<'_>) -> Result<(), String> {
         for agent in step.after.agents() {
             let before = step.before.agent(&agent.id);
-            if let Some(before) = before.filter(|it| it.inventory_due && it.outbox != agent.outbox)
+            if let Some(before) =
+                before.filter(|it| it.awaits_inventory && it.outbox != agent.outbox)
                 && matches!(step.proposal.command, Command::PrepareInventory(_))
             {
                 let kept = before.outbox.values().filter(|it| outlasts_inventory(it));

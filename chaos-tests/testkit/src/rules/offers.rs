@@ -45,11 +45,13 @@ impl Offers {
                         .offers
                         .iter()
                         .flatten()
-                        .find_map(|id| step.after.consumed(*id));
+                        .find_map(|id| step.after.consumed_offer(*id));
                     if let Some(Consumption::Call { verdict, .. }) = first.map(|it| &it.consumption)
                     {
-                        self.first_verdicts
-                            .insert((accept.framework.clone(), accept.content), verdict.clone());
+                        self.first_verdicts.insert(
+                            (accept.framework.clone(), accept.content_digest),
+                            verdict.clone(),
+                        );
                     }
                     self.use_all(step, accept)
                 })
@@ -64,7 +66,7 @@ impl Offers {
     }
 
     fn accept(&mut self, step: &Step<'_>, accept: &AcceptOffers) -> Result<(), String> {
-        let call = (accept.framework.clone(), accept.content);
+        let call = (accept.framework.clone(), accept.content_digest);
         let fresh = accept
             .offers
             .iter()
@@ -84,9 +86,9 @@ impl Offers {
                     return Err("a call that is void or repeated launched tasks".to_owned());
                 }
                 let repeated = accept.offers.iter().all(|id| {
-                    id.and_then(|id| step.before.consumed(id)).is_some_and(|c| {
+                    id.and_then(|id| step.before.consumed_offer(id)).is_some_and(|c| {
                         c.framework == accept.framework
-                            && matches!(c.consumption, Consumption::Call { content, .. } if content == accept.content)
+                            && matches!(c.consumption, Consumption::Call { content_digest: content, .. } if content == accept.content_digest)
                     })
                 });
                 let removed = step.before.framework(&accept.framework).is_none();
@@ -135,9 +137,9 @@ impl Offers {
                 }
                 _ => *verdict == step.applied.verdict,
             };
-            let remembered = step.after.consumed(id).is_some_and(|c| {
-                matches!(&c.consumption, Consumption::Call { content, verdict }
-                    if *content == accept.content && is_its_verdict(verdict))
+            let remembered = step.after.consumed_offer(id).is_some_and(|c| {
+                matches!(&c.consumption, Consumption::Call { content_digest: content, verdict }
+                    if *content == accept.content_digest && is_its_verdict(verdict))
             });
             if !remembered {
                 return Err(format!("the use of offer {} is not remembered", id.0));

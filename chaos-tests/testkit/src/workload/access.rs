@@ -61,7 +61,7 @@ impl Workload {
         self.rng.several(2, |rng| {
             let key = format!("d{}", rng.below(3));
             DocumentWrite {
-                expected: self
+                expected_version: self
                     .old_view
                     .document(&key)
                     .map(|document| document.version),

@@ -151,7 +151,7 @@ impl WorkloadAgent {
                     role: None,
                 })
                 .collect(),
-            more: false,
+            continues_in_next_entry: false,
         })
     }
 
@@ -189,10 +189,10 @@ impl WorkloadAgent {
                 })
                 .collect(),
             executors: executors.collect(),
-            frameworks: Vec::new(),
+            unknown_frameworks: Vec::new(),
             // The other cluster has released the idle reservations.
             checkpointed: Some(known.checkpointed.persistent_volumes()),
-            of_ended_tasks: Vec::new(),
+            reservations_of_ended_tasks: Vec::new(),
         })
     }
 
@@ -261,7 +261,7 @@ impl Workload {
             }
             _ => {}
         }
-        if known.inventory_due && known.is_registered() {
+        if known.awaits_inventory && known.is_registered() {
             if self.rng.chance(30) {
                 return Some(self.agents[at].prepare_inventory(&known));
             }
@@ -402,7 +402,7 @@ impl Workload {
             AgentCommand::DrainTask {
                 task,
                 generation,
-                gone,
+                report_as_gone: gone,
                 ..
             } => {
                 let end = if gone {
@@ -584,7 +584,7 @@ impl Workload {
                     role: None,
                 })
                 .collect(),
-            more: false,
+            continues_in_next_entry: false,
         })
     }
 
@@ -609,7 +609,7 @@ impl Workload {
                 self.agents[at].units = 1_000;
                 return Some(self.reregister(at, known.id.clone()));
             }
-            if known.inventory_due {
+            if known.awaits_inventory {
                 return Some(self.adopt(at, known.id.clone(), known.confirmed_seq));
             }
             let waiting = known.outbox.iter().map(|(s, c)| (*s, c.clone()));

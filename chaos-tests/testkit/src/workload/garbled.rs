@@ -47,7 +47,8 @@ fn garble(rng: &mut Rng, command: &mut Command, state: &State) {
         Command::PrepareInventory(c) => {
             c.command_seq = number(rng, c.command_seq);
             c.checkpointed = rng.maybe(arbitrary::resources);
-            c.of_ended_tasks.push(arbitrary::resources(rng));
+            c.reservations_of_ended_tasks
+                .push(arbitrary::resources(rng));
             c.tasks.extend(invented_reports(rng, state));
             for report in &mut c.tasks {
                 garble_report(rng, report);
@@ -79,12 +80,12 @@ fn garble(rng: &mut Rng, command: &mut Command, state: &State) {
         Command::ReregisterAgent(c) => c.spec.total = arbitrary::resources(rng),
         Command::SubscribeFramework(c) => {
             garble_id(rng, &mut c.framework, state);
-            if let Some(kept) = &mut c.kept {
+            if let Some(kept) = &mut c.offers_to_keep {
                 kept.push(OfferId(rng.any_size()));
             }
         }
         Command::UpdateFramework(c) => {
-            c.kept.push(OfferId(rng.any_size()));
+            c.offers_to_keep.push(OfferId(rng.any_size()));
             if rng.chance(30) {
                 c.spec.roles.clear();
             }
@@ -94,12 +95,12 @@ fn garble(rng: &mut Rng, command: &mut Command, state: &State) {
                 if rng.chance(30) {
                     plan.resources = arbitrary::resources(rng);
                 }
-                plan.described = number(rng, plan.described);
+                plan.description_version = number(rng, plan.description_version);
             }
             c.timeout = rng.maybe(|rng| DurationMs(rng.any_size()));
         }
         Command::AcceptOffers(c) => {
-            c.refuse = DurationMs(rng.any_size());
+            c.refuse_for = DurationMs(rng.any_size());
             for operation in &mut c.operations {
                 match operation {
                     Operation::Launch(tasks) | Operation::LaunchGroup(tasks) => {
@@ -127,12 +128,12 @@ fn garble(rng: &mut Rng, command: &mut Command, state: &State) {
             }
         }
         Command::AnswerInverseOffers(c) => {
-            c.refuse = DurationMs(rng.any_size());
+            c.refuse_for = DurationMs(rng.any_size());
             c.offers.push(OfferId(rng.any_size()));
         }
         Command::DrainAgent(c) => c.max_grace = rng.maybe(|rng| DurationMs(rng.any_size())),
         Command::DeclineOffers(c) => {
-            c.refuse = DurationMs(rng.any_size());
+            c.refuse_for = DurationMs(rng.any_size());
             let twice = c.offers.clone();
             c.offers.extend(twice);
         }

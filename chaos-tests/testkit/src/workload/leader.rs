@@ -38,7 +38,7 @@ impl Workload {
                 process: u128::from(term),
                 hostname: format!("m{node}"),
                 http: format!("m{node}:5050"),
-                agent: format!("m{node}:5061"),
+                address_for_agents: format!("m{node}:5061"),
                 version: "1".to_owned(),
             },
         })
@@ -105,7 +105,7 @@ impl Workload {
             .filter(|f| f.is_subscribed())
             .flat_map(|f| {
                 let roles = f.spec.roles.difference(&f.suppressed);
-                roles.map(|role| (f.id.clone(), role.clone(), f.described))
+                roles.map(|role| (f.id.clone(), role.clone(), f.description_version))
             })
             .collect();
         let mut plans = Vec::new();
@@ -128,7 +128,7 @@ impl Workload {
                     role,
                     agent: agent.id.clone(),
                     resources,
-                    described,
+                    description_version: described,
                 });
             }
         }

@@ -151,7 +151,7 @@ impl Workload {
                 framework: framework.clone(),
                 offers,
                 accepted: self.rng.chance(70),
-                refuse: DurationMs(self.rng.below(3) * 5_000),
+                refuse_for: DurationMs(self.rng.below(3) * 5_000),
             })
         })
     }

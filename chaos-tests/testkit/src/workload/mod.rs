@@ -139,7 +139,9 @@ impl Workload {
             Command::RegisterAgent(c) if state.agent_of_epoch(c.epoch).is_none() => None,
             // An agent does not report what it ran before an earlier move.
             Command::AdoptAgent(_) | Command::PrepareInventory(_) => None,
-            Command::TakeInventory(c) if state.agent(&c.agent).is_some_and(|a| a.inventory_due) => {
+            Command::TakeInventory(c)
+                if state.agent(&c.agent).is_some_and(|a| a.awaits_inventory) =>
+            {
                 None
             }
             _ => Some(command),

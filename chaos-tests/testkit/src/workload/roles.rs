@@ -62,7 +62,7 @@ impl Workload {
                     self.any_role(),
                     Milli(self.rng.below(4).cast_signed() * 500),
                 )],
-                initial: self.rng.chance(20),
+                only_if_none_set: self.rng.chance(20),
             }),
         }
     }

@@ -125,7 +125,7 @@ impl Workload {
             spec,
             suppressed,
             stream,
-            kept,
+            offers_to_keep: kept,
         })
     }
 
@@ -158,7 +158,7 @@ impl Workload {
             framework,
             spec,
             suppressed,
-            kept: self.some_offers(offers),
+            offers_to_keep: self.some_offers(offers),
         })
     }
 
@@ -222,8 +222,8 @@ impl Workload {
             framework,
             offers: named,
             operations,
-            refuse: DurationMs(self.rng.below(3) * 5_000),
-            content,
+            refuse_for: DurationMs(self.rng.below(3) * 5_000),
+            content_digest: content,
         }))
     }
 
@@ -315,7 +315,7 @@ impl Workload {
         Command::DeclineOffers(DeclineOffers {
             framework,
             offers,
-            refuse: DurationMs(self.rng.below(60_000)),
+            refuse_for: DurationMs(self.rng.below(60_000)),
         })
     }
 

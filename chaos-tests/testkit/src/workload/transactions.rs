@@ -16,7 +16,7 @@ impl Workload {
             .agents()
             .nth(self.rng.index(state.n_agents().max(1)))?;
         let all = if self.rng.chance(80) {
-            agent.total.less(&agent.allocated)
+            agent.total.saturating_sub(&agent.allocated)
         } else {
             agent.total.clone()
         };

@@ -195,7 +195,7 @@ impl OperatorClient {
     }
 
     /// Runs `work`, which waits for `master`, until [`Self::silence`].
-    pub async fn unless_silent<T>(
+    pub async fn cancel_if_master_silent<T>(
         &self,
         master: &str,
         work: impl Future<Output = T>,
@@ -208,7 +208,7 @@ impl OperatorClient {
     }
 
     /// Runs `work`, which must not be repeated, until two seconds after the leader that was last seen is replaced.
-    pub async fn unless_replaced<T>(
+    pub async fn cancel_if_leader_replaced<T>(
         &self,
         work: impl Future<Output = T>,
     ) -> Result<T, LeaderReplaced> {

@@ -123,7 +123,7 @@ async fn a_read_and_a_stream_leave_a_frozen_follower_that_was_the_only_address()
         second_master(&client, &own[1], RequestKind::Read).await,
         own[0].address
     );
-    let stream = client.unless_silent(&own[1].address, pending::<()>());
+    let stream = client.cancel_if_master_silent(&own[1].address, pending::<()>());
     timeout(RETRY_TIMEOUT, stream).await.unwrap().unwrap_err();
 }
 
@@ -148,7 +148,7 @@ async fn a_stream_leaves_a_frozen_master_for_one_that_joined_after_it_began() {
             first.freeze();
             pending::<()>().await;
         };
-        let stream = client.unless_silent(&first.address, fault);
+        let stream = client.cancel_if_master_silent(&first.address, fault);
         timeout(RETRY_TIMEOUT, stream)
             .await
             .expect(role)
@@ -203,7 +203,7 @@ async fn a_distant_master_is_not_silent_within_the_election_timeout() {
     let client = client(&[&own[0]]);
     client.status().await.unwrap();
     let distant = &own[1].address;
-    let answered = client.unless_silent(distant, client.cluster.ping(distant));
+    let answered = client.cancel_if_master_silent(distant, client.cluster.ping(distant));
     assert!(answered.await.unwrap());
 }
 
@@ -286,8 +286,8 @@ async fn an_action_without_a_response_ends_after_a_change_of_leader() {
     let client = client(&[&own[0]]);
     client.status().await.unwrap();
     elect(&own, "a", 2, 1);
-    client.unless_replaced(ready(())).await.unwrap();
-    let action = client.unless_replaced(pending::<()>());
+    client.cancel_if_leader_replaced(ready(())).await.unwrap();
+    let action = client.cancel_if_leader_replaced(pending::<()>());
     let error = timeout(RETRY_TIMEOUT, action).await.unwrap().unwrap_err();
     assert!(error.to_string().contains(&own[1].address), "{error}");
 }

@@ -217,7 +217,9 @@ impl OperatorClient {
                 LeaderSearch::Leader(address)
                     if request.path() == routes::MEMBERS_TRANSFER_LEADER =>
                 {
-                    let attempt = self.unless_replaced(self.attempt(&address, request)).await;
+                    let attempt = self
+                        .cancel_if_leader_replaced(self.attempt(&address, request))
+                        .await;
                     attempt.map_err(|error| MembersError::OutcomeUnknown(error.to_string()))?
                 }
                 LeaderSearch::Leader(address) => {

@@ -110,7 +110,7 @@ impl DurableState {
                     task.phase = TaskPhase::HandedOver;
                     let executor = task.launch.executor.clone();
                     if let Some(executor) = executor.and_then(|id| self.executors.get_mut(&id)) {
-                        executor.used = true;
+                        executor.was_handed_a_task = true;
                     }
                 }
             }
@@ -119,9 +119,9 @@ impl DurableState {
                     task.progress = Some(Box::new(progress.clone()));
                 }
             }
-            Record::Waiting(id) => {
+            Record::WaitingForMembers(id) => {
                 if let Some(task) = self.tasks.get_mut(id) {
-                    task.phase = TaskPhase::Waiting;
+                    task.phase = TaskPhase::WaitingForMembers;
                 }
             }
             Record::DrainNoted(drain) => self.drain = *drain,
@@ -132,7 +132,7 @@ impl DurableState {
             }
             Record::LimitExceeded(id, limitation) => {
                 if let Some(task) = self.tasks.get_mut(id) {
-                    task.kill = Some(DurationMs(0));
+                    task.ordered_kill_grace = Some(DurationMs(0));
                     task.limitation.get_or_insert_with(|| limitation.clone());
                 } else if let Some(executor) = self.executors.get_mut(id) {
                     executor.ending = true;
@@ -158,12 +158,12 @@ impl DurableState {
             }
             Record::KillRequested(id, grace) => {
                 if let Some(task) = self.tasks.get_mut(id) {
-                    task.kill = Some(*grace);
+                    task.ordered_kill_grace = Some(*grace);
                 }
             }
             Record::KillDecided(id, grace, cause) => {
                 if let Some(task) = self.tasks.get_mut(id) {
-                    task.kill = Some(*grace);
+                    task.ordered_kill_grace = Some(*grace);
                     task.kill_cause = *cause;
                 }
             }
@@ -226,9 +226,9 @@ impl DurableState {
             }
             // Only an update that an executor made has an encoded status.
             if !update.status.is_empty() {
-                task.seen.push_back(update.uuid);
-                if task.seen.len() > SEEN_UPDATES_MAX {
-                    task.seen.pop_front();
+                task.seen_executor_updates.push_back(update.uuid);
+                if task.seen_executor_updates.len() > SEEN_UPDATES_MAX {
+                    task.seen_executor_updates.pop_front();
                 }
             }
             task.updates.push_back(update.clone());
@@ -264,11 +264,11 @@ impl DurableState {
             .retain(|id, task| id.key.framework != *framework || task.is_started());
         for (id, task) in &mut self.tasks {
             if id.key.framework == *framework {
-                task.silent = true;
+                task.is_framework_gone = true;
                 task.updates.clear();
                 let grace_max = shutdown_grace(&task.launch, &self.executors, grace);
-                task.kill = Some(
-                    task.kill
+                task.ordered_kill_grace = Some(
+                    task.ordered_kill_grace
                         .map_or(grace_max, |earlier| earlier.min(grace_max)),
                 );
             }
@@ -276,7 +276,7 @@ impl DurableState {
         self.executors
             .retain(|id, executor| id.key.framework != *framework || executor.is_started());
         for (id, executor) in &mut self.executors {
-            executor.silent |= id.key.framework == *framework;
+            executor.is_framework_gone |= id.key.framework == *framework;
         }
         self.forget_framework_if_unused(framework);
     }
@@ -330,18 +330,18 @@ impl DurableState {
     pub fn digest(&self) -> Digest {
         let mut digest = DigestBuilder::default();
         for (id, task) in &self.tasks {
-            if !task.silent {
+            if !task.is_framework_gone {
                 let oldest = task.updates.front().map(|update| update.uuid);
-                digest.task(&id.key, id.generation, task.reported_state(), oldest);
+                digest.add_task(&id.key, id.generation, task.reported_state(), oldest);
             }
         }
         for (id, executor) in &self.executors {
             // An executor's id is stored as a task id. Both follow the same rules, so the conversion cannot fail.
             if let Ok(executor_id) = ExecutorId::new(id.key.task.as_str())
-                && !executor.silent
+                && !executor.is_framework_gone
                 && !executor.is_ended()
             {
-                digest.executor(&id.key.framework, &executor_id, id.generation);
+                digest.add_executor(&id.key.framework, &executor_id, id.generation);
             }
         }
         digest.finish()

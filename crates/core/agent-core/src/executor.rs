@@ -51,9 +51,9 @@ pub struct Executor {
     /// The limit that it is killed for.
     pub limitation: Option<Limitation>,
     /// Whether any task was ever handed to it.
-    pub used: bool,
+    pub was_handed_a_task: bool,
     /// Whether the executor's framework is gone, so that the executor is no longer reported.
-    pub silent: bool,
+    pub is_framework_gone: bool,
     /// Number of the report of its end; 0 before.
     pub report_seq: u64,
 }

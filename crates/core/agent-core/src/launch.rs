@@ -41,7 +41,7 @@ pub struct Launch {
     /// [`KILL_GRACE_DEFAULT`].
     pub kill_grace: DurationMs,
     /// Whether the framework accepts TASK_KILLING updates (capability TASK_KILLING_STATE).
-    pub killing_state: bool,
+    pub framework_accepts_task_killing: bool,
     /// The executor that runs it; `None` for a task with a command.
     pub executor: Option<LaunchId>,
     /// The task group it is one of, named by the generation of its first task.
@@ -59,7 +59,7 @@ pub struct Launch {
 impl Launch {
     /// Whether the agent itself runs its command: alone, or in a built-in executor.
     #[must_use]
-    pub fn has_command(&self) -> bool {
+    pub fn is_run_by_agent(&self) -> bool {
         self.executor.is_none() || self.is_in_built_in_executor()
     }
 

@@ -69,5 +69,5 @@ pub struct MemberProgress {
     /// Whether the task has reached TASK_RUNNING.
     pub has_run: bool,
     /// The terminal update, while it waits for the remaining processes. It has no uuid, number and time yet.
-    pub outcome: Option<Update>,
+    pub pending_terminal_update: Option<Update>,
 }

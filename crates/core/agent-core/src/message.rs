@@ -327,7 +327,7 @@ pub struct Report {
     /// Further details of the container, as in [`crate::Input::Described`].
     pub description: Bytes,
     /// The oldest unacknowledged update; none only in a [`AgentMessage::Resync`].
-    pub head: Option<Update>,
+    pub oldest_unacknowledged_update: Option<Update>,
     /// State of the newest update.
     pub latest_state: TaskState,
     /// The encoded `mesos.v1.TaskInfo`; empty but in an inventory.
@@ -340,10 +340,13 @@ impl Report {
     pub fn bytes(&self) -> usize {
         /// Ids, container and everything else of bounded length.
         const REST_BYTES: usize = 1024;
-        let head = self.head.as_ref().map_or(0, |head| {
-            let text = head.message.as_ref().map_or(0, String::len);
-            head.status.len() + head.limitation.len() + text
-        });
+        let head = self
+            .oldest_unacknowledged_update
+            .as_ref()
+            .map_or(0, |head| {
+                let text = head.message.as_ref().map_or(0, String::len);
+                head.status.len() + head.limitation.len() + text
+            });
         REST_BYTES + head + self.description.len() + self.task_info.len()
     }
 }

@@ -70,12 +70,12 @@ pub enum Action {
     /// SIGTERM to the command's processes.
     Terminate(LaunchId),
     /// SIGKILL to the command's processes.
-    Destroy(LaunchId),
+    SendSigkill(LaunchId),
     /// Send an event to an executor, if it is still subscribed. The event may be lost with its stream; those that
     /// matter are resent at the next subscription.
     SendToExecutor(InstanceId, ExecutorEvent),
     /// Remove the files of a forgotten launch, other than its sandbox.
-    Forget(LaunchId, ContainerId),
+    RemoveLaunchFiles(LaunchId, ContainerId),
     /// End the agent.
     Stop(StopReason),
 }
@@ -140,7 +140,7 @@ pub struct Cx<'a> {
     /// The timestamp for updates generated in this step.
     pub wall: WallTime,
     /// The source of random ids.
-    pub mint: &'a mut dyn IdSource,
+    pub id_source: &'a mut dyn IdSource,
     /// The collector of records and actions.
     pub step: &'a mut Step,
 }

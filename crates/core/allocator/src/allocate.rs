@@ -154,7 +154,7 @@ impl<'a> AllocationRun<'a> {
     pub(crate) fn candidates(&self) -> Vec<usize> {
         let agents = &self.context.view.agents;
         (0..agents.len())
-            .filter(|index| agents[*index].candidate && !agents[*index].available.is_empty())
+            .filter(|index| agents[*index].may_be_offered && !agents[*index].available.is_empty())
             .collect()
     }
 
@@ -187,8 +187,8 @@ impl<'a> AllocationRun<'a> {
     /// Keeps resources of an agent out of the offers of this run. Returns the part of them that was left.
     pub(crate) fn withhold(&mut self, agent: usize, resources: &Resources) -> Resources {
         let before = self.take_remainder(agent);
-        let rest = before.all().less(resources);
-        let withheld = before.all().less(&rest);
+        let rest = before.all().saturating_sub(resources);
+        let withheld = before.all().saturating_sub(&rest);
         self.remainders.insert(agent, Remainder::new(rest));
         withheld
     }

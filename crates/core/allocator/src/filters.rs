@@ -261,7 +261,7 @@ mod tests {
         let shared: Resources = [(
             ResourceKey {
                 shared: true,
-                ..ResourceKey::fixed("disk", "a")
+                ..ResourceKey::statically_reserved("disk", "a")
             },
             Value::units(16),
         )]

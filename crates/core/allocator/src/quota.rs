@@ -358,7 +358,7 @@ fn take_within_budget(
                 return Some(entry.clone());
             };
             let mut taken = entry.clone();
-            if entry.key.is_whole() {
+            if entry.key.is_indivisible() {
                 let fitting = u32::try_from(*left / amount.0.max(1)).unwrap_or(u32::MAX);
                 taken.copies = entry.copies.min(fitting);
                 *left -= amount.0 * i64::from(taken.copies);

@@ -172,7 +172,7 @@ impl<'a> Turns<'a> {
         agent: &AgentId,
         resources: &Resources,
     ) {
-        self.withhold(role, agent, resources);
+        self.withhold_from_offers(role, agent, resources);
         if let Some(client) = self.planned_clients.get(&(framework, role)) {
             let amounts = self.run.context.names.amounts_from_resources(resources);
             self.run.tree.record_allocation(*client, &amounts);
@@ -180,7 +180,7 @@ impl<'a> Turns<'a> {
     }
 
     /// Keeps resources for a role: they are offered to nobody in this run, and count against its quota.
-    pub fn withhold(&mut self, role: &str, agent: &AgentId, resources: &Resources) {
+    pub fn withhold_from_offers(&mut self, role: &str, agent: &AgentId, resources: &Resources) {
         let run = &mut self.run;
         // The part of `resources` that was still free. On an agent that is no candidate, all of them count as free.
         let available = match self.agent_indexes.get(agent) {
@@ -195,13 +195,13 @@ impl<'a> Turns<'a> {
 
     /// Offers the rest as [`allocate`](crate::allocate) does, and returns all offers to frameworks that are not planned.
     #[must_use]
-    pub fn finish(self) -> Vec<OfferPlan> {
+    pub fn finish_with_remaining_offers(self) -> Vec<OfferPlan> {
         self.run.finish(self.seed)
     }
 
     /// Returns only the offers that were made in turns.
     #[must_use]
-    pub fn stop(self) -> Vec<OfferPlan> {
+    pub fn finish_without_further_offers(self) -> Vec<OfferPlan> {
         self.run.into_plans()
     }
 }
@@ -255,7 +255,7 @@ mod tests {
                 }
             }
         }
-        let offers = turns.finish();
+        let offers = turns.finish_with_remaining_offers();
         assert!(offers.iter().all(|it| it.role == "spark"));
         let offered = offers.iter().map(|it| it.resources.scalar("cpus").to_f64());
         (roles, offered.sum())

@@ -63,7 +63,7 @@ pub struct AgentView {
     pub id: AgentId,
     /// Whether this run may make offers from it. One that is left out still counts for totals and
     /// for the headroom that quotas need.
-    pub candidate: bool,
+    pub may_be_offered: bool,
     /// Everything it has.
     pub total: Resources,
     /// The resources that are neither used nor offered, plus shared resources, which are always available. Empty for an
@@ -87,7 +87,7 @@ impl AgentView {
     pub fn new(id: AgentId, total: Resources) -> Self {
         Self {
             id,
-            candidate: true,
+            may_be_offered: true,
             available: total.clone(),
             total,
             claimed: Resources::default(),

@@ -1,6 +1,6 @@
 //! The hints for unknown fields in the definition of an app or job, such as "did you mean cmd?".
 
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 
 /// Field names of Kubernetes, Compose and Nomad, and fields at the wrong level, each with the field to suggest.
 const APP_FIELD_SUGGESTIONS: [(&str, &str); 19] = [
@@ -44,8 +44,8 @@ const JOB_FIELD_SUGGESTIONS: [(&str, &str); 14] = [
 ];
 
 /// The end of the warning about an unknown field, with the field that was probably meant.
-pub(crate) fn unknown_field_hint(key: &str, kind: &Kind) -> String {
-    let Kind::Object(fields) = kind else {
+pub(crate) fn unknown_field_hint(key: &str, kind: &FieldType) -> String {
+    let FieldType::Object(fields) = kind else {
         return String::new();
     };
     let normalize = |text: &str| text.to_lowercase().replace(['_', '-'], "");

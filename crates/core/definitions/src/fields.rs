@@ -4,7 +4,7 @@
 //! values may be written for people: `mem: 2Gi` becomes 2048, and `cpus: 500m` becomes 0.5.
 
 use regency_services::app::schema::APP;
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 use serde_json::{Map, Value};
 
 use crate::field_hints::unknown_field_hint;
@@ -24,7 +24,12 @@ pub struct FieldWarning {
 
 /// The JSON of a node of the type `kind`. `path` is its place for warnings, with a dot after each
 /// key: `container.docker.`.
-pub fn convert(node: &Node, kind: &Kind, path: &str, warnings: &mut Vec<FieldWarning>) -> Value {
+pub fn convert(
+    node: &Node,
+    kind: &FieldType,
+    path: &str,
+    warnings: &mut Vec<FieldWarning>,
+) -> Value {
     match node {
         Node::Scalar(value, spelling) => duration_as_seconds(value, kind, path)
             .unwrap_or_else(|| coerce_scalar(value, spelling.as_deref(), kind)),
@@ -38,13 +43,16 @@ pub fn convert(node: &Node, kind: &Kind, path: &str, warnings: &mut Vec<FieldWar
 
 fn convert_object(
     members: &[Member],
-    kind: &Kind,
+    kind: &FieldType,
     path: &str,
     warnings: &mut Vec<FieldWarning>,
 ) -> Value {
     let mut json = Map::new();
     for Member { key, line, value } in members {
-        let is_null_in_map = matches!((kind, value), (Kind::Map(_), Node::Scalar(Value::Null, _)));
+        let is_null_in_map = matches!(
+            (kind, value),
+            (FieldType::Map(_), Node::Scalar(Value::Null, _))
+        );
         match kind.field(key) {
             Some(_) if is_null_in_map => warnings.push(FieldWarning {
                 line: *line,

@@ -2,12 +2,12 @@
 //!
 //! `mem: 2Gi` becomes 2048, `cpus: 500m` becomes 0.5, and `timeoutSeconds: 2m` becomes 120.
 
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 use serde_json::Value;
 
 /// A time with units, such as `1h 30m`, in a field that counts seconds. `path` has a dot after each key.
-pub(crate) fn duration_as_seconds(value: &Value, kind: &Kind, path: &str) -> Option<Value> {
-    let counts_seconds = matches!(kind, Kind::Number)
+pub(crate) fn duration_as_seconds(value: &Value, kind: &FieldType, path: &str) -> Option<Value> {
+    let counts_seconds = matches!(kind, FieldType::Number)
         && (path.ends_with("Seconds.") || path.ends_with("maxLaunchDelay."));
     if !counts_seconds {
         return None;
@@ -19,16 +19,16 @@ pub(crate) fn duration_as_seconds(value: &Value, kind: &Kind, path: &str) -> Opt
 
 /// Coerces a scalar to the kind of its field. `spelling` is its text in the file, so that `1.10` in a text field does
 /// not become `1.1`. An invalid value is left to the API, whose error names the field.
-pub(crate) fn coerce_scalar(value: &Value, spelling: Option<&str>, kind: &Kind) -> Value {
+pub(crate) fn coerce_scalar(value: &Value, spelling: Option<&str>, kind: &FieldType) -> Value {
     let number = match (kind, value) {
-        (Kind::Text, Value::Number(_) | Value::Bool(_)) => {
+        (FieldType::Text, Value::Number(_) | Value::Bool(_)) => {
             return spelling
                 .map_or_else(|| value.to_string(), str::to_owned)
                 .into();
         }
-        (Kind::Number, Value::String(text)) => parse_amount(text, &[]),
-        (Kind::Cpus, Value::String(text)) => parse_amount(text, &[("m", 0.001)]),
-        (Kind::Mebibytes, Value::String(text)) => parse_mebibytes(text),
+        (FieldType::Number, Value::String(text)) => parse_amount(text, &[]),
+        (FieldType::Cpus, Value::String(text)) => parse_amount(text, &[("m", 0.001)]),
+        (FieldType::Mebibytes, Value::String(text)) => parse_mebibytes(text),
         _ => None,
     };
     number.map_or_else(|| value.clone(), Value::from)

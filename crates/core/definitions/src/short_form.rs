@@ -5,7 +5,7 @@
 
 use regency_jobs::spec;
 use regency_services::{PathId, app};
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -74,9 +74,14 @@ fn default_role(may_omit_role: bool) -> &'static str {
 
 /// Shortens the part of `body` at a JSON pointer. A field is removed if `is_same` accepts the whole
 /// body without it; otherwise its own fields are tried. Maps, such as labels, have no defaults.
-fn remove_defaults(body: &mut Value, pointer: &str, kind: &Kind, is_same: &dyn Fn(&Value) -> bool) {
+fn remove_defaults(
+    body: &mut Value,
+    pointer: &str,
+    kind: &FieldType,
+    is_same: &dyn Fn(&Value) -> bool,
+) {
     match kind {
-        Kind::List(element) => {
+        FieldType::List(element) => {
             let n_elements = body
                 .pointer(pointer)
                 .and_then(Value::as_array)
@@ -85,7 +90,7 @@ fn remove_defaults(body: &mut Value, pointer: &str, kind: &Kind, is_same: &dyn F
                 remove_defaults(body, &format!("{pointer}/{index}"), element, is_same);
             }
         }
-        Kind::Object(fields) => {
+        FieldType::Object(fields) => {
             for (key, field) in fields {
                 let Some(shorter) = without_field(body, pointer, key) else {
                     continue;

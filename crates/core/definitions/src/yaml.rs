@@ -1,7 +1,7 @@
 //! A definition as a YAML document that reads back the same, and is safe for a terminal.
 
 use anyhow::Context as _;
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -74,7 +74,7 @@ fn reads_as(text: &str, expected: &Value) -> bool {
     let Ok([node]) = documents.as_deref() else {
         return false;
     };
-    convert(node, &Kind::Any, "", &mut Vec::new()) == *expected
+    convert(node, &FieldType::Any, "", &mut Vec::new()) == *expected
 }
 
 /// A value with the [`LEADING_FIELDS`] first, and whole numbers without a fraction.
@@ -158,7 +158,7 @@ mod tests {
                 assert!(is_printable(&written), "{written:?}");
                 let documents = syntax::parse(&format!("{written}---\nid: next")).unwrap();
                 assert_eq!(
-                    convert(&documents[0], &Kind::Any, "", &mut Vec::new()),
+                    convert(&documents[0], &FieldType::Any, "", &mut Vec::new()),
                     app,
                     "{written}"
                 );

@@ -44,7 +44,7 @@ pub(crate) fn agent(agent: &Agent) -> Option<ClusterHost> {
 
 pub(crate) fn scheduler(state: &State, record: &Framework) -> ClusterHost {
     let id = record.id.to_string();
-    if framework::is_reserved(&id) {
+    if framework::is_builtin_id(&id) {
         // A built-in framework runs in the leader.
         let address = state.term().map_or("", |term| &term.master.http);
         return from_address(HostKind::BuiltinFramework, id, &record.spec.name, address);

@@ -45,7 +45,7 @@ fn begin() -> State {
         process: 1,
         hostname: "m".to_owned(),
         http: "m:5050".to_owned(),
-        agent: "m:5061".to_owned(),
+        address_for_agents: "m:5061".to_owned(),
         version: "1".to_owned(),
     };
     apply(
@@ -96,7 +96,7 @@ fn framework(state: &mut State, n: u128) -> FrameworkId {
         spec,
         suppressed: Vec::new(),
         stream: StreamId(n),
-        kept: None,
+        offers_to_keep: None,
     });
     match apply(state, command) {
         Outcome::Subscribed { framework } => framework,
@@ -117,7 +117,7 @@ fn launch(state: &mut State, agent: &AgentId, framework: &FrameworkId) {
         role: role.expect("it has one").clone(),
         agent: agent.clone(),
         resources: resources("cpus:20;mem:10240"),
-        described: 0,
+        description_version: 0,
     };
     let issue = Command::IssueOffers(IssueOffers {
         plans: vec![plan],
@@ -140,8 +140,8 @@ fn launch(state: &mut State, agent: &AgentId, framework: &FrameworkId) {
         framework: framework.clone(),
         offers: offers.into_iter().map(Some).collect(),
         operations: vec![Operation::Launch((0..N_TASKS_EACH).map(task).collect())],
-        refuse: DurationMs(0),
-        content: 1,
+        refuse_for: DurationMs(0),
+        content_digest: 1,
     });
     apply(state, accept);
 }

@@ -12,7 +12,7 @@ use regency_allocator::{
 };
 use regency_resources::Resources;
 use regency_state::model::{Agent, Capabilities, Filter, Framework};
-use regency_state::{IssueOffers, OfferPlan, State, bounds, charged};
+use regency_state::{IssueOffers, OfferPlan, State, bounds, quota_amounts};
 use regency_types::{AgentId, BatchLimit, DurationMs, FrameworkId, split_into_batches};
 
 /// About how many bytes of offers one entry may carry; the log accepts four times as much.
@@ -54,7 +54,7 @@ pub fn view(
         frameworks,
         roles: role_views(state),
     };
-    withhold_claims(state, &state.claimed(), &mut view);
+    withhold_claims(state, &state.unoffered_claims_by_agent(), &mut view);
     view
 }
 
@@ -69,9 +69,9 @@ pub(crate) fn withhold_claims(
     }
     for agent in &mut view.agents {
         if let Some(claimed) = claimed.get(&agent.id) {
-            let rest = agent.available.less(claimed);
+            let rest = agent.available.saturating_sub(claimed);
             // Only the part of the claims that is available now.
-            agent.claimed = agent.available.less(&rest);
+            agent.claimed = agent.available.saturating_sub(&rest);
             agent.available = rest;
         }
     }
@@ -85,7 +85,7 @@ pub(crate) fn withhold_claims(
         };
         for (_, part) in state.unoffered_parts(claim) {
             let role = find_or_add_role(&mut framework.roles, &claim.role);
-            role.charged.add_all(&charged(&part.resources));
+            role.charged.add_all(&quota_amounts(&part.resources));
         }
     }
 }
@@ -99,7 +99,7 @@ pub(crate) fn agent_view(
     let usable = withhold_reason(agent, is_attached).is_none();
     AgentView {
         id: agent.id.clone(),
-        candidate: usable,
+        may_be_offered: usable,
         total: agent.total.clone(),
         available: if usable {
             agent.available()
@@ -163,7 +163,7 @@ pub fn withhold_reason(agent: &Agent, is_attached: bool) -> Option<WithholdReaso
         Some(WithholdReason::Silent)
     } else if agent.spec.faults().next().is_some() {
         Some(WithholdReason::Faulty)
-    } else if agent.inventory_due {
+    } else if agent.awaits_inventory {
         Some(WithholdReason::InventoryDue)
     } else {
         None
@@ -291,9 +291,9 @@ pub fn plans(state: &State, plans: Vec<regency_allocator::OfferPlan>) -> Vec<Off
     plans
         .map(|plan| OfferPlan {
             // The version of the framework's description. The offer is not made if that has changed since.
-            described: state
+            description_version: state
                 .framework(&plan.framework)
-                .map_or(0, |framework| framework.described),
+                .map_or(0, |framework| framework.description_version),
             framework: plan.framework,
             role: plan.role,
             agent: plan.agent,

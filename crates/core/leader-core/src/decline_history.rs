@@ -148,7 +148,7 @@ impl DeclineHistory {
         if self.declines.is_empty() {
             return;
         }
-        for agent in view.agents.iter_mut().filter(|agent| agent.candidate) {
+        for agent in view.agents.iter_mut().filter(|agent| agent.may_be_offered) {
             let declines = self.declines.get(&agent.id).into_iter().flatten();
             let declined = declines.map(|decline| RecentDecline {
                 // The framework may get these resources again once a full round has begun since its decline.

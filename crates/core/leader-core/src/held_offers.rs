@@ -9,7 +9,7 @@ use regency_allocator::ClusterView;
 use regency_state::State;
 use regency_state::model::{Framework, Offer};
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
-use regency_workload::framework::is_reserved;
+use regency_workload::framework::is_builtin_id;
 
 /// How long the agent is withheld from the framework whose offer expired: the default duration of a decline filter.
 const EXCLUSION_DURATION: DurationMs = DurationMs::from_secs(5);
@@ -48,7 +48,7 @@ impl HeldOffers {
         let frameworks = state.frameworks().map(AsRef::as_ref);
         let waiting_frameworks: Vec<&Framework> = frameworks
             .filter(|framework| {
-                !is_reserved(framework.id.as_str()) && is_waiting_for_offers(framework)
+                !is_builtin_id(framework.id.as_str()) && is_waiting_for_offers(framework)
             })
             .collect();
         // These take effect after the loop, so that all due offers of an agent can expire together.

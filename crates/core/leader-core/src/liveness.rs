@@ -44,7 +44,7 @@ pub struct Presence {
     /// Time without contact while this leader was listening.
     pub silent: Duration,
     /// Time in which this leader was not listening, since the last contact or since it began.
-    pub missed: Duration,
+    pub not_listening_for: Duration,
     /// Whether it was attached to this leader and is not any more.
     pub left: bool,
     /// Whether this leader has had contact with it, so that `silent` is all of its silence.
@@ -111,7 +111,7 @@ impl Thresholds {
     fn judge(&self, agent: &Agent, presence: Presence, now: ClusterTime) -> Judgement {
         let Presence {
             silent,
-            missed,
+            not_listening_for: missed,
             has_had_contact,
             ..
         } = presence;
@@ -281,7 +281,7 @@ pub fn silence(
     let elapsed = Duration::from_millis(now_ms.saturating_sub(since_ms));
     Presence {
         silent: elapsed.saturating_sub(missed),
-        missed,
+        not_listening_for: missed,
         left: false,
         has_had_contact: last_contact_ms.is_some(),
     }

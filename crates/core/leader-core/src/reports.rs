@@ -100,7 +100,7 @@ pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> 
     parts
         .map(|(nth, tasks)| TakeInventory {
             agent: command.agent.clone(),
-            more: nth < last,
+            continues_in_next_entry: nth < last,
             tasks,
             ..command
         })
@@ -128,7 +128,7 @@ pub fn split_executors(
     parts
         .map(|(nth, executors)| ResyncExecutors {
             agent: command.agent.clone(),
-            more: nth < last,
+            continues_in_next_entry: nth < last,
             executors,
             ..command
         })

@@ -80,7 +80,7 @@ impl Retries {
 
     /// Whether the update is to be sent now; if so, schedules its next retry. The first call for an update only starts
     /// its timer.
-    pub fn is_due(&mut self, subject: Subject, uuid: UpdateUuid, now_ms: u64) -> bool {
+    pub fn reschedule_if_due(&mut self, subject: Subject, uuid: UpdateUuid, now_ms: u64) -> bool {
         let retry = self.0.entry(subject).or_insert(Retry {
             uuid,
             next_ms: now_ms + FIRST_DELAY_MS,
@@ -109,7 +109,7 @@ mod tests {
         let sent: Vec<u64> = (0..100)
             .filter(|seconds| {
                 let subject = Subject::Operation(key.clone());
-                retries.is_due(subject, UpdateUuid(1), seconds * 1000)
+                retries.reschedule_if_due(subject, UpdateUuid(1), seconds * 1000)
             })
             .collect();
         assert_eq!(sent, [10, 30, 70]);

@@ -20,6 +20,9 @@ pub fn statuses<'a>(
             state.task(&key).is_some_and(|task| !task.is_terminal())
         })
     };
-    let retained = framework.retained.iter().map(|(_, status)| status);
+    let retained = framework
+        .statuses_to_resend
+        .iter()
+        .map(|(_, status)| status);
     retained.filter(move |status| !is_live(status))
 }

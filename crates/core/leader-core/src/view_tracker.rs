@@ -160,7 +160,7 @@ impl ViewTracker {
             .iter()
             .map(|agent| allocation::agent_view(agent, is_attached(agent), &is_remote))
             .collect();
-        let claimed = state.claimed();
+        let claimed = state.unoffered_claims_by_agent();
         if let Some(only) = only {
             let mut others = self.totals.clone();
             for agent in selection {
@@ -206,8 +206,8 @@ impl ViewTracker {
             |agent: &&Arc<Agent>| allocation::withhold_reason(agent, is_attached).is_none();
         let agent = self.state.agent(id).filter(may_be_offered);
         let available = agent.map(|agent| agent.available()).unwrap_or_default();
-        let unclaimed = available.less(claimed);
-        available.less(&unclaimed).filter(is_charged)
+        let unclaimed = available.saturating_sub(claimed);
+        available.saturating_sub(&unclaimed).filter(is_charged)
     }
 
     fn roles(&self, framework: &Framework) -> Vec<FrameworkRole> {
@@ -279,7 +279,7 @@ impl AgentTotals {
         }
         let id = AgentId::new("all others").expect("a valid id");
         AgentView {
-            candidate: false,
+            may_be_offered: false,
             available: resources(&self.headroom, &unreserved),
             ..AgentView::new(id, total)
         }

@@ -54,7 +54,7 @@ fn a_tracked_view_is_the_counted_one_and_a_partial_round_offers_the_same() {
             let mut only: BTreeSet<AgentId> = state.agents().map(|a| a.id.clone()).collect();
             only.retain(|_| rng.chance(50));
             for agent in &mut counted.agents {
-                agent.candidate &= only.contains(&agent.id);
+                agent.may_be_offered &= only.contains(&agent.id);
             }
             let partial = tracker.view(Some(&only), &connected, |_| false);
             let offers = plans(&partial, &state, seed);

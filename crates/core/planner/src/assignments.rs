@@ -24,7 +24,7 @@ pub(crate) struct Assignment {
 /// The permission to stop an instance of an app, because there is *room* (unused resources) for the
 /// successor that replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stop {
+pub struct StopPermission {
     /// The task to kill.
     pub task: TaskId,
     /// The [`Lane::digest`](crate::Lane::digest) of the successor that has room. It is a hash of what
@@ -41,7 +41,7 @@ pub struct Assignments {
     pub(crate) offers: BTreeMap<OfferId, Assignment>,
     /// The planner has yet to see the offers from this id on.
     next_offer: u64,
-    pub(crate) stops: BTreeMap<Owner, Stop>,
+    pub(crate) stops: BTreeMap<Owner, StopPermission>,
 }
 
 /// The outstanding offers of an engine. Offers that belong to a run's claim are left out, as are
@@ -86,7 +86,7 @@ impl Assignments {
 
     /// The permission to stop an instance of an app, if there is one.
     #[must_use]
-    pub fn stop(&self, app: &Owner) -> Option<&Stop> {
+    pub fn stop(&self, app: &Owner) -> Option<&StopPermission> {
         self.stops.get(app)
     }
 

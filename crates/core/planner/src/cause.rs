@@ -5,7 +5,7 @@
 
 use regency_resources::{Milli, Quantities};
 use regency_workload::Rights;
-use regency_workload::explain::agents;
+use regency_workload::explain::agent_count_with_verb;
 
 use crate::owner::Owner;
 
@@ -135,7 +135,10 @@ impl Cause {
                 } else {
                     "; launching"
                 };
-                format!("{} room{suffix}", agents(*n_agents, "has", "have"))
+                format!(
+                    "{} room{suffix}",
+                    agent_count_with_verb(*n_agents, "has", "have")
+                )
             }
             Self::Offered(_) if !may_see(Rival::Frameworks) => {
                 "its room is offered to other frameworks; offers that are held expire".to_owned()

@@ -22,7 +22,7 @@ use crate::shape::Shape;
 /// `shape` and `demands` are lazy, so a lane that is known to fit no agent costs almost nothing.
 pub struct Lane<'a> {
     /// Changes whenever `shape` does.
-    pub digest: u128,
+    pub shape_digest: u128,
     /// The roles in which it may run, the preferred one first.
     pub roles: &'a [String],
     /// The amount of each of the scalars cpus, mem, disk and gpus that one task needs at least.
@@ -55,7 +55,7 @@ pub struct Demand<'a> {
     /// Whether it is for an app on every agent, which launches before the queues are served.
     pub is_for_every_agent: bool,
     /// Whether it may use the guarantees that other pools lend.
-    pub borrows: bool,
+    pub may_borrow_guarantees: bool,
     /// Whether tasks of jobs may be killed for it.
     pub may_preempt: bool,
     /// The agent on which it has just failed.
@@ -65,7 +65,7 @@ pub struct Demand<'a> {
     /// Its bid and budget; `None` if none of its pools has a price.
     pub bidder: Option<Box<dyn Bidder + 'a>>,
     /// The instances that an app replaces; empty for a run.
-    pub restart: Restart<'a>,
+    pub restart: RestartNeeds<'a>,
 }
 
 impl Demand<'_> {
@@ -77,7 +77,7 @@ impl Demand<'_> {
 
 /// What the planner needs in order to keep the room of an app's ending instances for their successors.
 #[derive(Debug, Default)]
-pub struct Restart<'a> {
+pub struct RestartNeeds<'a> {
     /// The instances that the app lacks, also those that cannot be launched yet.
     pub n_lacking: usize,
     /// The time until the app's back-off ends.
@@ -91,7 +91,7 @@ pub struct Restart<'a> {
 /// The bid and budget of a run, for pools that have a price.
 pub trait Bidder {
     /// Its terms in a role, for at least `required` and at most `wanted` tasks.
-    fn terms(&self, role: &str, required: usize, wanted: usize) -> Terms;
+    fn terms(&self, role: &str, required: usize, wanted: usize) -> BidStatus;
 
     /// Deducts the advance payment for `n_tasks` tasks from the balance that later calls of `terms`
     /// use.
@@ -100,18 +100,18 @@ pub trait Bidder {
 
 /// The terms on which a demand competes in a role.
 #[derive(Debug, Clone, Copy)]
-pub enum Terms {
+pub enum BidStatus {
     /// It pays nothing there.
     Free,
     /// It bids.
-    Priced(Tender),
+    Priced(EffectiveBid),
     /// It cannot pay the pool's minimum price.
     Unaffordable,
 }
 
 /// A bid in a pool with a price.
 #[derive(Debug, Clone, Copy)]
-pub struct Tender {
+pub struct EffectiveBid {
     /// The effective bid. A run with `aged_since` bids the pool's minimum price.
     pub rate: Milli,
     /// The start of its wait, if the run has waited long enough to go before all bids.
@@ -156,7 +156,7 @@ pub struct AppDemands<'a> {
     /// The room that no other work gets before the engine's next round.
     pub new_agents: Vec<NewAgentDemand<'a>>,
     /// The state from which the engine derived these demands. They omit instances that ended later.
-    pub decided_on: Option<&'a State>,
+    pub state_seen_by_engine: Option<&'a State>,
 }
 
 impl<'a> AppDemands<'a> {
@@ -173,7 +173,7 @@ impl<'a> AppDemands<'a> {
     /// then.
     pub(crate) fn unseen_ends(&self, state: &'a State) -> impl Iterator<Item = &'a Task> + use<'a> {
         let changes = self
-            .decided_on
+            .state_seen_by_engine
             .into_iter()
             .flat_map(|it| state.tasks_since(it));
         let ended = changes.filter(|change| {
@@ -203,7 +203,7 @@ pub struct RunDemands<'a> {
     /// The running tasks of each submitter. It may be empty if all lanes have the same submitter.
     pub n_running: BTreeMap<Option<&'a str>, usize>,
     /// Lists the runs that have tasks. It is called only in a cluster that uses pools.
-    pub active: Option<Box<dyn Fn() -> Vec<ActiveRun<'a>> + 'a>>,
+    pub list_active_runs: Option<Box<dyn Fn() -> Vec<ActiveRun<'a>> + 'a>>,
     /// The stored claims whose runs still wait.
     pub claims: Vec<&'a Claim>,
 }

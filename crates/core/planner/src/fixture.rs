@@ -166,7 +166,7 @@ impl Site {
             process: 1,
             hostname: String::new(),
             http: String::new(),
-            agent: String::new(),
+            address_for_agents: String::new(),
             version: String::new(),
         };
         site.commit(Command::BeginTerm(BeginTerm {
@@ -219,7 +219,7 @@ impl Site {
             spec,
             suppressed: Vec::new(),
             stream: StreamId(self.state.frameworks().count() as u128 + 1),
-            kept: None,
+            offers_to_keep: None,
         }))
     }
 
@@ -400,12 +400,12 @@ impl Site {
             seed: 1,
         };
         let plan = planner.plan(self.inputs(), view, &Options::default(), cycle);
-        self.n_full_plans += usize::from(plan.is_full);
+        self.n_full_plans += usize::from(plan.is_at_launch_limit);
         let has_plan = !plan.offers.is_empty() || !plan.claims.is_empty();
         let victims = plan.preemptions.into_iter().flat_map(|it| it.tasks);
         self.transact(JOBS.id(&self.state), victims.collect(), plan.claims);
         self.issue(plan.offers);
-        planner.assign(&self.state);
+        planner.assign_offers_to_owners(&self.state);
         let has_acted = self.act(planner.assignments());
         self.planner = planner;
         has_plan || has_acted
@@ -508,8 +508,8 @@ impl Site {
             framework: offer.framework.clone(),
             offers: vec![Some(offer.id)],
             operations,
-            refuse: DurationMs(0),
-            content: 0,
+            refuse_for: DurationMs(0),
+            content_digest: 0,
         }));
     }
 
@@ -556,10 +556,10 @@ impl Site {
                 0
             },
             batch_max: usize::MAX,
-            borrows: work.is_preemptible,
+            may_borrow_guarantees: work.is_preemptible,
             may_preempt: !work.was_preempted,
             failed_on: work.failed_on.as_ref().map(AgentId::as_str),
-            restart: Restart {
+            restart: RestartNeeds {
                 n_lacking: work.count - n_active,
                 delay,
                 vacated: work.vacated.as_deref().into_iter().collect(),
@@ -599,7 +599,7 @@ impl Site {
                 let is_waiting = demand.restart.n_lacking > 0 || work.predecessor.is_some();
                 is_waiting.then(|| Lane {
                     // Differs for each work, and changes when a test changes its cpus.
-                    digest: u128::from(sequence) << 32 | u128::from(work.cpus),
+                    shape_digest: u128::from(sequence) << 32 | u128::from(work.cpus),
                     roles: &work.roles,
                     // Lower bounds of cpus, mem, disk and gpus.
                     amounts: [work.cpus, 0, 0, work.gpus].map(|it| Milli::from_units(it.into())),
@@ -624,11 +624,11 @@ impl Site {
                 lanes: lanes(true),
                 volumes: Vec::new(),
                 new_agents: Vec::new(),
-                decided_on: self.decided_on.as_ref(),
+                state_seen_by_engine: self.decided_on.as_ref(),
             }),
             runs: Some(RunDemands {
                 lanes: lanes(false),
-                active: Some(Box::new(|| self.active_runs())),
+                list_active_runs: Some(Box::new(|| self.active_runs())),
                 claims: claims.map(AsRef::as_ref).collect(),
                 ..RunDemands::default()
             }),
@@ -637,10 +637,10 @@ impl Site {
 
     /// The planner's model of the cluster, with all claims, as status queries use it.
     fn survey(&self) -> Cluster<'_> {
-        let mut cluster = Cluster::survey(
+        let mut cluster = Cluster::for_status_queries(
             &self.state,
             &self.hosts,
-            Conditions::ASSUMED,
+            LeaderKnowledge::ASSUMED,
             &self.active_runs(),
         );
         cluster.add_claims(|_| true);

@@ -71,14 +71,14 @@ mod room_rules;
 mod shape;
 mod trial;
 
-pub use assignments::{Assignments, OwnedOffers, Stop};
+pub use assignments::{Assignments, OwnedOffers, StopPermission};
 pub use cause::{Cause, Diagnosis, Rival, WaitingApp};
-pub use cluster::{ActiveRun, Cluster, Conditions, Node, NodeKind, PoolName};
+pub use cluster::{ActiveRun, Cluster, LeaderKnowledge, Node, NodeKind, PoolName};
 pub use demand::{
-    AppDemands, Bidder, Demand, Lane, NewAgentDemand, Restart, RunDemands, Tender, Terms,
-    VolumeDemand,
+    AppDemands, BidStatus, Bidder, Demand, EffectiveBid, Lane, NewAgentDemand, RestartNeeds,
+    RunDemands, VolumeDemand,
 };
-pub use loans::{Loans, PREEMPTIBLE_LABEL, reclaimable, wanted_pools};
+pub use loans::{Loans, PREEMPTIBLE_LABEL, pools_wanted_by_frameworks, reclaimable};
 pub use owner::Owner;
 pub use pass::{Award, Plan};
 pub use planner::{Inputs, Planner};

@@ -10,7 +10,7 @@ use prost::Message as _;
 use regency_allocator::ClusterView;
 use regency_resources::{Quantities, Sign, Tally, role};
 use regency_state::model::{Agent, Framework, Task};
-use regency_state::{State, charged};
+use regency_state::{State, quota_amounts};
 use regency_types::ClusterTime;
 use regency_wire::v1::TaskInfo;
 use regency_workload::framework::{self, JOBS};
@@ -29,7 +29,7 @@ pub(crate) struct Membership<'a> {
 pub(crate) fn memberships(state: &State) -> impl Iterator<Item = Membership<'_>> {
     let frameworks = state.frameworks();
     frameworks
-        .filter(|it| it.is_subscribed() && !framework::is_reserved(it.id.as_str()))
+        .filter(|it| it.is_subscribed() && !framework::is_builtin_id(it.id.as_str()))
         .flat_map(|framework| {
             framework.spec.roles.iter().map(move |name| Membership {
                 framework,
@@ -41,7 +41,7 @@ pub(crate) fn memberships(state: &State) -> impl Iterator<Item = Membership<'_>>
 
 /// The pools in which an outside framework wants offers.
 #[must_use]
-pub fn wanted_pools(state: &State) -> BTreeSet<&str> {
+pub fn pools_wanted_by_frameworks(state: &State) -> BTreeSet<&str> {
     let wanting = memberships(state).filter(|it| it.wants_offers);
     wanting.map(|it| it.pool).collect()
 }
@@ -81,7 +81,7 @@ impl Loans {
             return;
         }
         // `self.state` is still the previous state. The pools that were wanted in it count as wanted until now.
-        for pool in wanted_pools(&self.state) {
+        for pool in pools_wanted_by_frameworks(&self.state) {
             self.last_wanted.insert(pool.to_owned(), now);
         }
         // A lender without an entry counts as wanted even if its frameworks suppress offers: they may have wanted some
@@ -92,7 +92,7 @@ impl Loans {
             }
         }
         self.last_wanted.retain(|pool, _| lends(pool));
-        let wanted = wanted_pools(state);
+        let wanted = pools_wanted_by_frameworks(state);
         let recent = self.last_wanted.iter().filter(|(pool, time)| {
             wanted.contains(pool.as_str()) || now.since(**time) < state.policy_of(pool).lend_after
         });
@@ -123,7 +123,7 @@ impl Loans {
                 {
                     let pool = role::top(&task.role).to_owned();
                     let tally = self.preemptible.entry(pool).or_default();
-                    tally.count(sign, charged(&task.resources).iter());
+                    tally.count(sign, quota_amounts(&task.resources).iter());
                 }
             }
         }
@@ -150,7 +150,9 @@ impl Loans {
         let lenders = view.roles.iter_mut();
         for lender in lenders.filter(|it| state.policy_of(&it.role).lend) {
             if !self.paused.contains(&lender.role) {
-                let unused = lender.guarantees.less(&state.committed_quota(&lender.role));
+                let unused = lender
+                    .guarantees
+                    .less(&state.quota_usage_with_offers_and_claims(&lender.role));
                 let covered = unused.least(&recoverable);
                 recoverable = recoverable.less(&covered);
                 lender.guarantees = lender.guarantees.less(&covered);

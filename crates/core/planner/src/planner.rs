@@ -14,7 +14,7 @@ use regency_types::{AgentId, ClusterTime, DurationMs};
 use regency_workload::framework::{self, BuiltinFramework, JOBS, SERVICES};
 
 use crate::assignments::{Assignment, Assignments};
-use crate::cluster::{Cluster, Conditions};
+use crate::cluster::{Cluster, LeaderKnowledge};
 use crate::demand::{AppDemands, RunDemands};
 use crate::loans::Loans;
 use crate::pass::{self, PassInput, PassMemory, Plan};
@@ -71,7 +71,7 @@ impl Planner {
         cycle: Cycle,
     ) -> Plan {
         let state = inputs.state;
-        self.assign(state);
+        self.assign_offers_to_owners(state);
         self.planned_offers.clear();
         self.assignments.stops.clear();
         self.awaited_agents.clear();
@@ -106,7 +106,7 @@ impl Planner {
 
         self.record_changed_agents(state);
         self.last_pass = Some(cycle.now);
-        let conditions = Conditions {
+        let conditions = LeaderKnowledge {
             is_attached: inputs.is_attached,
             is_idle: &|pool| !self.loans.paused().contains(pool),
         };
@@ -160,7 +160,7 @@ impl Planner {
 
     /// Matches the offers of the last plan with their apps and runs. `state` must include all of that plan
     /// that was committed.
-    pub fn assign(&mut self, state: &State) {
+    pub fn assign_offers_to_owners(&mut self, state: &State) {
         self.assignments.follow(state, &mut self.planned_offers);
     }
 
@@ -192,7 +192,7 @@ fn can_launch(view: &ClusterView, engine: BuiltinFramework) -> bool {
 /// Keeps the allocator from serving the engines, unless a pass activates them again.
 fn deactivate_engines(view: &mut ClusterView) {
     for client in &mut view.frameworks {
-        let is_engine = framework::is_reserved(client.id.as_str());
+        let is_engine = framework::is_builtin_id(client.id.as_str());
         client.is_planned = is_engine;
         if is_engine {
             client.active = false;

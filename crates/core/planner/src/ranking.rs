@@ -51,7 +51,7 @@ impl NodeRank {
             group_by_crowding: if shape.is_spread_over_hosts() {
                 n_app_instances
             } else {
-                shape.needs.crowding(node.host).min(1)
+                shape.needs.n_tasks_in_same_groups(node.host).min(1)
             },
             wastes_gpus: node.has_gpus && !shape.needs_gpus(),
             undoes_scale_in: shape.is_moving

@@ -137,16 +137,16 @@ impl Cluster<'_> {
             if let Some(part) = claim.parts.get(&node_index)
                 && rules.avoids_waiting_claim(self, pool, *claim_pool, claim)
             {
-                room = room.less(part);
+                room = room.saturating_sub(part);
             }
         }
         if rules.offers == AvoidedOffers::NotRescindable {
-            room = room.less(&node.availability().newly_offered);
+            room = room.saturating_sub(&node.availability().newly_offered);
             for offer in self.outside_offers(node_index) {
                 let may_rescind = self.overdue_offers.contains(&offer.id)
                     && self.pool_rank(PoolName::from_role(&offer.role)) <= self.pool_rank(pool);
                 if !may_rescind {
-                    room = room.less(&offer.resources);
+                    room = room.saturating_sub(&offer.resources);
                 }
             }
         }

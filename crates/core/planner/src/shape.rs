@@ -163,7 +163,7 @@ impl<'a> Shape<'a> {
         if let Some(slots) = &self.slots
             && !slots.contains_key(&agent.id)
         {
-            return Err(Mismatch::Covered);
+            return Err(Mismatch::NoInstanceWanted);
         }
         let own_volumes = self.volumes.as_ref().and_then(|volumes| {
             let mut idle = volumes.idle.iter();
@@ -196,7 +196,12 @@ impl<'a> Shape<'a> {
     }
 
     /// Records that a task got `task_resources` on an agent.
-    pub fn placed(&mut self, agent: &'a Agent, host: &'a Host, task_resources: &Resources) {
+    pub fn record_placed_task(
+        &mut self,
+        agent: &'a Agent,
+        host: &'a Host,
+        task_resources: &Resources,
+    ) {
         // For an app on every agent, only the slot is tracked.
         if let Some(slots) = &mut self.slots {
             slots.remove(&agent.id);
@@ -216,7 +221,7 @@ impl<'a> Shape<'a> {
             }
             volumes.n_new = volumes.n_new.saturating_sub(1);
         }
-        self.needs.placed(host);
+        self.needs.record_placement(host);
     }
 
     /// Whether an agent that `mismatch` excludes may be admitted once other tasks are placed.

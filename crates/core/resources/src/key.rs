@@ -33,7 +33,7 @@ impl ResourceKey {
     }
 
     /// A resource reserved for `role` by the agent's flags; unreserved for the role `*`.
-    pub fn fixed(name: impl Into<String>, role: &str) -> Self {
+    pub fn statically_reserved(name: impl Into<String>, role: &str) -> Self {
         let mut key = Self::new(name);
         if role != role::DEFAULT {
             key.reservations.push(Reservation::fixed(role));
@@ -63,7 +63,7 @@ impl ResourceKey {
     /// Whether amounts under this key are whole things that are never split or joined: shared
     /// resources and indivisible disks.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn is_indivisible(&self) -> bool {
         self.shared || self.disk.as_ref().is_some_and(|d| d.is_indivisible())
     }
 

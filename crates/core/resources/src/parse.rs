@@ -100,7 +100,10 @@ pub fn entries(text: &str, default_role: &str) -> Result<Vec<(ResourceKey, Value
                 piece: piece.to_owned(),
                 source,
             })?;
-            Ok((ResourceKey::fixed(name, role), amount(name, value)?))
+            Ok((
+                ResourceKey::statically_reserved(name, role),
+                amount(name, value)?,
+            ))
         })
         .collect()
 }

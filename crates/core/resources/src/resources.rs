@@ -44,7 +44,7 @@ impl Resource {
             .cmp(key)
             .then_with(|| self.value.kind().cmp(&value.kind()))
             .then_with(|| {
-                if key.is_whole() {
+                if key.is_indivisible() {
                     self.value.cmp(value)
                 } else {
                     Ordering::Equal
@@ -164,7 +164,7 @@ impl Resources {
         let entries = Arc::make_mut(&mut self.entries);
         match place {
             Err(index) => entries.insert(index, entry),
-            Ok(index) if entry.key.is_whole() => {
+            Ok(index) if entry.key.is_indivisible() => {
                 entries[index].copies = entries[index].copies.saturating_add(entry.copies);
             }
             Ok(index) => entries[index].value.add(&entry.value),
@@ -193,7 +193,7 @@ impl Resources {
         for entry in wanted.entries.iter() {
             let index = remaining.find_enough(entry)?;
             let entries = Arc::make_mut(&mut remaining.entries);
-            let emptied = if entry.key.is_whole() {
+            let emptied = if entry.key.is_indivisible() {
                 entries[index].copies -= entry.copies;
                 entries[index].copies == 0
             } else {
@@ -209,7 +209,7 @@ impl Resources {
 
     /// Returns these resources without as much of `other` as they have.
     #[must_use]
-    pub fn less(&self, other: &Self) -> Self {
+    pub fn saturating_sub(&self, other: &Self) -> Self {
         let mut remaining = self.clone();
         for entry in other.entries.iter() {
             let place = remaining
@@ -217,7 +217,7 @@ impl Resources {
                 .binary_search_by(|it| it.sort_order(&entry.key, &entry.value));
             let Ok(index) = place else { continue };
             let entries = Arc::make_mut(&mut remaining.entries);
-            if entry.key.is_whole() {
+            if entry.key.is_indivisible() {
                 entries[index].copies = entries[index].copies.saturating_sub(entry.copies);
             } else {
                 entries[index].value.subtract(&entry.value);
@@ -250,7 +250,7 @@ impl Resources {
             .binary_search_by(|other| other.sort_order(&wanted.key, &wanted.value));
         if let Ok(index) = place {
             let available = &self.entries[index];
-            let enough = if wanted.key.is_whole() {
+            let enough = if wanted.key.is_indivisible() {
                 available.copies >= wanted.copies
             } else {
                 available.value.contains(&wanted.value)
@@ -317,7 +317,7 @@ impl FromIterator<Resource> for Resources {
                 continue;
             }
             entry.key.normalize();
-            if !entry.key.is_whole() {
+            if !entry.key.is_indivisible() {
                 entry.copies = 1;
             }
             resources.add_entry(entry);

@@ -7,7 +7,7 @@ const MAX_NAME_BYTES: usize = 253;
 
 /// Makes one DNS label of a name, as Mesos-DNS does (`RFC1123` in `records/labels`). It may be empty.
 #[must_use]
-pub fn mangle(name: &str) -> String {
+pub fn to_dns_label(name: &str) -> String {
     let mapped: String = name
         .chars()
         .filter_map(|character| match character {
@@ -29,7 +29,7 @@ pub fn mangle(name: &str) -> String {
 pub(crate) fn app_names(id: &str) -> Vec<String> {
     let parts: Vec<&str> = id.trim_matches('/').rsplit('/').collect();
     let raw = parts.join(".").to_ascii_lowercase();
-    let mangled = mangle(&raw);
+    let mangled = to_dns_label(&raw);
     let mut names = vec![raw, mangled];
     names.dedup();
     names.retain(|name| is_name(name));

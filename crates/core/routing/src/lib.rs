@@ -18,7 +18,7 @@ mod traefik;
 mod vip;
 
 pub use app::{AppRouting, LabelledApp, has_same_route_labels, is_route_label};
-pub use dns::mangle;
+pub use dns::to_dns_label;
 pub use port::LabelledPort;
 pub use publication::Publication;
 pub use registry::{NameOwner, NameRegistry};

@@ -141,7 +141,7 @@ impl NameRegistry {
     ///
     /// The entries are not for users; [`Self::publish`] explains them.
     #[must_use]
-    pub fn contested(
+    pub fn entries_to_withhold(
         &self,
         app: &str,
         owner: &NameOwner,
@@ -180,14 +180,14 @@ impl NameRegistry {
     /// The further entries to withhold from an app: names that it does not hold yet, and that others have in
     /// `reservations`, the registry of older versions that still serve while a rollout is held up.
     #[must_use]
-    pub fn reserved_in(
+    pub fn entries_reserved_in(
         &self,
         reservations: &Self,
         app: &str,
         owner: &NameOwner,
         routing: &AppRouting,
     ) -> BTreeSet<String> {
-        let contested = reservations.contested(app, owner, routing);
+        let contested = reservations.entries_to_withhold(app, owner, routing);
         let already_has = |claim: &Claim| {
             self.registered_app(app)
                 .is_some_and(|registration| registration.claims.contains_key(claim))

@@ -10,7 +10,7 @@ use std::num::NonZeroU16;
 
 use serde::{Deserialize, Serialize};
 
-use crate::dns::mangle;
+use crate::dns::to_dns_label;
 use crate::error::LabelError;
 use crate::label::{Diagnostics, Label};
 use crate::port::LabelledPort;
@@ -123,7 +123,7 @@ fn address_host(address: Ipv4Addr) -> Result<VipHost, LabelError> {
 fn named_host(text: &str) -> Result<VipHost, LabelError> {
     let labels: Vec<String> = text
         .split('.')
-        .map(mangle)
+        .map(to_dns_label)
         .filter(|label| !label.is_empty())
         .collect();
     let name = labels.join(".");

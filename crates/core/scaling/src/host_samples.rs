@@ -46,7 +46,7 @@ impl HostSamples {
                 .remove(name)
                 .filter(|sample| sample.revision == revision);
             for host in previous_sample.into_iter().flat_map(|sample| sample.hosts) {
-                if hosts.len() < HOSTS_MIN && !hosts.contains(&host) {
+                if hosts.len() < HOSTS_MIN && hosts.iter().all(|known| known.name != host.name) {
                     hosts.push(host);
                 }
             }
@@ -59,7 +59,7 @@ impl HostSamples {
         let excludes = |shape: &Shape<'_>, host: &Host| {
             let demand = &shape.needs.demand;
             let counts = ConstraintCounts::new(demand.constraints, std::iter::empty());
-            counts.violated(host, demand.count).is_some()
+            counts.first_violated_index(host, demand.count).is_some()
         };
         let is_excluded = |host: &Arc<Host>| tasks.shapes.iter().all(|shape| excludes(shape, host));
         let samples = self.0.iter().filter(|(_, sample)| {

@@ -217,7 +217,9 @@ fn running_record(record: &Machine, agent: &Agent, inputs: &ScalerInputs<'_>) ->
     Machine {
         phase: MachinePhase::Running(agent.id.clone()),
         since: inputs.now,
-        may_have_volumes: agent.inventory_due || has_volumes(agent) || may_have_unreported_volumes,
+        may_have_volumes: agent.awaits_inventory
+            || has_volumes(agent)
+            || may_have_unreported_volumes,
         may_have_unreported_volumes,
         ..record.clone()
     }

@@ -128,7 +128,7 @@ impl ListedMachines {
         let may_be_partition = snapshot.has_many_disconnected_agents
             && !self.last_listing_had_recorded_machine
             && self.absences.len() > 1
-            && !agent.inventory_due;
+            && !agent.awaits_inventory;
         let is_unlisted = || {
             self.absences
                 .get(name)

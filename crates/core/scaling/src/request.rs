@@ -195,7 +195,7 @@ fn validate(group: &Group) -> Violations {
 pub fn remove(state: &State, name: &str) -> Result<DocumentWrite, Error> {
     let write = Group::remove(state, &name.into());
     // A write expects the version of the stored document, if there is one.
-    let exists = write.expected.is_some();
+    let exists = write.expected_version.is_some();
     if !exists {
         return Err(Error::unknown("Agent group", name));
     }
@@ -236,7 +236,7 @@ pub fn destroy_orphan(
         ..Machine::new("".into(), MachinePhase::Destroying, state.now())
     };
     let write = order.put(state, &name.into());
-    let has_record = write.expected.is_some();
+    let has_record = write.expected_version.is_some();
     let is_orphan = !has_record && status.strays.iter().any(|orphan| orphan == name);
     if !is_orphan {
         return Err(Error::NotFound(format!(

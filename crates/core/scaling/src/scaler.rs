@@ -41,7 +41,7 @@ pub struct ScalerInputs<'a> {
     /// Whether an agent is attached to this leader.
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
     /// Whether a pool is idle: no outside framework has wanted offers in it for its `lend_after` period.
-    pub is_idle: &'a dyn Fn(&str) -> bool,
+    pub is_pool_idle: &'a dyn Fn(&str) -> bool,
     /// The runs that have tasks.
     pub runs: &'a [ActiveRun<'a>],
     /// The tasks that wait only for resources, the most important first.
@@ -97,7 +97,11 @@ impl Scaler {
     }
 
     /// Takes the standard output of a call, or the reason why it failed.
-    pub fn record(&mut self, operation: &Operation, result: Result<String, ProgramError>) {
+    pub fn record_call_result(
+        &mut self,
+        operation: &Operation,
+        result: Result<String, ProgramError>,
+    ) {
         self.calls.record(operation, result);
     }
 
@@ -117,7 +121,7 @@ impl Scaler {
             ..
         } = inputs;
         let inputs = ScalerInputs {
-            is_idle: inputs.is_idle,
+            is_pool_idle: inputs.is_pool_idle,
             runs: inputs.runs,
             state,
             is_attached,

@@ -63,7 +63,7 @@ impl Template {
         let mut resources = self.declared_resources();
         for (name, amount) in smaller_amounts {
             let real = Resources::from_scalar(name, Milli::from_f64(*amount).unwrap_or_default());
-            resources = resources.less(&resources.named(name)) + &real;
+            resources = resources.saturating_sub(&resources.named(name)) + &real;
         }
         resources
     }

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use self::failure::failure_cause;
 use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Action, Catalog, Change, Definition, Deployment, Error};
+use crate::{Action, AppChange, Catalog, Definition, Deployment, Error};
 
 /// The rollback of a failed deployment.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ fn may_harm_data(catalog: &Catalog, deployment: &Deployment) -> bool {
     // under review, that is, still being compared with the agents' reports.
     let is_of_backup =
         restore::restored_at(&catalog.state).is_some_and(|time| deployment.began <= time);
-    let is_in_doubt = |change: &Change| {
+    let is_in_doubt = |change: &AppChange| {
         change.undo_would_return_to_backup(catalog)
             || (is_of_backup && change.action == Action::Stop)
             || catalog

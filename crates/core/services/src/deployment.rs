@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_types::{ClusterTime, DurationMs, TaskId};
 use serde::{Deserialize, Serialize};
 
-pub use self::change::{Action, Change};
+pub use self::change::{Action, AppChange};
 pub(crate) use self::steps::DependencyWait;
 use crate::instance::instance_id_of_task;
 use crate::{Catalog, Group, PathId, Rights, RunAs, Service, Version};
@@ -39,7 +39,7 @@ pub struct Deployment {
     /// The time at which the request was accepted.
     pub began: ClusterTime,
     /// The apps that it changes, in the order of their steps.
-    pub changes: Vec<Change>,
+    pub changes: Vec<AppChange>,
     /// `None` while it runs.
     pub end: Option<DeploymentEnd>,
     /// Set once only the apps that successors took over are unfinished. The other apps are then unlocked.

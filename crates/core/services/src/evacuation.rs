@@ -70,7 +70,10 @@ pub fn replacements<'a>(
             .partition(|it| it.task.agent == agent.id);
         // A GROUP_BY without a number accepts any spread, so the last instance of a value, such as a rack, is kept.
         let constraints = definition.constraints().unwrap_or_default();
-        for rule in constraints.iter().filter(|it| it.is_open_group_by()) {
+        for rule in constraints
+            .iter()
+            .filter(|it| it.is_group_by_without_count())
+        {
             let value = on_agent.first().and_then(|it| it.host.value(&rule.field));
             let is_last_with_value = others.iter().all(|it| it.host.value(&rule.field) != value);
             if !others.is_empty() && is_last_with_value {
@@ -135,7 +138,7 @@ pub fn remaining_work(
             all.push(format!("{n} task(s) of {owners} to end"));
         }
     }
-    if all.is_empty() && !agent.tasks.is_empty() && !every_agent::has_other_tasks(agent) {
+    if all.is_empty() && !agent.tasks.is_empty() && !every_agent::has_ordinary_tasks(agent) {
         all.push("the instances of apps on every agent to end".to_owned());
     }
     // The inventory is the list of its tasks that an agent has to send after a restore.

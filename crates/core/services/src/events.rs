@@ -21,7 +21,7 @@ use crate::{Catalog, PathId, Rights, RunAs, Unrestricted};
 
 /// One event of the stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Event {
+pub struct StreamEvent {
     /// Its `eventType`.
     pub kind: &'static str,
     /// Its JSON, on one line.
@@ -30,7 +30,7 @@ pub struct Event {
     identities: Vec<Option<RunAs>>,
 }
 
-impl Event {
+impl StreamEvent {
     fn new(kind: &'static str, at: WallTime, fields: impl Serialize) -> Self {
         let event = MarathonEvent {
             fields,
@@ -61,7 +61,7 @@ impl Event {
 
 /// Returns the events for the changes of one entry.
 #[must_use]
-pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
+pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
     let mut events = EventCollector {
         catalog: after,
         all: Vec::new(),
@@ -108,7 +108,7 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
 
 /// Returns the newest event of each app. They make a client that has missed events read the apps again.
 #[must_use]
-pub fn newest_of_each_app(catalog: &Catalog) -> Vec<Event> {
+pub fn newest_of_each_app(catalog: &Catalog) -> Vec<StreamEvent> {
     let mut events = EventCollector {
         catalog,
         all: Vec::new(),
@@ -129,7 +129,7 @@ pub fn newest_of_each_app(catalog: &Catalog) -> Vec<Event> {
 /// Returns events for the instances that are being killed, for a client that gives no position. The client may be a
 /// load balancer that just lost its master, and must learn of these instances before they terminate.
 #[must_use]
-pub fn being_killed(catalog: &Catalog) -> Vec<Event> {
+pub fn being_killed(catalog: &Catalog) -> Vec<StreamEvent> {
     let mut events = EventCollector {
         catalog,
         all: Vec::new(),
@@ -161,7 +161,7 @@ fn run_as_of_apps<'a>(
 /// The events collected so far. Most methods add the Marathon events for one kind of change.
 struct EventCollector<'a> {
     catalog: &'a Catalog,
-    all: Vec<Event>,
+    all: Vec<StreamEvent>,
 }
 
 impl EventCollector<'_> {
@@ -180,9 +180,9 @@ impl EventCollector<'_> {
         identities: Vec<Option<RunAs>>,
         fields: impl Serialize,
     ) {
-        self.all.push(Event {
+        self.all.push(StreamEvent {
             identities,
-            ..Event::new(kind, self.catalog.state.wall(), fields)
+            ..StreamEvent::new(kind, self.catalog.state.wall(), fields)
         });
     }
 }

@@ -28,7 +28,9 @@ impl Definition {
         // Only the host matters here, so the constraints are tested as for an app's first and only instance.
         let without_instances = ConstraintCounts::new(constraints, std::iter::empty());
         let n_wanted = 1;
-        without_instances.violated(host, n_wanted).is_none()
+        without_instances
+            .first_violated_index(host, n_wanted)
+            .is_none()
     }
 }
 

@@ -70,7 +70,7 @@ impl Service {
     /// Whether a version had failed, or was unfinished, when it was replaced.
     pub(crate) fn was_bad(&self, version: Version) -> bool {
         self.stored_outcome(version)
-            .is_some_and(VersionOutcome::is_bad)
+            .is_some_and(VersionOutcome::is_failed_or_unfinished)
     }
 
     fn stored_outcome(&self, version: Version) -> Option<VersionOutcome> {
@@ -84,7 +84,11 @@ impl Service {
     /// The newest version that is not known to have failed or to be unfinished.
     pub(crate) fn last_good_version(&self, now: WallTime) -> Option<Version> {
         let mut versions = self.versions().map(|it| it.version);
-        versions.find(|it| !self.outcome(*it, now).is_some_and(VersionOutcome::is_bad))
+        versions.find(|it| {
+            !self
+                .outcome(*it, now)
+                .is_some_and(VersionOutcome::is_failed_or_unfinished)
+        })
     }
 
     /// The version that a rollback should return to. It is the first of these that exists:

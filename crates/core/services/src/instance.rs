@@ -131,7 +131,7 @@ impl Instance {
 
     /// Returns when the instance first reached this state.
     #[must_use]
-    pub fn reached(&self, state: TaskState) -> Option<WallTime> {
+    pub fn time_of_state(&self, state: TaskState) -> Option<WallTime> {
         self.task
             .statuses
             .iter()
@@ -152,7 +152,7 @@ impl Instance {
 
     /// The end of its warm-up, if that is under way. With checks it begins when they pass, by the agent's clock.
     pub(crate) fn warm_up_end(&self) -> Option<WallTime> {
-        let mut start = self.reached(TaskState::Running).unwrap_or_default();
+        let mut start = self.time_of_state(TaskState::Running).unwrap_or_default();
         if self.labels.has_checks() {
             if !self.passes_checks() {
                 return None;

@@ -66,7 +66,7 @@ mod volume;
 mod warnings;
 
 pub use catalog::{Catalog, Group};
-pub use deployment::{Action, Change, Deployment, DeploymentEnd};
+pub use deployment::{Action, AppChange, Deployment, DeploymentEnd};
 pub use document::{DOCUMENT_KINDS, VERSIONS_PREFIX};
 pub use failures::Failures;
 pub use id::{PathId, PathIdError};

@@ -106,7 +106,7 @@ fn is_reported_active(state: &State, instance: &Instance) -> bool {
         && instance.is_live_and_reachable()
         && state
             .agent(&instance.task.agent)
-            .is_some_and(|it| !it.inventory_due)
+            .is_some_and(|it| !it.awaits_inventory)
 }
 
 fn cluster_name(state: &State) -> String {

@@ -78,7 +78,7 @@ pub(crate) fn beside_instances<'a>(
             ..VolumeNeeds::default()
         }),
         instances: Some(n_instances_by_agent),
-        is_moving: service.is_some_and(|it| it.counts().displaced > 0),
+        is_moving: service.is_some_and(|it| it.counts().on_draining_agents > 0),
         slots: None,
     }
 }

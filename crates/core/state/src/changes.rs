@@ -123,7 +123,7 @@ impl State {
             // What a framework still ran is killed with it.
             return Some(TaskState::Killed);
         }
-        self.completed(task).map(|kept| kept.state)
+        self.find_completed_task(task).map(|kept| kept.state)
     }
 }
 
@@ -182,7 +182,7 @@ impl State {
                     new: (_, new),
                 } => {
                     if old.spec != new.spec
-                        || old.described != new.described
+                        || old.description_version != new.description_version
                         || old.stream() != new.stream()
                         || old.reregistered != new.reregistered
                     {
@@ -214,7 +214,7 @@ impl State {
                         old.state != kept.state
                             || compact_status(&old.status) != compact_status(&kept.status)
                     };
-                    if let Some(kept) = self.completed(old).filter(is_updated) {
+                    if let Some(kept) = self.find_completed_task(old).filter(is_updated) {
                         updates.push((old, kept));
                     }
                 }
@@ -232,7 +232,7 @@ impl State {
 
     /// Looks up a task of an earlier state in its framework's history of completed tasks.
     #[must_use]
-    pub fn completed(&self, task: &Task) -> Option<Arc<Task>> {
+    pub fn find_completed_task(&self, task: &Task) -> Option<Arc<Task>> {
         let id = &task.key.framework;
         let find_in_history = |framework: &Framework| {
             let mut newest_first = framework.completed_tasks.iter().rev();

@@ -408,7 +408,7 @@ impl State {
     fn check_agents_out_of_use(&self) -> Result<(), Violation> {
         for agent in self.agents.values() {
             let subject = || agent.id.to_string();
-            let machine = self.machine_of(&agent.spec);
+            let machine = self.scheduled_machine_of(&agent.spec);
             check(
                 !agent.is_registered() || machine.is_none_or(|(_, machine)| !machine.down),
                 "I14 no agent counts on a machine that is down",
@@ -437,11 +437,12 @@ impl State {
                 subject,
             )?;
             let are_answerers_known = agent
-                .answers
+                .inverse_offer_answers
                 .keys()
                 .all(|framework| self.frameworks.contains_key(framework));
             check(
-                agent.answers.is_empty() || (machine.is_some() && are_answerers_known),
+                agent.inverse_offer_answers.is_empty()
+                    || (machine.is_some() && are_answerers_known),
                 "answers are of frameworks, about the schedule",
                 subject,
             )?;
@@ -563,7 +564,7 @@ impl State {
         let are_frameworks_bounded = self.frameworks.values().all(|framework| {
             let mut filters_by_agent = framework.filters.values();
             framework.completed_tasks.len() <= bounds::COMPLETED_TASKS_PER_FRAMEWORK_MAX
-                && framework.retained.len() <= bounds::RETAINED_STATUSES_MAX
+                && framework.statuses_to_resend.len() <= bounds::RETAINED_STATUSES_MAX
                 && framework.refused_operations.len() <= bounds::RETAINED_STATUSES_MAX
                 && filters_by_agent.all(|filters| filters.len() <= bounds::FILTERS_PER_AGENT_MAX)
         });

@@ -112,7 +112,7 @@ impl Command {
             Self::RegisterAgent(c) => agent_spec_level(&c.spec),
             Self::ReregisterAgent(c) => agent_spec_level(&c.spec),
             Self::SubscribeFramework(c) => {
-                let changes_description = c.kept.is_some();
+                let changes_description = c.offers_to_keep.is_some();
                 if changes_description || !c.spec.offer_constraints.is_empty() {
                     FEATURE_LEVEL_MESOS_CALLS
                 } else {
@@ -121,14 +121,14 @@ impl Command {
             }
             // It is proposed only in a restored state, which programs older than this command do not read.
             Self::TakeInventory(c) => {
-                if c.more {
+                if c.continues_in_next_entry {
                     FEATURE_LEVEL_SPLIT_LISTS
                 } else {
                     FEATURE_LEVEL_FIRST
                 }
             }
             Self::ResyncExecutors(c) => {
-                if c.more {
+                if c.continues_in_next_entry {
                     FEATURE_LEVEL_SPLIT_LISTS
                 } else {
                     FEATURE_LEVEL_MESOS_CALLS

@@ -40,5 +40,5 @@ pub use outcome::{Outcome, Refusal, Verdict};
 pub use part::{DiffSide, Part};
 pub use state::access::Visibility;
 pub use state::parts::{Parts, PartsError};
-pub use state::role::{ConsumedQuota, charged, is_charged};
+pub use state::role::{ConsumedQuota, is_charged, quota_amounts};
 pub use state::{Counters, State};

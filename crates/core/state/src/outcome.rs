@@ -42,7 +42,7 @@ pub enum Outcome {
     /// The kill concerns no task the masters know; the framework is answered by a reconciliation.
     TaskUnknown,
     /// The command affected a number of items, possibly none: for example rescinded offers, or suspected agents.
-    Removed {
+    Affected {
         /// The number of items.
         n: u64,
     },

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use regency_state::model::{Framework, Offer};
 use regency_state::{Difference, State};
 use regency_types::{ClusterTime, DurationMs, FrameworkId};
-use regency_workload::framework::is_reserved;
+use regency_workload::framework::is_builtin_id;
 
 use crate::offers::OfferEnd;
 
@@ -61,7 +61,7 @@ struct RoleDemand {
 /// A built-in framework, which has a reserved id, never waits: it gets an offer once there is room for its work.
 fn wants_offers(framework: &Framework, role: &str) -> bool {
     framework.is_subscribed()
-        && !is_reserved(framework.id.as_str())
+        && !is_builtin_id(framework.id.as_str())
         && framework.spec.roles.contains(role)
         && !framework.suppressed.contains(role)
 }

@@ -244,7 +244,7 @@ impl ClusterStats {
         };
         // An offer records only the wall time of the leader that made it. So its age is measured in
         // wall time up to the last log entry, and in cluster time from there.
-        let until_entry = self.state.wall().0.saturating_sub(oldest.made.0);
+        let until_entry = self.state.wall().0.saturating_sub(oldest.created_at.0);
         DurationMs(until_entry.saturating_add(now.since(self.now()).0))
     }
 

@@ -38,7 +38,9 @@ impl OfferEnd {
 
     /// Classifies how an offer that is no longer outstanding ended.
     fn classify(offer: &Offer, after: &State) -> Self {
-        let how = after.consumed(offer.id).map(|known| &known.consumption);
+        let how = after
+            .consumed_offer(offer.id)
+            .map(|known| &known.consumption);
         match how {
             // The verdict tells the calls apart. That of an ACCEPT is a number of tasks
             // or a refusal, so a plain `Done` means a DECLINE.

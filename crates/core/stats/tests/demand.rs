@@ -40,7 +40,7 @@ impl Cluster {
                 process: 11,
                 hostname: "m1".into(),
                 http: "m1:5050".into(),
-                agent: "m1:5061".into(),
+                address_for_agents: "m1:5061".into(),
                 version: "0".into(),
             },
         }));
@@ -93,7 +93,7 @@ impl Cluster {
             },
             suppressed: Vec::new(),
             stream: StreamId(stream),
-            kept: None,
+            offers_to_keep: None,
         }));
         match subscribed.0 {
             Outcome::Subscribed { framework } => framework,
@@ -108,7 +108,7 @@ impl Cluster {
                 role: role.into(),
                 agent: on.clone(),
                 resources: parse::resources("cpus:1", "*").expect("resources"),
-                described: 0,
+                description_version: 0,
             }],
             timeout: Some(DurationMs::from_secs(30)),
         }));
@@ -122,7 +122,7 @@ impl Cluster {
         let declined = self.ok(Command::DeclineOffers(DeclineOffers {
             framework: framework.clone(),
             offers: vec![offer],
-            refuse: DurationMs::from_secs(refuse),
+            refuse_for: DurationMs::from_secs(refuse),
         }));
         declined.1
     }
@@ -224,7 +224,7 @@ fn only_the_largest_roles_are_listed_separately() {
     let now = ClusterTime(0);
     cluster.ok(Command::UpdateWeights(UpdateWeights {
         weights: vec![("d".into(), Milli(2000))],
-        initial: false,
+        only_if_none_set: false,
     }));
     cluster.ok(Command::UpdateQuota(UpdateQuota {
         configs: vec![QuotaConfig {

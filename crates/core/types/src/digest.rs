@@ -32,7 +32,7 @@ impl Default for DigestBuilder {
 impl DigestBuilder {
     /// Adds one task: its key, launch generation, newest state, and the uuid of the update at the
     /// head of its stream when one is unacknowledged.
-    pub fn task(
+    pub fn add_task(
         &mut self,
         key: &TaskKey,
         generation: Generation,
@@ -54,7 +54,7 @@ impl DigestBuilder {
 
     /// Adds one executor that has not ended, after all tasks, in ascending order of framework, id and
     /// instance.
-    pub fn executor(
+    pub fn add_executor(
         &mut self,
         framework: &FrameworkId,
         executor: &ExecutorId,

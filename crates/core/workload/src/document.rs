@@ -95,7 +95,7 @@ pub fn put(
 #[must_use]
 pub fn remove(state: &State, key: String) -> DocumentWrite {
     DocumentWrite {
-        expected: state.document(&key).map(|document| document.version),
+        expected_version: state.document(&key).map(|document| document.version),
         key,
         value: None,
         principal: None,

@@ -80,7 +80,7 @@ impl Error {
 
     /// Prefixes the error's field paths with `path`, the location of the object in the body.
     #[must_use]
-    pub fn below(mut self, path: &str) -> Self {
+    pub fn with_path_prefix(mut self, path: &str) -> Self {
         let fields = match &mut self {
             Self::Malformed(field) => std::slice::from_mut(field),
             Self::Invalid(fields) => fields,

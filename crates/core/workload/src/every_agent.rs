@@ -20,6 +20,6 @@ pub fn is_instance(task: &TaskKey) -> bool {
 
 /// Whether an agent has a task that belongs to no `everyAgent` app.
 #[must_use]
-pub fn has_other_tasks(agent: &Agent) -> bool {
+pub fn has_ordinary_tasks(agent: &Agent) -> bool {
     !agent.tasks.iter().all(is_instance)
 }

@@ -22,7 +22,7 @@ pub fn nearest_miss(
     };
     let n_agents = misses
         .iter()
-        .filter(|(other, _)| other.stage() == miss.stage())
+        .filter(|(other, _)| other.n_checks_passed() == miss.n_checks_passed())
         .count();
     let describe_passed_checks = |n_scalars: usize| {
         let passed_scalars: Vec<&str> = SCALARS
@@ -33,10 +33,13 @@ pub fn nearest_miss(
             .map(|(name, _)| name)
             .collect();
         if passed_scalars.is_empty() {
-            format!("{} eligible", agents(n_agents, "is", "are"))
+            format!("{} eligible", agent_count_with_verb(n_agents, "is", "are"))
         } else {
             let names = passed_scalars.join(" and ");
-            format!("{} the {names}", agents(n_agents, "has", "have"))
+            format!(
+                "{} the {names}",
+                agent_count_with_verb(n_agents, "has", "have")
+            )
         }
     };
     let any_agent_has_port = |port: u16| {
@@ -45,7 +48,9 @@ pub fn nearest_miss(
             .any(|(_, host)| host.ports.has(port.into()))
     };
     match miss {
-        Mismatch::Covered => "the agents that lack an instance are not attached".to_owned(),
+        Mismatch::NoInstanceWanted => {
+            "the agents that lack an instance are not attached".to_owned()
+        }
         Mismatch::Volumes => {
             "its persistent volumes are still held by a task that is being killed or is unreachable"
                 .to_owned()
@@ -70,7 +75,7 @@ pub fn nearest_miss(
                 .collect();
             format!(
                 "{} {}, none satisfies {}",
-                agents(n_satisfying, "satisfies", "satisfy"),
+                agent_count_with_verb(n_satisfying, "satisfies", "satisfy"),
                 satisfied.join(" and "),
                 demand.constraints[*index].text
             )
@@ -110,7 +115,7 @@ pub fn nearest_miss(
 
 /// A number of agents, with the verb that fits it.
 #[must_use]
-pub fn agents(n_agents: usize, singular: &str, plural: &str) -> String {
+pub fn agent_count_with_verb(n_agents: usize, singular: &str, plural: &str) -> String {
     match n_agents {
         1 => format!("1 agent {singular}"),
         _ => format!("{n_agents} agents {plural}"),

@@ -35,7 +35,7 @@ pub enum AcceptedRoles {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mismatch {
     /// The app runs on every agent, and wants no further instance on this one.
-    Covered,
+    NoInstanceWanted,
     /// The volumes of the task are elsewhere.
     Volumes,
     /// The agent is being emptied of tasks.
@@ -58,9 +58,9 @@ impl Mismatch {
     /// The number of checks that the agent passed first. Region, constraints and abilities count as
     /// one.
     #[must_use]
-    pub fn stage(&self) -> usize {
+    pub fn n_checks_passed(&self) -> usize {
         match self {
-            Self::Covered | Self::Volumes | Self::Evacuation => 0,
+            Self::NoInstanceWanted | Self::Volumes | Self::Evacuation => 0,
             Self::Role => 1,
             Self::Region | Self::Constraint(_) | Self::Ability(_) => 2,
             Self::Scalar(index, _) => 3 + index,
@@ -129,7 +129,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// Records that a task was placed.
-    pub fn placed(&mut self, host: &'a Host) {
+    pub fn record_placement(&mut self, host: &'a Host) {
         self.constraint_counts.add(host);
     }
 
@@ -150,7 +150,10 @@ impl<'a> Requirements<'a> {
         {
             return Err(Mismatch::Region);
         }
-        match self.constraint_counts.violated(host, self.demand.count) {
+        match self
+            .constraint_counts
+            .first_violated_index(host, self.demand.count)
+        {
             Some(index) => Err(Mismatch::Constraint(index)),
             None => Ok(()),
         }
@@ -158,7 +161,7 @@ impl<'a> Requirements<'a> {
 
     /// The tasks that share a GROUP_BY group with `host`.
     #[must_use]
-    pub fn crowding(&self, host: &Host) -> usize {
+    pub fn n_tasks_in_same_groups(&self, host: &Host) -> usize {
         self.constraint_counts.crowding(host)
     }
 
@@ -190,7 +193,7 @@ impl<'a> Requirements<'a> {
             return Ok(());
         }
         let agent_abilities = abilities::from_names(&agent.spec.abilities);
-        match abilities::missing(&self.demand.abilities, &agent_abilities) {
+        match abilities::explain_missing(&self.demand.abilities, &agent_abilities) {
             Some(missing) => Err(Mismatch::Ability(missing)),
             None => Ok(()),
         }

@@ -28,7 +28,7 @@ pub const JOBS: BuiltinFramework = BuiltinFramework {
 
 /// Whether this is an id of a built-in framework, which no other framework may subscribe with.
 #[must_use]
-pub fn is_reserved(id: &str) -> bool {
+pub fn is_builtin_id(id: &str) -> bool {
     SERVICES.has_id(id) || JOBS.has_id(id)
 }
 

@@ -57,7 +57,7 @@ pub fn merge<'a>(
 
 /// Returns an ACCEPT for each offer with operations, and the other offers.
 #[must_use]
-pub fn answer(offered: Vec<MergedOffer<'_>>) -> (Vec<Call>, Vec<OfferId>) {
+pub fn into_accepts_and_unused(offered: Vec<MergedOffer<'_>>) -> (Vec<Call>, Vec<OfferId>) {
     let mut accepts = Vec::new();
     let mut unused = Vec::new();
     for MergedOffer { accept, .. } in offered {

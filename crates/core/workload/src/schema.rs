@@ -14,11 +14,13 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
-use self::Kind::{Any, Cpus, DefinitionList, List, Map, Mebibytes, Number, Object, Text, Word};
+use self::FieldType::{
+    Any, Cpus, DefinitionList, List, Map, Mebibytes, Number, Object, Text, Word,
+};
 
 /// The type of a field's value.
 #[derive(Debug, Clone)]
-pub enum Kind {
+pub enum FieldType {
     /// Any value; it is not inspected.
     Any,
     /// A string.
@@ -32,13 +34,13 @@ pub enum Kind {
     /// One of these words, in any case.
     Word(Vec<String>),
     /// An array.
-    List(Box<Kind>),
+    List(Box<FieldType>),
     /// An array of definitions, which may be of the type that contains it.
-    DefinitionList(&'static LazyLock<Kind>),
+    DefinitionList(&'static LazyLock<FieldType>),
     /// An object with any keys.
-    Map(Box<Kind>),
+    Map(Box<FieldType>),
     /// An object with these keys.
-    Object(BTreeMap<String, Kind>),
+    Object(BTreeMap<String, FieldType>),
 }
 
 /// Returns the name and the JSON schema of each field of the struct `T`, which must not contain itself.
@@ -49,7 +51,7 @@ pub fn field_schemas<T: JsonSchema>() -> impl Iterator<Item = (String, Value)> {
     fields.into_iter().flatten()
 }
 
-impl Kind {
+impl FieldType {
     /// Derives the description of the struct `T`.
     #[must_use]
     pub fn from_struct<T: JsonSchema>() -> Self {

@@ -19,8 +19,8 @@ pub(crate) fn store(id: &InstanceId, executor: &Executor) -> proto::Executor {
         ending,
         cause,
         limitation,
-        used,
-        silent,
+        was_handed_a_task: used,
+        is_framework_gone: silent,
         report_seq,
     } = executor;
     let phase = match phase {
@@ -64,8 +64,8 @@ pub(crate) fn load(message: proto::Executor) -> Result<(InstanceId, Executor), S
         ending: message.ending,
         cause: load_reason(message.cause, "Executor.cause")?,
         limitation: load_optional(message.limitation)?,
-        used: message.used,
-        silent: message.silent,
+        was_handed_a_task: message.used,
+        is_framework_gone: message.silent,
         report_seq: message.report_seq,
     };
     Ok((

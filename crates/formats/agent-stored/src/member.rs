@@ -16,7 +16,7 @@ impl Stored<proto::MemberProgress> for MemberProgress {
         let Self {
             members,
             has_run,
-            outcome,
+            pending_terminal_update: outcome,
         } = self;
         proto::MemberProgress {
             members: store_all(members),
@@ -29,7 +29,7 @@ impl Stored<proto::MemberProgress> for MemberProgress {
         Ok(Self {
             members: load_all(message.members)?,
             has_run: message.has_run,
-            outcome: load_optional(message.outcome)?,
+            pending_terminal_update: load_optional(message.outcome)?,
         })
     }
 }

@@ -86,7 +86,7 @@ impl Stored<proto::Record> for Record {
                 id: Some(id.store()),
                 progress: Some(progress.store()),
             }),
-            Self::Waiting(id) => Kind::Waiting(id.store()),
+            Self::WaitingForMembers(id) => Kind::Waiting(id.store()),
             Self::HandedOver(id) => Kind::HandedOver(id.store()),
             Self::KillRequested(id, grace) => Kind::KillRequested(proto::KillRequested {
                 id: Some(id.store()),
@@ -193,7 +193,7 @@ impl Stored<proto::Record> for Record {
                 load_launch_id(message.id)?,
                 MemberProgress::load(required(message.progress, "Progressed.progress")?)?,
             ),
-            Kind::Waiting(id) => Self::Waiting(LaunchId::load(id)?),
+            Kind::Waiting(id) => Self::WaitingForMembers(LaunchId::load(id)?),
             Kind::HandedOver(id) => Self::HandedOver(LaunchId::load(id)?),
             Kind::KillRequested(kill) => {
                 Self::KillRequested(load_launch_id(kill.id)?, DurationMs(kill.grace_ms))

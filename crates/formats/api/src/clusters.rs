@@ -47,7 +47,7 @@ pub fn validate_name(name: &str) -> Result<(), ClusterNameError> {
 
 /// The error for a name that is not among the known ones.
 #[must_use]
-pub fn unknown_name(name: &str, known: &[String]) -> String {
+pub fn unknown_name_message(name: &str, known: &[String]) -> String {
     match known {
         [] => format!(
             "cluster '{name:.60}' is unknown; the masters have no --cluster and no --peer-clusters"

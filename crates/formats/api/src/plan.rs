@@ -111,7 +111,7 @@ impl VersionOutcome {
 
     /// Whether a rollback should avoid the version.
     #[must_use]
-    pub fn is_bad(self) -> bool {
+    pub fn is_failed_or_unfinished(self) -> bool {
         self != Self::Stable
     }
 }

@@ -31,7 +31,7 @@ impl Stored<proto::write_documents::Write> for DocumentWrite {
     fn store(&self) -> proto::write_documents::Write {
         proto::write_documents::Write {
             key: self.key.clone(),
-            expected: self.expected,
+            expected: self.expected_version,
             value: self.value.clone(),
             principal: self.principal.clone(),
         }
@@ -40,7 +40,7 @@ impl Stored<proto::write_documents::Write> for DocumentWrite {
     fn load(message: proto::write_documents::Write) -> Result<Self, StoredError> {
         Ok(Self {
             key: message.key,
-            expected: message.expected,
+            expected_version: message.expected,
             value: message.value,
             principal: message.principal,
         })

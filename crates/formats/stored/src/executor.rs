@@ -51,7 +51,7 @@ impl Stored<proto::Executor> for Executor {
             info,
             resources,
             launch_seq,
-            shutdown,
+            is_shutdown_requested: shutdown,
             launched,
         } = self;
         proto::Executor {
@@ -74,7 +74,7 @@ impl Stored<proto::Executor> for Executor {
             info: message.info,
             resources: Resources::load(required(message.resources, "Executor.resources")?)?,
             launch_seq: message.launch_seq,
-            shutdown: message.shutdown,
+            is_shutdown_requested: message.shutdown,
             launched: ClusterTime(message.launched_ms),
         })
     }

@@ -133,9 +133,9 @@ impl Stored<proto::Framework> for Framework {
             id,
             spec,
             suppressed,
-            described,
+            description_version: described,
             phase,
-            confirmed,
+            has_used_its_id: confirmed,
             subscribed_term,
             registered,
             reregistered,
@@ -145,7 +145,7 @@ impl Stored<proto::Framework> for Framework {
             filters,
             n_unacked: _,
             completed_tasks,
-            retained,
+            statuses_to_resend: retained,
             refused_operations,
         } = self;
         proto::Framework {
@@ -210,9 +210,9 @@ impl Stored<proto::Framework> for Framework {
             id: load_id(message.id, "Framework.id")?,
             spec: FrameworkSpec::load(required(message.spec, "Framework.spec")?)?,
             suppressed: load_roles(message.suppressed, "Framework.suppressed")?,
-            described: message.described,
+            description_version: message.described,
             phase,
-            confirmed: message.confirmed,
+            has_used_its_id: message.confirmed,
             subscribed_term: Term(message.subscribed_term),
             registered: WallTime(message.registered_wall_ms),
             reregistered: message.reregistered_wall_ms.map(WallTime),
@@ -226,7 +226,7 @@ impl Stored<proto::Framework> for Framework {
                 .into_iter()
                 .map(|task| Task::load(task).map(Arc::new))
                 .collect::<Result<_, _>>()?,
-            retained: message
+            statuses_to_resend: message
                 .retained
                 .into_iter()
                 .map(load_retained)

@@ -66,7 +66,7 @@ impl Stored<proto::InverseOffer> for InverseOffer {
             agent: self.agent.as_str().to_owned(),
             unavailability: Some(self.unavailability.store()),
             deadline_ms: self.deadline.map(|time| time.0),
-            made_wall_ms: self.made.0,
+            made_wall_ms: self.created_at.0,
         }
     }
 
@@ -78,7 +78,7 @@ impl Stored<proto::InverseOffer> for InverseOffer {
             agent: load_id(message.agent, "InverseOffer.agent")?,
             unavailability: Unavailability::load(when)?,
             deadline: message.deadline_ms.map(ClusterTime),
-            made: WallTime(message.made_wall_ms),
+            created_at: WallTime(message.made_wall_ms),
         })
     }
 }

@@ -17,7 +17,7 @@ impl Stored<proto::Offer> for Offer {
             agent: self.agent.as_str().to_owned(),
             resources: Some(self.resources.store()),
             deadline_ms: self.deadline.map(|time| time.0),
-            made_wall_ms: self.made.0,
+            made_wall_ms: self.created_at.0,
         }
     }
 
@@ -29,7 +29,7 @@ impl Stored<proto::Offer> for Offer {
             agent: load_id(message.agent, "Offer.agent")?,
             resources: Resources::load(required(message.resources, "Offer.resources")?)?,
             deadline: message.deadline_ms.map(ClusterTime),
-            made: WallTime(message.made_wall_ms),
+            created_at: WallTime(message.made_wall_ms),
         })
     }
 }
@@ -40,7 +40,10 @@ pub(crate) fn store_consumed(offer: OfferId, consumed: &ConsumedOffer) -> proto:
         offer: offer.0,
         framework: consumed.framework.as_str().to_owned(),
         consumption: Some(match &consumed.consumption {
-            Consumption::Call { content, verdict } => stored::Consumption::Call(stored::Call {
+            Consumption::Call {
+                content_digest: content,
+                verdict,
+            } => stored::Consumption::Call(stored::Call {
                 content: *content,
                 verdict: Some(verdict.store()),
             }),
@@ -55,7 +58,7 @@ pub(crate) fn load_consumed(
     use proto::consumed_offer as stored;
     let consumption = match required_oneof(message.consumption, "ConsumedOffer.consumption")? {
         stored::Consumption::Call(call) => Consumption::Call {
-            content: call.content,
+            content_digest: call.content,
             verdict: Verdict::load(required(call.verdict, "ConsumedOffer.Call.verdict")?)?,
         },
         stored::Consumption::Rescinded(_) => Consumption::Rescinded,

@@ -183,7 +183,7 @@ impl Stored<proto::Resource> for Resource {
             revocable: message.revocable,
             shared: message.shared,
         };
-        if copies > 1 && !key.is_whole() {
+        if copies > 1 && !key.is_indivisible() {
             return Err(StoredError::malformed(
                 "Resource.more_copies",
                 format!("{key} is divisible and cannot be there several times"),
@@ -376,7 +376,7 @@ mod tests {
         };
         let mut resources = parsed("cpus:0.001;mem(eng/web):7.25;words:{a, b};gpus:1");
         for _ in 0..3 {
-            let mut key = ResourceKey::fixed("disk", "eng");
+            let mut key = ResourceKey::statically_reserved("disk", "eng");
             key.disk = Some(Box::new(disk.clone()));
             key.shared = true;
             key.reservations.push(Reservation {

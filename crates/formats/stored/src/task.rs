@@ -76,11 +76,11 @@ impl Stored<proto::Task> for Task {
             launch_seq,
             state,
             state_before_unreachable,
-            unreachable,
+            unreachable_since: unreachable,
             status,
             task_seq,
             unacked,
-            lost,
+            is_lost_by_agent: lost,
             kill,
             statuses,
             launched,
@@ -132,11 +132,11 @@ impl Stored<proto::Task> for Task {
                 message.state_before_unreachable,
                 "Task.state_before_unreachable",
             )?,
-            unreachable: message.unreachable_wall_ms.map(WallTime),
+            unreachable_since: message.unreachable_wall_ms.map(WallTime),
             status: message.status,
             task_seq: message.task_seq,
             unacked: message.unacked.map(UnackedUpdate::load).transpose()?,
-            lost: message.lost,
+            is_lost_by_agent: message.lost,
             kill: message.kill.map(|kill| PendingKill {
                 grace: kill.grace_ms.map(DurationMs),
                 command_seq: kill.command_seq,
@@ -191,7 +191,7 @@ impl Stored<proto::MasterStatus> for MasterStatus {
             state: store_task_state(self.state),
             reason: store_reason(self.reason).into(),
             message: self.message.clone(),
-            unreachable_wall_ms: self.unreachable.map(|time| time.0),
+            unreachable_wall_ms: self.unreachable_since.map(|time| time.0),
         }
     }
 
@@ -202,7 +202,7 @@ impl Stored<proto::MasterStatus> for MasterStatus {
             agent: load_optional_id(message.agent, "MasterStatus.agent")?,
             state: load_task_state(message.state, "MasterStatus.state")?,
             message: message.message,
-            unreachable: message.unreachable_wall_ms.map(WallTime),
+            unreachable_since: message.unreachable_wall_ms.map(WallTime),
         })
     }
 }

@@ -14,7 +14,7 @@ impl Stored<proto::MasterInfo> for MasterInfo {
             process: store_u128(self.process),
             hostname: self.hostname.clone(),
             http: self.http.clone(),
-            agent: self.agent.clone(),
+            agent: self.address_for_agents.clone(),
             version: self.version.clone(),
         }
     }
@@ -26,7 +26,7 @@ impl Stored<proto::MasterInfo> for MasterInfo {
             process: load_u128(&message.process, "MasterInfo.process")?,
             hostname: message.hostname,
             http: message.http,
-            agent: message.agent,
+            address_for_agents: message.agent,
             version: message.version,
         })
     }

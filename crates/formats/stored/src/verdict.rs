@@ -44,7 +44,7 @@ impl Stored<proto::Outcome> for Outcome {
                 n_refused: *n_refused,
             }),
             Self::TaskUnknown => Proto::TaskUnknown(stored::Nothing {}),
-            Self::Removed { n } => Proto::Removed(*n),
+            Self::Affected { n } => Proto::Removed(*n),
             Self::Batch(verdicts) => Proto::Batch(stored::Batch {
                 verdicts: store_all(verdicts),
             }),
@@ -74,7 +74,7 @@ impl Stored<proto::Outcome> for Outcome {
                 n_refused: m.n_refused,
             },
             Proto::TaskUnknown(_) => Self::TaskUnknown,
-            Proto::Removed(n) => Self::Removed { n },
+            Proto::Removed(n) => Self::Affected { n },
             Proto::Batch(m) => Self::Batch(load_all(m.verdicts)?),
         })
     }

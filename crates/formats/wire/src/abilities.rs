@@ -71,7 +71,8 @@ impl Ability {
 
     /// Abilities whose fields an agent ignores, as Mesos does without the isolator, unless its isolators were chosen
     /// explicitly. This includes agents of the first release, which announce no abilities.
-    pub const IGNORED: [Self; 4] = [Self::Rlimits, Self::Capabilities, Self::Seccomp, Self::Ipc];
+    pub const IGNORED_WITHOUT_ISOLATOR: [Self; 4] =
+        [Self::Rlimits, Self::Capabilities, Self::Seccomp, Self::Ipc];
 
     /// The name by which agents announce it. Never changes: masters store it.
     #[must_use]
@@ -145,7 +146,7 @@ pub fn to_names(abilities: &BTreeSet<Ability>) -> Vec<String> {
 pub fn from_names(names: &[String]) -> BTreeSet<Ability> {
     // An agent of the first release. It accepts the fields that it ignores, so these count as its abilities.
     if names.is_empty() {
-        return BTreeSet::from(Ability::IGNORED);
+        return BTreeSet::from(Ability::IGNORED_WITHOUT_ISOLATOR);
     }
     let is_named = |ability: &Ability| names.iter().any(|name| name == ability.as_str());
     Ability::ALL.into_iter().filter(is_named).collect()
@@ -299,7 +300,10 @@ fn is_parent_sandbox_path(volume: &Volume) -> bool {
 /// Explains why an agent with the abilities `available` cannot run a workload that needs `needed`: the missing
 /// abilities, and how to start the agent with them. Returns `None` if none is missing.
 #[must_use]
-pub fn missing(needed: &BTreeSet<Ability>, available: &BTreeSet<Ability>) -> Option<String> {
+pub fn explain_missing(
+    needed: &BTreeSet<Ability>,
+    available: &BTreeSet<Ability>,
+) -> Option<String> {
     let mut text = String::new();
     for ability in needed.difference(available) {
         let separator = if text.is_empty() { "" } else { ". " };
@@ -418,14 +422,14 @@ mod tests {
     fn what_is_missing_is_named_with_the_flag_that_gives_it() {
         let needed = BTreeSet::from([Ability::Docker, Ability::Rlimits]);
         let first_release = from_names(&[]);
-        let text = missing(&needed, &first_release).expect("it has no Docker");
+        let text = explain_missing(&needed, &first_release).expect("it has no Docker");
         assert!(text.contains("--containerizers=docker,mesos"), "{text}");
         assert!(!text.contains("rlimit"), "they are ignored there: {text}");
         let isolating = from_names(&["limits".to_owned(), "of a later release".to_owned()]);
         assert_eq!(isolating, BTreeSet::from([Ability::Limits]));
-        let text = missing(&needed, &isolating).expect("it has neither");
+        let text = explain_missing(&needed, &isolating).expect("it has neither");
         assert!(text.contains("posix/rlimits"), "{text}");
-        assert_eq!(missing(&needed, &needed), None);
+        assert_eq!(explain_missing(&needed, &needed), None);
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub fn parse_path(text: &str, has_image: bool) -> Result<PathBuf, PathError> {
         if !has_image {
             return Err(PathError::Absolute);
         }
-        if overlap(&path, Path::new(IMAGE_SANDBOX)) {
+        if paths_overlap(&path, Path::new(IMAGE_SANDBOX)) {
             return Err(PathError::SandboxMount);
         }
     } else if is_reserved(&path) {
@@ -77,7 +77,7 @@ pub fn parse_path(text: &str, has_image: bool) -> Result<PathBuf, PathError> {
 
 /// Whether one of two normalized paths lies at or below the other.
 #[must_use]
-pub fn overlap(left: &Path, right: &Path) -> bool {
+pub fn paths_overlap(left: &Path, right: &Path) -> bool {
     left.starts_with(right) || right.starts_with(left)
 }
 

@@ -172,7 +172,7 @@ fn ranges_text(ranges: &value::Ranges) -> String {
 /// Decodes a chunk of a file as text, omitting a truncated character at its end: readers continue after the bytes they
 /// received.
 #[must_use]
-pub fn whole_characters(bytes: &[u8]) -> String {
+pub fn decode_whole_characters(bytes: &[u8]) -> String {
     let end = match std::str::from_utf8(bytes) {
         // No `error_len` means that the bytes end inside a character. A chunk with nothing before that character is
         // kept whole, so that the reader makes progress.
@@ -233,11 +233,11 @@ mod tests {
     #[test]
     fn a_character_that_is_cut_off_is_left_for_the_next_piece() {
         let text = "aä";
-        assert_eq!(whole_characters(text.as_bytes()), text);
-        assert_eq!(whole_characters(&text.as_bytes()[..2]), "a");
+        assert_eq!(decode_whole_characters(text.as_bytes()), text);
+        assert_eq!(decode_whole_characters(&text.as_bytes()[..2]), "a");
         // What never was text is shown all the same, and does not stop the reader.
-        assert_eq!(whole_characters(&[0xc3]), "\u{fffd}");
-        assert_eq!(whole_characters(&[b'a', 0xff, b'b']), "a\u{fffd}b");
+        assert_eq!(decode_whole_characters(&[0xc3]), "\u{fffd}");
+        assert_eq!(decode_whole_characters(&[b'a', 0xff, b'b']), "a\u{fffd}b");
     }
 
     #[test]

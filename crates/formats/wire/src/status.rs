@@ -20,7 +20,7 @@ impl From<v1::TaskState> for TaskState {
 /// The state to report to a framework. One that is not PARTITION_AWARE gets TASK_LOST in place of the more specific
 /// states.
 #[must_use]
-pub fn state_for(state: TaskState, partition_aware: bool) -> TaskState {
+pub fn state_for_framework(state: TaskState, partition_aware: bool) -> TaskState {
     use TaskState::{Dropped, Gone, GoneByOperator, Lost, Unknown, Unreachable};
     match state {
         Dropped | Unreachable | Gone | GoneByOperator | Unknown if !partition_aware => Lost,
@@ -70,12 +70,18 @@ mod tests {
 
     #[test]
     fn frameworks_that_are_not_partition_aware_get_task_lost() {
-        assert_eq!(state_for(TaskState::Unreachable, false), TaskState::Lost);
         assert_eq!(
-            state_for(TaskState::Unreachable, true),
+            state_for_framework(TaskState::Unreachable, false),
+            TaskState::Lost
+        );
+        assert_eq!(
+            state_for_framework(TaskState::Unreachable, true),
             TaskState::Unreachable
         );
-        assert_eq!(state_for(TaskState::Failed, false), TaskState::Failed);
+        assert_eq!(
+            state_for_framework(TaskState::Failed, false),
+            TaskState::Failed
+        );
     }
 
     #[test]

@@ -246,7 +246,7 @@ impl Access {
             };
             rate_limit.acquire(&key, realm).await?;
         }
-        if caller.principal.is_none() && self.authenticates(realm) {
+        if caller.principal.is_none() && self.requires_authentication(realm) {
             count_refusal("unauthenticated");
             return Err(self.refuse_unauthenticated(head, realm, address, token_rejection));
         }
@@ -308,7 +308,7 @@ impl Access {
 
     /// Whether this realm requires a principal.
     #[must_use]
-    pub fn authenticates(&self, realm: Realm) -> bool {
+    pub fn requires_authentication(&self, realm: Realm) -> bool {
         self.0.authenticated_realms.contains(&realm)
     }
 

@@ -106,7 +106,7 @@ impl Caller {
     /// # Errors
     /// When the ACLs exclude any object, and are enforced.
     pub fn authorize_all(&self, action: Action) -> Result<(), AccessDenied> {
-        if self.may_all(action) {
+        if self.is_allowed_for_all_objects(action) {
             return Ok(());
         }
         self.refuse_if_enforced(action, None)
@@ -163,7 +163,7 @@ impl Caller {
 
     /// Whether the ACLs allow this for every object, so that there is no need to ask for each.
     #[must_use]
-    pub fn may_all(&self, action: Action) -> bool {
+    pub fn is_allowed_for_all_objects(&self, action: Action) -> bool {
         let acls = self.policy.acls.as_ref();
         acls.is_none_or(|acls| acls.allows_all(self.principal(), action))
     }

@@ -74,7 +74,7 @@ pub struct ConnectionTimeouts {
     /// Maximum time that a client may read none of the pending output.
     pub unread: Duration,
     /// Name of the counter of connections that were closed for one of these, by `reason`.
-    pub closed: &'static str,
+    pub closed_counter_name: &'static str,
 }
 
 impl ConnectionTimeouts {
@@ -166,7 +166,8 @@ async fn handshake(
     if acceptor.tls().mode() != Mode::Off
         && timeout(timeouts.request, first_byte(&tcp)).await.is_err()
     {
-        metrics::counter!(timeouts.closed, "reason" => TimeoutKind::NoRequest.name()).increment(1);
+        metrics::counter!(timeouts.closed_counter_name, "reason" => TimeoutKind::NoRequest.name())
+            .increment(1);
         return None;
     }
     match acceptor.accept(tcp, peer).await {
@@ -289,7 +290,8 @@ async fn serve_connection<S, B>(
             () = port_full.notified() => timeouts.when_full(),
         };
         if let Some(exceeded_timeout) = progress.exceeded_timeout(&timeouts_in_force) {
-            metrics::counter!(timeouts.closed, "reason" => exceeded_timeout.name()).increment(1);
+            metrics::counter!(timeouts.closed_counter_name, "reason" => exceeded_timeout.name())
+                .increment(1);
             if exceeded_timeout != TimeoutKind::Idle {
                 return;
             }

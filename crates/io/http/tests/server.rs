@@ -28,7 +28,7 @@ const LIMITS: ConnectionTimeouts = ConnectionTimeouts {
     request: LONG,
     idle: LONG,
     unread: LONG,
-    closed: "closed_total",
+    closed_counter_name: "closed_total",
 };
 
 type Answer = UnsyncBoxBody<Bytes, Infallible>;

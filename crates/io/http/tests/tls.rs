@@ -22,7 +22,7 @@ const LIMITS: ConnectionTimeouts = ConnectionTimeouts {
     request: PATIENCE,
     idle: PATIENCE,
     unread: PATIENCE,
-    closed: "closed_total",
+    closed_counter_name: "closed_total",
 };
 const MASTER: Identity = Identity::Master(1);
 

@@ -154,7 +154,7 @@ fn flip_and_reopen(log: Scenario, flips: usize, seed: u64) -> FlipOutcomes {
         let expected: Vec<_> = (0..records.len() as u64).map(entry).collect();
         assert_eq!(records, expected, "{place}");
         let there = records.len() as u64;
-        match recovered.unfinished {
+        match recovered.torn_entry_index {
             None => {
                 assert_eq!(there, ENTRIES, "{place}: lost without a word");
                 count.unchanged += 1;

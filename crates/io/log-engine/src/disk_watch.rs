@@ -53,7 +53,7 @@ impl DiskWatch {
     }
 
     /// Records that a group of writes is done.
-    pub fn end(&self, has_more_writes: bool) {
+    pub fn note_write_finished(&self, has_more_writes: bool) {
         let since = if has_more_writes { self.now_us() } else { IDLE };
         self.busy_since_us.store(since, Ordering::Relaxed);
     }
@@ -118,9 +118,9 @@ mod tests {
         assert!(watch.mark() > mark, "a part of it is done");
         let mark = watch.mark();
         advance(&mut watch, HOUR);
-        watch.end(true);
+        watch.note_write_finished(true);
         assert!(watch.mark() > mark, "the next group began");
-        watch.end(false);
+        watch.note_write_finished(false);
         watch.note_progress();
         assert_eq!(watch.busy_for(), Duration::ZERO);
     }

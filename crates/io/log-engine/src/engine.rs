@@ -81,5 +81,5 @@ pub struct RecoveredLog {
     /// The last entry recorded as committed.
     pub committed: Option<Position>,
     /// Index of an incompletely written entry at the end, which was never acknowledged and has been removed.
-    pub unfinished: Option<u64>,
+    pub torn_entry_index: Option<u64>,
 }

@@ -59,7 +59,7 @@ fn everything_synced_is_there_after_reopening() {
             last: Some(at(1, 9)),
             vote: Some(vote),
             committed: Some(at(1, 7)),
-            unfinished: None,
+            torn_entry_index: None,
         };
         assert_eq!(recovered, expected, "{kind}");
         assert_eq!(read(&*engine, 0..10), entries(0..10), "{kind}");

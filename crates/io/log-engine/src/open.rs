@@ -88,7 +88,7 @@ pub fn open_with(
             (Box::new(engine), recovered)
         }
     };
-    if let Some(index) = recovered.unfinished {
+    if let Some(index) = recovered.torn_entry_index {
         metrics::count_repair("tail");
         tracing::warn!(
             log_index = index,

@@ -131,7 +131,7 @@ impl SegmentEngine {
             last: engine.last_entry.or(engine.meta.purged),
             vote: engine.meta.vote,
             committed: engine.meta.committed,
-            unfinished,
+            torn_entry_index: unfinished,
         };
         Ok((engine, recovered))
     }

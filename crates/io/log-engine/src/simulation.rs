@@ -52,7 +52,7 @@ pub struct DiskBehavior {
     /// task writes, as the log writer's thread does in the program.
     pub inline: bool,
     /// The syncs that report success without making anything durable.
-    pub lies: IgnoredSyncs,
+    pub ignored_syncs: IgnoredSyncs,
 }
 
 /// Event counters of a simulated disk.
@@ -168,7 +168,7 @@ fn names_in(dir: &Path) -> io::Result<BTreeMap<OsString, FileId>> {
 
 impl Disk {
     fn record_sync(&mut self, file: &File, path: &Path) -> io::Result<()> {
-        if self.behavior.lies.includes(path) {
+        if self.behavior.ignored_syncs.includes(path) {
             return Ok(());
         }
         self.counts.syncs += 1;
@@ -362,7 +362,7 @@ mod tests {
         set_disk_behavior(
             dir,
             DiskBehavior {
-                lies: IgnoredSyncs::Everything,
+                ignored_syncs: IgnoredSyncs::Everything,
                 ..DiskBehavior::default()
             },
         );

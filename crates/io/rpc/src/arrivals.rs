@@ -76,7 +76,7 @@ impl Arrivals {
 
     /// Awaits `reading`, which reads a message of that call. Calls `on_progress` whenever bytes arrive that do not
     /// complete it. Only for an admitted peer: from now on its messages have no deadline.
-    pub async fn observe<T>(
+    pub async fn read_with_progress<T>(
         &self,
         reading: impl Future<Output = T>,
         mut on_progress: impl FnMut(),
@@ -189,7 +189,8 @@ mod tests {
         let arrivals = Arrivals::from_request(&request);
         assert!(!arrivals.is_observed());
         let mut n_reports = 0;
-        let reading = arrivals.observe(request.into_inner().collect(), || n_reports += 1);
+        let reading =
+            arrivals.read_with_progress(request.into_inner().collect(), || n_reports += 1);
         let ended = tokio::time::timeout(Duration::from_millis(20), reading).await;
         assert!(ended.is_err());
         assert_eq!(n_reports, 1);

@@ -26,7 +26,7 @@ impl HugePages {
     ///
     /// # Errors
     /// Without `/proc`, or in a kernel without transparent huge pages.
-    pub fn follow_heap(&mut self) -> io::Result<()> {
+    pub fn advise_if_heap_grew(&mut self) -> io::Result<()> {
         let heap_bytes =
             heap_pages(&std::fs::read_to_string("/proc/self/statm")?) * rustix::param::page_size();
         if heap_bytes < HEAP_BYTES_MIN.max(self.heap_bytes + self.heap_bytes / 4) {

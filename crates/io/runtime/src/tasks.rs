@@ -94,7 +94,7 @@ impl TaskSet {
     ///
     /// # Panics
     /// When called outside of a tokio runtime.
-    pub fn spawn_endless<F>(&mut self, name: &'static str, task: F)
+    pub fn spawn_infallible<F>(&mut self, name: &'static str, task: F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -168,7 +168,7 @@ mod tests {
         let mut tasks = TaskSet::new();
         tasks.spawn("good", async { Ok::<(), String>(()) });
         tasks.spawn("bad", async { Err("no disk") });
-        tasks.spawn_endless("ugly", async { panic!("broken {}", 1) });
+        tasks.spawn_infallible("ugly", async { panic!("broken {}", 1) });
         let mut ended = Vec::new();
         while let Some(end) = tasks.next_ended().await {
             ended.push(end);
@@ -198,7 +198,7 @@ mod tests {
     async fn dropping_the_set_stops_its_tasks() {
         let (alive, mut gone) = tokio::sync::mpsc::channel::<()>(1);
         let mut tasks = TaskSet::new();
-        tasks.spawn_endless("waits", async move {
+        tasks.spawn_infallible("waits", async move {
             std::future::pending::<()>().await;
             drop(alive);
         });

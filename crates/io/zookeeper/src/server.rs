@@ -41,7 +41,7 @@ pub struct LeaderState {
     /// never goes back.
     pub view: Option<LeaderView>,
     /// Since when the leader is unknown.
-    pub unsure_since: Option<Instant>,
+    pub leader_unknown_since: Option<Instant>,
     /// Whether this master leads.
     pub leads: bool,
 }
@@ -272,7 +272,7 @@ impl<S: LeaderSource> Facade<S> {
         }
         // After half a session timeout without a known leader, the connection is closed: its view may be outdated.
         let deadline_from = |since: Option<Instant>| since.map(|since| since + session_timeout / 2);
-        let mut no_leader_deadline = deadline_from(leader_state.unsure_since);
+        let mut no_leader_deadline = deadline_from(leader_state.leader_unknown_since);
         if no_leader_deadline.is_some_and(|at| at <= Instant::now()) {
             return Err(DisconnectReason::NoLeader);
         }
@@ -297,7 +297,7 @@ impl<S: LeaderSource> Facade<S> {
                         return Ok(());
                     }
                     let leader_state = changes.borrow_and_update().clone();
-                    no_leader_deadline = deadline_from(leader_state.unsure_since);
+                    no_leader_deadline = deadline_from(leader_state.leader_unknown_since);
                     if let Some(view) = &leader_state.view {
                         let events = session.advance_to(view);
                         self.send(&mut frames, events).await?;

@@ -39,7 +39,7 @@ fn view(term: u64) -> LeaderView {
 fn state_for_term(term: u64) -> LeaderState {
     LeaderState {
         view: Some(view(term)),
-        unsure_since: None,
+        leader_unknown_since: None,
         leads: false,
     }
 }
@@ -180,7 +180,7 @@ async fn no_client_is_served_before_the_first_leader_nor_long_after_the_last() {
     };
     assert!(!begin(&facade).await.1);
     let lost = |ago| LeaderState {
-        unsure_since: Some(Instant::now() - Duration::from_secs(ago)),
+        leader_unknown_since: Some(Instant::now() - Duration::from_secs(ago)),
         ..state_for_term(2)
     };
     facade.publish.send_replace(lost(1));

@@ -227,11 +227,13 @@ impl Driver for CommandDriver {
             | Nemesis::PartitionAgents
             | Nemesis::SnapshotRestore => unavailable("not supported with --cluster"),
             fault if fault.failpoint().is_some() => unavailable("the masters have no failpoints"),
-            fault if fault.on_disks() => unavailable("cannot inject disk faults on other machines"),
-            fault if fault.on_packets() => {
+            fault if fault.needs_faulty_disks() => {
+                unavailable("cannot inject disk faults on other machines")
+            }
+            fault if fault.needs_namespaces() => {
                 unavailable("cannot inject packet loss on other machines")
             }
-            fault if fault.on_links() => unavailable("no proxies between the masters"),
+            fault if fault.needs_link_proxies() => unavailable("no proxies between the masters"),
             _ => None,
         }
     }

@@ -101,7 +101,7 @@ pub struct ProcessExit {
     /// Its exit status; absent if a signal ended it.
     pub code: Option<i32>,
     /// The exit status as text, with the last lines of the log.
-    pub how: String,
+    pub description: String,
 }
 
 impl ProcessExit {
@@ -114,7 +114,7 @@ impl ProcessExit {
 
 impl fmt::Display for ProcessExit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} exited: {}", self.member, self.how)
+        write!(f, "{} exited: {}", self.member, self.description)
     }
 }
 

@@ -18,12 +18,12 @@ use crate::history::History;
 use crate::invariants::Verdict;
 use crate::recorder::Recorder;
 use crate::report::{BUCKET_MS, FaultCoverage, InjectedFault, Report, RunResult};
-use crate::run::{self, Plan};
+use crate::run::{self, RunPlan};
 use crate::scenario::Nemesis;
 use crate::schedule::Step;
 
 /// Runs a plan. Errors are in the report.
-pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
+pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     let has_restores = plan.schedule.iter().any(is_restore);
     if !has_restores || driver.unavailable(Nemesis::SnapshotRestore).is_some() {
         return run::run(plan, driver).await;
@@ -81,7 +81,7 @@ fn is_restore(step: &Step) -> bool {
 }
 
 /// The run ends after a violated invariant, or when enough masters were killed.
-fn should_continue(merged: &Report, plan: &Plan) -> bool {
+fn should_continue(merged: &Report, plan: &RunPlan) -> bool {
     let done = plan.kills.is_some_and(|kills| merged.kills >= kills);
     !done && !matches!(merged.result, RunResult::Failed | RunResult::HarnessError)
 }
@@ -89,13 +89,13 @@ fn should_continue(merged: &Report, plan: &Plan) -> bool {
 /// A part of a run between two restores.
 #[derive(Debug)]
 struct Epoch {
-    plan: Plan,
+    plan: RunPlan,
     /// Index of its first step in the whole schedule. The step before it is the restore.
     first_step: usize,
 }
 
 /// Divides a plan at its restores. The times of each epoch's steps count from the start of that epoch.
-fn split_into_epochs(plan: &Plan) -> Vec<Epoch> {
+fn split_into_epochs(plan: &RunPlan) -> Vec<Epoch> {
     let ms = Duration::from_millis;
     let mut epochs = Vec::new();
     let mut from = 0;
@@ -110,7 +110,7 @@ fn split_into_epochs(plan: &Plan) -> Vec<Epoch> {
             ..step.clone()
         });
         epochs.push(Epoch {
-            plan: Plan {
+            plan: RunPlan {
                 schedule: shifted_steps.collect(),
                 run_for: epoch_end.saturating_sub(epoch_start),
                 // With the same seed, clients would write registers of the same names again.
@@ -129,7 +129,7 @@ fn split_into_epochs(plan: &Plan) -> Vec<Epoch> {
 
 /// Restores the cluster from a new backup of itself.
 async fn restore<D: Driver>(
-    plan: &Plan,
+    plan: &RunPlan,
     driver: &mut D,
     epoch: &Epoch,
 ) -> anyhow::Result<InjectedFault> {
@@ -274,14 +274,14 @@ mod tests {
     use super::*;
     use crate::scenario::Scenario;
 
-    fn plan(steps: &[(u64, Nemesis)]) -> Plan {
+    fn plan(steps: &[(u64, Nemesis)]) -> RunPlan {
         let steps = steps.iter().map(|(at_ms, nemesis)| Step {
             at_ms: *at_ms,
             nemesis: *nemesis,
             lasts_ms: 0,
             random_bits: 0,
         });
-        Plan {
+        RunPlan {
             scenario: Scenario::find("leader-kill").expect("a scenario"),
             seed: 1,
             run_for: Duration::from_secs(30),

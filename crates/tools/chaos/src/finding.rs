@@ -21,7 +21,7 @@ impl std::error::Error for Finding {}
 ///
 /// # Errors
 /// When the condition does not hold.
-pub fn expect(holds: bool, describe: impl FnOnce() -> String) -> anyhow::Result<()> {
+pub fn ensure_or_finding(holds: bool, describe: impl FnOnce() -> String) -> anyhow::Result<()> {
     if holds {
         Ok(())
     } else {

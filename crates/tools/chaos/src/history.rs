@@ -122,7 +122,7 @@ pub struct Operation {
     /// Time of the response or timeout.
     pub to_us: u64,
     /// Its outcome.
-    pub outcome: Outcome,
+    pub outcome: OperationOutcome,
 }
 
 /// An operation on a register.
@@ -140,7 +140,7 @@ pub enum RegisterCall {
 /// The known outcome of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum OperationOutcome {
     /// A write took effect.
     Written,
     /// A read returned this value at this index; the digest is that of the whole response.

@@ -9,7 +9,7 @@
 
 use std::collections::HashSet;
 
-use crate::history::{Operation, Outcome, RegisterCall};
+use crate::history::{Operation, OperationOutcome, RegisterCall};
 
 /// Step limit of the search.
 const STEPS_MAX: u64 = 20_000_000;
@@ -54,19 +54,19 @@ pub fn check(history: &[&Operation]) -> SearchResult {
 
 fn value_read(op: &Operation) -> Option<u64> {
     match (op.call, op.outcome) {
-        (RegisterCall::Read, Outcome::Read { value, .. }) => value,
+        (RegisterCall::Read, OperationOutcome::Read { value, .. }) => value,
         _ => None,
     }
 }
 
 fn searchable_op<'a>(op: &'a Operation, values_read: &HashSet<u64>) -> Option<Op<'a>> {
     let (write, read, is_outcome_known) = match (op.call, op.outcome) {
-        (RegisterCall::Write(value), Outcome::Written) => (Some(value), None, true),
+        (RegisterCall::Write(value), OperationOutcome::Written) => (Some(value), None, true),
         // An unknown write whose value was never read can be ignored.
-        (RegisterCall::Write(value), Outcome::Unknown) if values_read.contains(&value) => {
+        (RegisterCall::Write(value), OperationOutcome::Unknown) if values_read.contains(&value) => {
             (Some(value), None, false)
         }
-        (RegisterCall::Read, Outcome::Read { value, .. }) => (None, value, true),
+        (RegisterCall::Read, OperationOutcome::Read { value, .. }) => (None, value, true),
         _ => return None,
     };
     Some(Op {
@@ -342,7 +342,7 @@ mod tests {
             })
             .collect();
         assert_eq!(answer(&plain), SearchResult::Linearizable);
-        plain[2_001].outcome = Outcome::Read {
+        plain[2_001].outcome = OperationOutcome::Read {
             value: Some(3),
             index: 0,
             digest: 0,

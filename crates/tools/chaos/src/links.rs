@@ -88,7 +88,7 @@ pub struct Links {
     /// Rules by sender and receiver; other data passes.
     rules: watch::Sender<Rules>,
     /// Effects so far.
-    pub struck: Arc<LinkCounters>,
+    pub counters: Arc<LinkCounters>,
     proxies: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -173,12 +173,12 @@ impl Links {
             let rule = link_rules(&rules.borrow());
             match rule {
                 (LinkRule::Reset, _) | (_, LinkRule::Reset) => {
-                    self.struck.resets.fetch_add(1, Relaxed);
+                    self.counters.resets.fetch_add(1, Relaxed);
                     return;
                 }
                 (LinkRule::Lose, _) | (_, LinkRule::Lose) => {
                     // A packet that opens a connection, or its answer, is lost. The caller waits.
-                    self.struck.blocked_connections.fetch_add(1, Relaxed);
+                    self.counters.blocked_connections.fetch_add(1, Relaxed);
                     let is_healed = |rules: &Rules| {
                         !matches!(link_rules(rules), (LinkRule::Lose, _) | (_, LinkRule::Lose))
                     };
@@ -245,7 +245,7 @@ impl Links {
                     .unwrap_or_default();
             }
             if rule == LinkRule::Reset {
-                self.struck.resets.fetch_add(1, Relaxed);
+                self.counters.resets.fetch_add(1, Relaxed);
                 return;
             }
             // Bytes are missing, so the connection cannot continue.
@@ -258,11 +258,11 @@ impl Links {
             match rule {
                 LinkRule::Lose => {
                     has_lost_bytes = true;
-                    self.struck.lost_bytes.fetch_add(n as u64, Relaxed);
+                    self.counters.lost_bytes.fetch_add(n as u64, Relaxed);
                     continue;
                 }
                 LinkRule::Delay(delay) => {
-                    self.struck.delayed_bytes.fetch_add(n as u64, Relaxed);
+                    self.counters.delayed_bytes.fetch_add(n as u64, Relaxed);
                     tokio::time::sleep(delay).await;
                 }
                 LinkRule::Pass | LinkRule::Reset => {}
@@ -406,12 +406,12 @@ mod tests {
         let (links, proxy) = proxied_echo_server().await;
         let mut stream = TcpStream::connect(proxy).await.expect("a proxy");
         assert!(gets_response(&mut stream).await);
-        assert_eq!(links.struck.values(), [0; 4]);
+        assert_eq!(links.counters.values(), [0; 4]);
 
         links.set_rules([((2, 1), LinkRule::Lose)]);
-        assert_no_response(&mut stream, &links.struck.lost_bytes, 4).await;
+        assert_no_response(&mut stream, &links.counters.lost_bytes, 4).await;
         let mut new = TcpStream::connect(proxy).await.expect("a proxy");
-        assert_no_response(&mut new, &links.struck.blocked_connections, 1).await;
+        assert_no_response(&mut new, &links.counters.blocked_connections, 1).await;
 
         links.set_rules([]);
         let mut fresh = TcpStream::connect(proxy).await.expect("a proxy");
@@ -460,9 +460,9 @@ mod tests {
         let since = std::time::Instant::now();
         assert!(gets_response(&mut stream).await);
         assert!(since.elapsed() >= Duration::from_millis(50));
-        assert_eq!(links.struck.values()[1], 4);
+        assert_eq!(links.counters.values()[1], 4);
         links.set_rules([((1, 2), LinkRule::Reset)]);
         assert!(!gets_response(&mut stream).await);
-        assert!(links.struck.values()[2] >= 1);
+        assert!(links.counters.values()[2] >= 1);
     }
 }

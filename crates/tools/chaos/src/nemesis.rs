@@ -199,19 +199,19 @@ impl Nemesis {
 
     /// Whether it needs masters on disks of [`crate::disk`].
     #[must_use]
-    pub fn on_disks(self) -> bool {
+    pub fn needs_faulty_disks(self) -> bool {
         matches!(self, Self::DiskFull | Self::DiskStall | Self::DiskError)
     }
 
     /// Whether it needs masters in their own network namespaces.
     #[must_use]
-    pub fn on_packets(self) -> bool {
+    pub fn needs_namespaces(self) -> bool {
         matches!(self, Self::CablePull | Self::PacketLoss)
     }
 
     /// Whether it acts on the links between masters.
     #[must_use]
-    pub fn on_links(self) -> bool {
+    pub fn needs_link_proxies(self) -> bool {
         matches!(
             self,
             Self::PartitionAsymmetric

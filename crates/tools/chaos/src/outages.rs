@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{History, Outcome, RegisterCall};
+use crate::history::{History, OperationOutcome, RegisterCall};
 use crate::report::InjectedFault;
 use crate::scenario::Nemesis;
 
@@ -49,7 +49,8 @@ fn leaves_majority(nemesis: Nemesis) -> bool {
 #[must_use]
 pub fn per_fault(faults: &[InjectedFault], history: &History, end_us: u64) -> Vec<Outage> {
     let written = history.operations.iter().filter(|operation| {
-        matches!(operation.call, RegisterCall::Write(_)) && operation.outcome == Outcome::Written
+        matches!(operation.call, RegisterCall::Write(_))
+            && operation.outcome == OperationOutcome::Written
     });
     let mut write_times: Vec<u64> = written.map(|operation| operation.to_us).collect();
     write_times.sort_unstable();

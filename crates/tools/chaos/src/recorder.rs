@@ -13,7 +13,7 @@ use regency_client::Http;
 use crate::driver::{Kind, Member, ProcessExit};
 use crate::finding::Finding;
 use crate::history::{
-    FrameworkEvent, FrameworkEventKind, History, Operation, Outcome, RegisterCall,
+    FrameworkEvent, FrameworkEventKind, History, Operation, OperationOutcome, RegisterCall,
 };
 
 /// Collects the observations of all clients and faults of a run.
@@ -164,8 +164,12 @@ impl Recorder {
     /// Records a finished operation.
     pub fn add_operation(&self, operation: Operation) {
         match operation.outcome {
-            Outcome::Written | Outcome::Read { .. } => self.answered.fetch_add(1, Relaxed),
-            Outcome::Failed | Outcome::Unknown => self.unanswered.fetch_add(1, Relaxed),
+            OperationOutcome::Written | OperationOutcome::Read { .. } => {
+                self.answered.fetch_add(1, Relaxed)
+            }
+            OperationOutcome::Failed | OperationOutcome::Unknown => {
+                self.unanswered.fetch_add(1, Relaxed)
+            }
         };
         self.history().operations.push(operation);
     }
@@ -174,7 +178,7 @@ impl Recorder {
     pub(crate) fn has_written_since(&self, since_us: u64) -> bool {
         self.history().operations.iter().rev().any(|operation| {
             matches!(operation.call, RegisterCall::Write(_))
-                && operation.outcome == Outcome::Written
+                && operation.outcome == OperationOutcome::Written
                 && operation.from_us > since_us
         })
     }
@@ -218,12 +222,12 @@ mod tests {
     use anyhow::Context as _;
 
     use super::*;
-    use crate::finding::expect;
+    use crate::finding::ensure_or_finding;
 
     #[test]
     fn a_finding_is_recognized_under_any_error_context() {
         let record = Recorder::new([]);
-        let finding = expect(false, || "it runs on".to_owned());
+        let finding = ensure_or_finding(false, || "it runs on".to_owned());
         let finding = finding
             .context("step 3")
             .context("a fault")

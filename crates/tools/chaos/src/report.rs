@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{History, LeaderObservation, Outcome, RegisterCall};
+use crate::history::{History, LeaderObservation, OperationOutcome, RegisterCall};
 use crate::invariants::Verdict;
 use crate::scenario::{Nemesis, Scenario};
 use crate::schedule::Step;
@@ -227,13 +227,13 @@ pub fn buckets(history: &History, ran_ms: u64) -> Vec<TimeBucket> {
             continue;
         };
         match (operation.call, operation.outcome) {
-            (RegisterCall::Write(_), Outcome::Written) => {
+            (RegisterCall::Write(_), OperationOutcome::Written) => {
                 bucket.written += 1;
                 let took = operation.to_us - operation.from_us;
                 bucket.slowest_us = bucket.slowest_us.max(took);
             }
             (RegisterCall::Write(_), _) => bucket.not_written += 1,
-            (RegisterCall::Read, Outcome::Read { .. }) => bucket.read += 1,
+            (RegisterCall::Read, OperationOutcome::Read { .. }) => bucket.read += 1,
             _ => {}
         }
     }
@@ -244,7 +244,8 @@ pub fn buckets(history: &History, ran_ms: u64) -> Vec<TimeBucket> {
 #[must_use]
 pub fn longest_outage(history: &History, end_us: u64) -> (u64, u64) {
     let written = history.operations.iter().filter(|operation| {
-        matches!(operation.call, RegisterCall::Write(_)) && operation.outcome == Outcome::Written
+        matches!(operation.call, RegisterCall::Write(_))
+            && operation.outcome == OperationOutcome::Written
     });
     let mut times: Vec<u64> = written.map(|operation| operation.to_us).collect();
     times.push(end_us);

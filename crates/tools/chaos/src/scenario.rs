@@ -360,13 +360,17 @@ impl Scenario {
     /// Whether masters need disks with fault injection.
     #[must_use]
     pub fn needs_disks(&self) -> bool {
-        self.nemesis.iter().any(|fault| fault.kind.on_disks())
+        self.nemesis
+            .iter()
+            .any(|fault| fault.kind.needs_faulty_disks())
     }
 
     /// Whether masters need their own network namespaces.
     #[must_use]
     pub fn needs_namespaces(&self) -> bool {
-        self.nemesis.iter().any(|fault| fault.kind.on_packets())
+        self.nemesis
+            .iter()
+            .any(|fault| fault.kind.needs_namespaces())
     }
 
     /// Whether agents need proxies to the masters.
@@ -380,7 +384,9 @@ impl Scenario {
     /// Whether masters need proxies between them.
     #[must_use]
     pub fn needs_links(&self) -> bool {
-        self.nemesis.iter().any(|fault| fault.kind.on_links())
+        self.nemesis
+            .iter()
+            .any(|fault| fault.kind.needs_link_proxies())
     }
 }
 

@@ -25,7 +25,7 @@ pub struct Step {
 
 /// Draws all steps of a run from the seed.
 #[must_use]
-pub fn draw(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec<Step> {
+pub fn random_schedule(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(seed);
     // First each fault once in random order, the demanded ones before the others; then by weight.
     let (mut required, mut optional): (Vec<_>, Vec<_>) = {
@@ -87,15 +87,21 @@ mod tests {
     fn the_same_seed_gives_the_same_steps_and_another_one_others() {
         let mixed = Scenario::find("mixed").expect("a scenario");
         let minutes = Duration::from_secs(300);
-        assert_eq!(draw(&mixed, 1, minutes), draw(&mixed, 1, minutes));
-        assert_ne!(draw(&mixed, 1, minutes), draw(&mixed, 2, minutes));
+        assert_eq!(
+            random_schedule(&mixed, 1, minutes),
+            random_schedule(&mixed, 1, minutes)
+        );
+        assert_ne!(
+            random_schedule(&mixed, 1, minutes),
+            random_schedule(&mixed, 2, minutes)
+        );
     }
 
     #[test]
     fn demanded_faults_come_first_and_all_steps_end_in_time() {
         for scenario in Scenario::embedded().expect("scenarios") {
             let run_for = Duration::from_secs(600);
-            let steps = draw(&scenario, 7, run_for);
+            let steps = random_schedule(&scenario, 7, run_for);
             let demanded = scenario.demanded();
             let mut required: Vec<_> = steps[..demanded.len()].iter().map(|s| s.nemesis).collect();
             required.sort();

@@ -52,7 +52,7 @@ impl AppKind {
 
 /// A definition of an app that the operator applies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AppOrder {
+pub struct DesiredApp {
     /// The id of the app.
     pub app: String,
     /// Its kind.
@@ -63,7 +63,7 @@ pub struct AppOrder {
     pub instances: usize,
 }
 
-impl fmt::Display for AppOrder {
+impl fmt::Display for DesiredApp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind.name();
         write!(
@@ -92,7 +92,7 @@ pub struct ProcessNote {
 #[serde(rename_all = "snake_case", tag = "event")]
 pub enum LedgerEvent {
     /// The operator is about to apply a definition.
-    Apply(AppOrder),
+    Apply(DesiredApp),
     /// The operator is about to restore a backup.
     Restore,
     /// A process started, and has not written to its volume yet.
@@ -110,7 +110,7 @@ impl LedgerEvent {
         let fields: Vec<&str> = line.split(' ').collect();
         match fields[..] {
             ["restore"] => Some(Self::Restore),
-            ["apply", app, kind, revision, instances] => Some(Self::Apply(AppOrder {
+            ["apply", app, kind, revision, instances] => Some(Self::Apply(DesiredApp {
                 app: app.to_owned(),
                 kind: AppKind::ALL.into_iter().find(|it| it.name() == kind)?,
                 revision: revision.parse().ok()?,
@@ -139,7 +139,7 @@ impl LedgerEvent {
 #[derive(Debug, Clone)]
 pub struct AppState {
     /// The operator's last order.
-    pub order: AppOrder,
+    pub order: DesiredApp,
     /// The number of orders that differed from the one before.
     pub n_changes: usize,
     /// The revision of each task whose process runs.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use serde_json::{Value, json};
 
-use crate::stateful_history::{AppKind, AppOrder, LedgerEvent, LedgerState, StatefulHistory};
+use crate::stateful_history::{AppKind, DesiredApp, LedgerEvent, LedgerState, StatefulHistory};
 
 /// The role of the apps.
 pub const APP_POOL: &str = "chaos-apps";
@@ -51,7 +51,7 @@ impl StatefulLedger {
     ///
     /// # Errors
     /// When the ledger cannot be written.
-    pub fn note_order(&self, order: &AppOrder) -> anyhow::Result<Value> {
+    pub fn note_order(&self, order: &DesiredApp) -> anyhow::Result<Value> {
         self.append(&format!("apply {order}\n"))?;
         let mut app = json!({
             "id": order.app, "role": APP_POOL, "cmd": COMMAND, "instances": order.instances,

@@ -78,7 +78,7 @@ impl Discovery {
 
         let mut tasks = TaskSet::new();
         dns::spawn(dns_sockets, Arc::clone(&state), &mut tasks);
-        tasks.spawn_endless(
+        tasks.spawn_infallible(
             "http",
             http::serve(
                 listener,
@@ -87,8 +87,8 @@ impl Discovery {
                 metrics,
             ),
         );
-        tasks.spawn_endless("host-names", host_names::resolve(Arc::clone(&state)));
-        tasks.spawn_endless("staleness", report_staleness(Arc::clone(&state)));
+        tasks.spawn_infallible("host-names", host_names::resolve(Arc::clone(&state)));
+        tasks.spawn_infallible("staleness", report_staleness(Arc::clone(&state)));
         tracing::info!(ip = ?state.flags.ip, dns_port = state.flags.dns_port, http = %http_address, "discovery started");
         let follower = Follower::new(Arc::clone(&state), masters);
         Ok(Self {

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use data_encoding::{Encoding, Specification};
 use regency_api::endpoints::Endpoint;
-use regency_routing::mangle;
+use regency_routing::to_dns_label;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 /// RFC 1035, 2.3.4.
@@ -29,7 +29,7 @@ static Z_BASE_32: LazyLock<Encoding> = LazyLock::new(|| {
 
 /// The DNS names that are derived from a task's name: one label, and with discovery info also the name with its dots.
 pub(crate) fn dns_names_for_task(name: &str, has_discovery_info: bool) -> Vec<String> {
-    let mut names = vec![mangle(name)];
+    let mut names = vec![to_dns_label(name)];
     if has_discovery_info && name.len() <= DOTTED_NAME_BYTES_MAX {
         names.push(name.to_ascii_lowercase());
     }
@@ -51,7 +51,7 @@ fn is_label(text: &str) -> bool {
 pub(crate) fn framework_domain(name: &str) -> Option<String> {
     let labels = name
         .split('.')
-        .map(mangle)
+        .map(to_dns_label)
         .filter(|label| !label.is_empty());
     let domain = labels.collect::<Vec<_>>().join(".");
     (1..=FRAMEWORK_BYTES_MAX)
@@ -83,7 +83,7 @@ pub(crate) fn instance_tag_in(name: &str) -> Option<&str> {
 /// `NAME-TAG`, with the name shortened where DNS requires it.
 pub(crate) fn instance_name(name: &str, tag: &str) -> String {
     if name.len() > DOTTED_NAME_BYTES_MAX {
-        return instance_name(&mangle(name), tag);
+        return instance_name(&to_dns_label(name), tag);
     }
     let last_label_start = name.rfind('.').map_or(0, |dot| dot + 1);
     // The hyphen and the tag become part of the last label, and count towards its limit.

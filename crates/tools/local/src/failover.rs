@@ -65,7 +65,7 @@ impl Failover {
     }
 
     /// The durations in one line.
-    pub fn in_short(&self) -> String {
+    pub fn durations_text(&self) -> String {
         format!(
             "detection {} ms, election {} ms, first commit {} ms, first offer {} ms, \
              agents back {} ms",
@@ -94,7 +94,7 @@ impl fmt::Display for Failover {
             "failover from master {} to master {}: {}",
             self.killed,
             or_dash(self.leader),
-            self.in_short()
+            self.durations_text()
         )
     }
 }

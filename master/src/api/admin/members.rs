@@ -53,7 +53,7 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
         .map(|problem| problem.message)
         .collect();
     let mut notes = cx.consensus.address_notes();
-    let overload = cx.leading().and_then(|leader| leader.overload());
+    let overload = cx.leader_for_reads().and_then(|leader| leader.overload());
     notes.extend(
         overload
             .filter(|overload| !overload.is_lasting())
@@ -217,7 +217,10 @@ pub(in crate::api) async fn transfer_leader(
         .to
         .map_or_else(|| "any master".to_owned(), |id| format!("master {id}"));
     audit::record(&cx, &caller, "request_leader_transfer", target).await;
-    let result = cx.consensus.hand_over(transfer.to.map(NodeId)).await;
+    let result = cx
+        .consensus
+        .transfer_leadership(transfer.to.map(NodeId))
+        .await;
     change_response(&cx, &uri, result.map(drop))
 }
 
@@ -255,7 +258,7 @@ fn describe(change: &MembershipChange) -> String {
         .iter()
         .map(|id| format!("promote master {id}"));
     let removed = change.remove.iter().map(|id| format!("remove master {id}"));
-    access::audit::list(promoted.chain(removed))
+    access::audit::abbreviated_list(promoted.chain(removed))
 }
 
 /// Runs a change and the writing of its audit record in a task of their own. A handler is dropped when its client hangs
@@ -375,8 +378,8 @@ fn to_membership(cx: &MasterContext, members: Members, health: &[MemberHealth]) 
                     .reason
                     .filter(|_| members.leads)
                     .map(|reason| reason.to_string()),
-                lasting_ms: health.lasting.map(ms).filter(|_| members.leads),
-                disk: cx.consensus.disk_room(member.node).map(disk_space),
+                lasting_ms: health.time_in_state.map(ms).filter(|_| members.leads),
+                disk: cx.consensus.disk_space(member.node).map(disk_space),
                 feature_level_max: build.as_ref().map(|build| build.feature_level_max),
                 version: build.map(|build| build.version),
                 snapshot_sending: cx

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use regency_api::clusters::{ClusterEntry, ClusterList, ClusterRoom, ClusterSummary};
 use regency_auth::peer;
-use regency_jobs::federation::{Host, PeerRequest, PeerResponse};
+use regency_jobs::federation::{GuestHost, PeerRequest, PeerResponse};
 use regency_resources::Quantities;
 use regency_workload::store::Store;
 use regency_workload::{Error, Unrestricted};
@@ -125,7 +125,7 @@ pub(super) async fn exchange_runs(
                 .cx
                 .jobs
                 .with_reader(&context.rights, None, |reader| {
-                    let host = Host {
+                    let host = GuestHost {
                         home: &home,
                         principal_of: &|caller| {
                             is_authenticated.then(|| peer::principal(&home, caller))

@@ -18,7 +18,7 @@ use axum::response::{IntoResponse as _, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
-use regency_api::clusters::unknown_name;
+use regency_api::clusters::unknown_name_message;
 use regency_api::routes;
 use regency_auth::peer::CLUSTER_HEADER;
 use regency_auth::{Action, Caller};
@@ -197,7 +197,7 @@ fn check_request_of_peer(caller: &Caller, request: &Request) -> Result<(), Cross
     if !caller.is_under_acls() {
         return Err(CrossClusterDenial::NoAcls);
     }
-    if !is_from_masters && !caller.may_all(Action::GetEndpoints) {
+    if !is_from_masters && !caller.is_allowed_for_all_objects(Action::GetEndpoints) {
         return Err(CrossClusterDenial::NoEndpointGrant(principal.to_owned()));
     }
     Ok(())
@@ -217,9 +217,12 @@ async fn forward_to_peer(
             format!("cluster {name} is unreachable: {reason}"),
         )
     };
-    let link = clusters
-        .link(name)
-        .ok_or_else(|| (StatusCode::NOT_FOUND, unknown_name(name, &clusters.names())))?;
+    let link = clusters.link(name).ok_or_else(|| {
+        (
+            StatusCode::NOT_FOUND,
+            unknown_name_message(name, &clusters.names()),
+        )
+    })?;
     check_route_of_user(&request).map_err(|denial| (StatusCode::FORBIDDEN, denial.to_string()))?;
     let slot = link.slots.try_acquire(caller.principal()).ok_or_else(|| {
         (StatusCode::SERVICE_UNAVAILABLE, format!("as many requests to {name} as --peer-requests-max allows are in progress; try again"))
@@ -235,7 +238,7 @@ async fn forward_to_peer(
     head.headers
         .insert(USER_REQUEST_HEADER, HeaderValue::from_static("true"));
     caller.set_forwarded_principal(&mut head.headers);
-    let (response, peer_silence) = link.pass_on(head, body).await.map_err(unreachable)?;
+    let (response, peer_silence) = link.forward(head, body).await.map_err(unreachable)?;
 
     let (mut head, body) = response.into_parts();
     let is_redirect = head.status.is_redirection() && head.status != StatusCode::NOT_MODIFIED;

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use regency_api::jobs::Submission;
 use regency_jobs::JobId;
-use regency_jobs::request::{Request, Subject};
+use regency_jobs::request::{Request, ResponseSubject};
 use regency_jobs::view::metronome::Embed;
 use regency_workload::Error;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ async fn store_job(
         first_release: body.get("dependencies").is_none(),
         ..Embed::default()
     };
-    let Subject::Jobs(applied) = request.write_jobs(change(body)).await? else {
+    let ResponseSubject::Jobs(applied) = request.write_jobs(change(body)).await? else {
         unreachable!("a request that stores jobs names them");
     };
     let job = super::parse_id("Job", &applied.jobs[0].id)?;
@@ -98,7 +98,7 @@ pub(in crate::api) async fn stop_run(request: RequestContext) -> Reply {
 }
 
 async fn change_run(request: &RequestContext, change: Request, status: StatusCode) -> Reply {
-    let Subject::Run(key) = request.write_jobs(change).await? else {
+    let ResponseSubject::Run(key) = request.write_jobs(change).await? else {
         unreachable!("a request for a run names it");
     };
     let run = request.view_jobs(|view| view.metronome_runs(&key.job, Some(&key.id)))?;

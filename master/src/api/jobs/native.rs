@@ -7,7 +7,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use regency_api::jobs::{JobStatus, Run, RunList, StartedRuns, Submission, Workflow};
-use regency_jobs::request::{Request, Subject};
+use regency_jobs::request::{Request, ResponseSubject};
 use regency_jobs::view::View;
 use regency_workload::Error;
 use regency_workload::json::deserialize_with_path;
@@ -90,21 +90,21 @@ pub(in crate::api) async fn write(
         _ => StatusCode::OK,
     };
     let body = match request.write_jobs(change).await? {
-        Subject::Jobs(applied) => Json(applied).into_response(),
-        Subject::Job(job) => Json(job).into_response(),
-        Subject::Backfilled(backfilled) => Json(backfilled).into_response(),
-        Subject::Stopped(stopped) => Json(stopped).into_response(),
-        Subject::Run(key) => {
+        ResponseSubject::Jobs(applied) => Json(applied).into_response(),
+        ResponseSubject::Job(job) => Json(job).into_response(),
+        ResponseSubject::Backfilled(backfilled) => Json(backfilled).into_response(),
+        ResponseSubject::Stopped(stopped) => Json(stopped).into_response(),
+        ResponseSubject::Run(key) => {
             Json(request.view_jobs(|view| view.workflow(&key.job, &key.id))?).into_response()
         }
-        Subject::Started(keys) => {
+        ResponseSubject::Started(keys) => {
             let runs = keys
                 .iter()
                 .map(|key| (key.job.to_string(), key.id.to_string()))
                 .collect();
             Json(StartedRuns { runs }).into_response()
         }
-        Subject::Budget(_) => unreachable!("budgets have routes of their own"),
+        ResponseSubject::Budget(_) => unreachable!("budgets have routes of their own"),
     };
     Ok((status, body).into_response())
 }

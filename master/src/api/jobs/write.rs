@@ -8,7 +8,7 @@ use std::cell::LazyCell;
 
 use regency_api::jobs::Applied;
 use regency_jobs::federation::ClusterNames;
-use regency_jobs::request::{Context, Plan, Request, Subject};
+use regency_jobs::request::{Context, Plan, Request, ResponseSubject};
 use regency_jobs::spec::Defaults;
 use regency_state::{FEATURE_LEVEL_TRANSACTIONS, State};
 use regency_workload::store::Store;
@@ -30,7 +30,7 @@ impl RequestContext {
         let jobs = &self.cx.jobs;
         let mut snapshot = base.clone();
         let apps = LazyCell::new(move || snapshot.services());
-        let (wall, is_wall_agreed) = jobs.wall();
+        let (wall, is_wall_agreed) = jobs.wall_and_agreement();
         plan(Context {
             state: &base.state,
             rights: &self.rights,
@@ -53,7 +53,10 @@ impl RequestContext {
     }
 
     /// Commits a request, unless it is a dry run, and wakes the job engine.
-    pub(super) async fn write_jobs(&self, request: Request) -> Result<Subject, WorkloadError> {
+    pub(super) async fn write_jobs(
+        &self,
+        request: Request,
+    ) -> Result<ResponseSubject, WorkloadError> {
         let rules = WriteRules {
             required_feature: Some(("jobs", FEATURE_LEVEL_TRANSACTIONS)),
             ..Store::Jobs.into()
@@ -65,11 +68,11 @@ impl RequestContext {
             })
             .await?;
         self.cx.jobs.changed.notify_one();
-        if let Subject::Jobs(applied) = &mut outcome.result {
+        if let ResponseSubject::Jobs(applied) = &mut outcome.result {
             add_upstream_warnings(self, applied, &mut outcome.after);
         }
         match outcome.result {
-            Subject::Jobs(applied) if self.parameters.bool_or("plan", false)? => {
+            ResponseSubject::Jobs(applied) if self.parameters.bool_or("plan", false)? => {
                 let context = self.clone();
                 Ok(spawn_on_read_pool(move || {
                     with_dry_run_details(&context, applied, &outcome.after.state)
@@ -86,7 +89,7 @@ fn plan(
     key: &str,
     context: &RequestContext,
     base: &mut PlanBase,
-) -> Result<WritePlan<Subject>, Error> {
+) -> Result<WritePlan<ResponseSubject>, Error> {
     let catalog = base.jobs();
     let Plan { subject, writes } =
         context.with_job_context(base, Some(key), |cx| request.plan(&catalog, cx))?;
@@ -102,32 +105,38 @@ fn plan(
 }
 
 /// The names of the changed jobs, run or budget, for the audit record.
-fn audit_object(request: &Request, subject: &Subject) -> String {
+fn audit_object(request: &Request, subject: &ResponseSubject) -> String {
     match subject {
-        Subject::Jobs(applied) => audit::list(applied.jobs.iter().map(|job| &job.id)),
-        Subject::Started(runs) => audit::list(runs.iter().map(|run| &run.job)),
-        Subject::Run(key) => format!("{} {}", key.job, key.id),
-        Subject::Job(job) => job.id.clone(),
-        Subject::Backfilled(range) => format!(
+        ResponseSubject::Jobs(applied) => {
+            audit::abbreviated_list(applied.jobs.iter().map(|job| &job.id))
+        }
+        ResponseSubject::Started(runs) => audit::abbreviated_list(runs.iter().map(|run| &run.job)),
+        ResponseSubject::Run(key) => format!("{} {}", key.job, key.id),
+        ResponseSubject::Job(job) => job.id.clone(),
+        ResponseSubject::Backfilled(range) => format!(
             "{} from {} to {}",
-            audit::list(request.job()),
+            audit::abbreviated_list(request.job()),
             range.first.local,
             range.last.local
         ),
-        Subject::Budget(principal) => principal.clone(),
-        Subject::Stopped(_) => audit::list(request.job()),
+        ResponseSubject::Budget(principal) => principal.clone(),
+        ResponseSubject::Stopped(_) => audit::abbreviated_list(request.job()),
     }
 }
 
 /// Runs and definitions store the digest of their request, which detects most retries. A receipt also detects a retry
 /// that arrives after another client's change.
-fn needs_receipt(request: &Request, subject: &Subject, context: &RequestContext) -> bool {
+fn needs_receipt(request: &Request, subject: &ResponseSubject, context: &RequestContext) -> bool {
     match subject {
-        Subject::Jobs(_) | Subject::Started(_) => context.idempotency_key().is_some(),
-        Subject::Run(_) => !matches!(request, Request::Submit(..)),
-        Subject::Job(_) | Subject::Backfilled(_) | Subject::Budget(_) => true,
+        ResponseSubject::Jobs(_) | ResponseSubject::Started(_) => {
+            context.idempotency_key().is_some()
+        }
+        ResponseSubject::Run(_) => !matches!(request, Request::Submit(..)),
+        ResponseSubject::Job(_) | ResponseSubject::Backfilled(_) | ResponseSubject::Budget(_) => {
+            true
+        }
         // No receipt while runs remain: `regency job stop` sends the same key again for them.
-        Subject::Stopped(stopped) => stopped.remaining == 0,
+        ResponseSubject::Stopped(stopped) => stopped.remaining == 0,
     }
 }
 
@@ -156,12 +165,16 @@ fn add_upstream_warnings(context: &RequestContext, applied: &mut Applied, after:
 }
 
 /// Adds the changed fields and a trial placement to the result of a dry run.
-fn with_dry_run_details(context: &RequestContext, mut result: Applied, after: &State) -> Subject {
+fn with_dry_run_details(
+    context: &RequestContext,
+    mut result: Applied,
+    after: &State,
+) -> ResponseSubject {
     let RequestContext { cx, rights, .. } = context;
     result.plan = cx.jobs.view(rights, None, |view| {
         view.changes(&result, after, &|job| {
             rights.check_launch(job, after, &cx.secret_keys)
         })
     });
-    Subject::Jobs(result)
+    ResponseSubject::Jobs(result)
 }

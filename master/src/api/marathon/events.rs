@@ -12,7 +12,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use regency_services::Error;
-use regency_services::events::{self, Event};
+use regency_services::events::{self, StreamEvent};
 use tokio::time::{Instant, timeout_at};
 
 use super::{RequestContext, WorkloadError};
@@ -62,7 +62,7 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
     };
     let mut first_frames = format!(
         ":\n{}",
-        subscriber.frame_if_wanted(&Event::attached(now), Some(position))
+        subscriber.frame_if_wanted(&StreamEvent::attached(now), Some(position))
     );
     match last_position {
         // A new client may be a load balancer, which must learn of these instances before they terminate.
@@ -133,7 +133,7 @@ impl Subscriber {
     }
 
     /// Empty if the client does not want the event, or may not see it.
-    fn frame_if_wanted(&self, event: &Event, position: Option<EventPosition>) -> String {
+    fn frame_if_wanted(&self, event: &StreamEvent, position: Option<EventPosition>) -> String {
         let mut kinds = self.context.parameters.all("event_type").peekable();
         let is_wanted = kinds.peek().is_none() || kinds.any(|kind| kind == event.kind);
         if !is_wanted || !event.is_visible(&self.context.rights) {

@@ -73,7 +73,8 @@ fn queue_items(context: &RequestContext, leader: &Leader, report: &RoundReport) 
         now: cx.consensus.cluster_time().unwrap_or(catalog.state().now()),
         wall: cx.clock.wall(),
     };
-    let sees_all = rights.0.may_all(Action::ViewFrameworks) && rights.0.may_all(Action::ViewRoles);
+    let sees_all = rights.0.is_allowed_for_all_objects(Action::ViewFrameworks)
+        && rights.0.is_allowed_for_all_objects(Action::ViewRoles);
     let with_offers = sees_all
         && parameters
             .all("embed")

@@ -209,7 +209,7 @@ fn server_info(context: &RequestContext, catalog: &Catalog) -> Value {
         "name": framework::SERVICES.name,
         "version": MARATHON_VERSION,
         "buildref": format!("regency {}", cx.identity.version),
-        "elected": cx.serving().is_some(),
+        "elected": cx.serving_leader().is_some(),
         "leader": leader_address(context),
         "frameworkId": framework::SERVICES.id(&cx.consensus.state().get().state),
         "marathon_config": {

@@ -75,7 +75,7 @@ fn dry_run_details(
     let catalogs = [&after.services_before_change(), &after.services()];
     let jobs = after.jobs();
     leader.with_conditions(|conditions| {
-        let surroundings = view::plan::Surroundings {
+        let surroundings = view::plan::PlacementContext {
             conditions,
             runs: &regency_jobs::planning::active_runs(&jobs),
             default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
@@ -147,7 +147,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
     };
     let object = match request {
         Request::Cancel(id) | Request::DestroyVolume(id) => id.clone(),
-        _ => audit::list(&deployment.scope),
+        _ => audit::abbreviated_list(&deployment.scope),
     };
     (action, object)
 }

@@ -59,7 +59,7 @@ impl OperatorContext for LiveContext {
             state: applied.state.clone(),
             index: applied.index,
             age,
-            live: self.api.live(),
+            live: self.api.local_state(),
             identity: Arc::clone(&self.api.identity),
         }
     }
@@ -162,8 +162,8 @@ impl OperatorContext for LiveContext {
             voters: members.iter().filter(|member| member.voter).count(),
             allocation_wanted: self
                 .api
-                .serving()
-                .is_some_and(|leader| leader.allocation_requests.is_wanted()),
+                .serving_leader()
+                .is_some_and(|leader| leader.allocation_requests.has_pending_request()),
         };
         mesos::keys(&consensus.state().get().state, &depths)
     }

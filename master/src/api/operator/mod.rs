@@ -92,7 +92,7 @@ impl OwnedView {
     pub fn view(&self) -> View<'_> {
         View {
             state: &self.state,
-            live: &self.live,
+            local: &self.live,
             identity: &self.identity,
         }
     }

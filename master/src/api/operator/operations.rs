@@ -179,7 +179,7 @@ pub(super) async fn carry_out<C: OperatorContext>(
         return bad_request(NO_SUCH_AGENT);
     };
     // `None`: unlike offered resources, those that an operator names are allocated to no role.
-    let operation = match resource_operation::read(operation, None) {
+    let operation = match resource_operation::from_wire(operation, None) {
         Ok(operation) => operation,
         Err(error) => return invalid(error.to_string()),
     };

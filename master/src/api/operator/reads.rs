@@ -156,14 +156,18 @@ fn write_listing(
 /// The current view, with this process' counters and system metrics.
 pub(super) fn view_with_metrics<C: OperatorContext>(cx: &Operator<C>) -> OwnedView {
     let mut view = cx.view();
-    view.live.measured = cx.mesos_counters();
+    view.live.process_metrics = cx.mesos_counters();
     // What cannot be measured is left out.
     if let Ok(system_stats) = SystemStats::measure() {
-        view.live.measured.extend(system_stats.mesos_metrics());
+        view.live
+            .process_metrics
+            .extend(system_stats.mesos_metrics());
     }
     let n_subscribers = cx.events().n_streams() as f64;
     let key = "master/operator_event_stream_subscribers";
-    view.live.measured.insert(key.to_owned(), n_subscribers);
+    view.live
+        .process_metrics
+        .insert(key.to_owned(), n_subscribers);
     view
 }
 

@@ -20,7 +20,7 @@ pub(super) fn render(cx: &MasterContext, caller: &Caller) -> String {
     let start = Instant::now();
     let consensus = &cx.consensus;
     consensus.refresh_metrics();
-    let leader = cx.serving();
+    let leader = cx.serving_leader();
     let unread = leader.map_or(0, |leader| leader.streams.unread_bytes_max());
     gauge!(STREAM_BYTES_MAX).set(unread as f64);
     let text = cx.recorder.render()
@@ -44,7 +44,7 @@ pub(super) fn render(cx: &MasterContext, caller: &Caller) -> String {
 
 /// Nothing is hidden where anybody may scrape, nor from a principal that may read Mesos' metrics.
 fn scrape_rights(cx: &MasterContext, caller: &Caller) -> WorkloadRights {
-    let sees_all = !cx.access.authenticates(Realm::Metrics)
+    let sees_all = !cx.access.requires_authentication(Realm::Metrics)
         || caller.may(Action::GetEndpoints, Some("/metrics/snapshot"));
     WorkloadRights(if sees_all {
         // No ACLs apply to the default caller.
@@ -57,7 +57,7 @@ fn scrape_rights(cx: &MasterContext, caller: &Caller) -> WorkloadRights {
 /// The gauges of the cluster, without those of roles unless the caller may see all roles.
 fn cluster_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
     let text = cx.stats.text(cx.consensus.newest_entry_age());
-    if rights.0.may_all(Action::ViewRoles) {
+    if rights.0.is_allowed_for_all_objects(Action::ViewRoles) {
         return text;
     }
     text.split_inclusive('\n')
@@ -72,7 +72,7 @@ fn service_gauges(cx: &MasterContext) -> String {
     metrics::services::text(&ServicesSample {
         catalog: &services.catalog(&cx.consensus),
         state: &applied.state,
-        is_leader: cx.serving().is_some(),
+        is_leader: cx.serving_leader().is_some(),
         waiting: &report.waiting,
         n_set_aside: report.set_aside.len(),
         n_streams: services.streams.n_taken(),
@@ -90,7 +90,7 @@ fn job_gauges(cx: &MasterContext) -> String {
         .as_ref()
         .map_or(0, |report| report.n_queued);
     // Only the leader reports its queue.
-    let n_queued = cx.serving().map(|_| n_queued);
+    let n_queued = cx.serving_leader().map(|_| n_queued);
     metrics::jobs::text(
         &cx.jobs.catalog(),
         cx.store_capacity(Store::Jobs, &cx.consensus.state().get().state)
@@ -113,7 +113,9 @@ fn peer_gauges(cx: &MasterContext) -> String {
     let links = cx.clusters.links();
     let stats = links.iter().map(|link| metrics::clusters::LinkStats {
         name: link.name(),
-        silent_seconds: link.silence().map_or(0.0, |(time, _)| time.as_secs_f64()),
+        silent_seconds: link
+            .poll_failure()
+            .map_or(0.0, |(time, _)| time.as_secs_f64()),
         n_requests: link.slots.n_taken(),
     });
     metrics::clusters::text(&stats.collect::<Vec<_>>(), &cx.jobs.catalog())
@@ -126,7 +128,7 @@ fn write_gauges(cx: &MasterContext) -> String {
 }
 
 fn scaling_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
-    if cx.leading().is_none() {
+    if cx.leader_for_reads().is_none() {
         return String::new();
     }
     let catalog = cx.services.catalog(&cx.consensus);
@@ -142,7 +144,7 @@ fn scaling_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
 
 fn problem_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
     let problems = cx
-        .leading()
+        .leader_for_reads()
         .map(|leader| problems::current(cx, &leader, rights, rights.sees_frameworks_and_roles()));
     let series = problems.as_ref().map(|all| {
         all.iter()

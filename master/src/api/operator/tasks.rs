@@ -9,7 +9,7 @@ use regency_wire::v1::master::call;
 use super::OperatorContext;
 use super::authorized::Operator;
 use super::reply::{bad_request, empty_ok, redirect_unless_leader};
-use crate::scheduler::grace;
+use crate::scheduler::kill_grace_period;
 
 /// Kills a task; its framework receives the terminal update as for any other task.
 pub(super) async fn kill<C: OperatorContext>(
@@ -34,7 +34,7 @@ pub(super) async fn kill<C: OperatorContext>(
     let command = KillTask {
         task: TaskKey { framework, task },
         agent: None,
-        grace: arguments.kill_policy.as_ref().and_then(grace),
+        grace: arguments.kill_policy.as_ref().and_then(kill_grace_period),
     };
     match cx.propose(Command::KillTask(command)).await {
         Ok(Ok(Outcome::TaskUnknown) | Err(Refusal::FrameworkUnknown(_))) => unknown(),

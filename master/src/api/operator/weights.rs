@@ -114,7 +114,7 @@ pub(super) async fn update<C: OperatorContext>(
     let command = UpdateWeights {
         weights,
         // Initial weights would be ignored if any role had a weight already.
-        initial: false,
+        only_if_none_set: false,
     };
     match cx.propose(Command::UpdateWeights(command)).await {
         Ok(Ok(_)) => {

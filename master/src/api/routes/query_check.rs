@@ -57,7 +57,10 @@ fn unknown_parameters(request: &Request) -> Result<Vec<String>, Error> {
 /// Names the unknown parameters in a header, and in the body if that is a JSON object. They are not refused, so that
 /// scripts that send them keep working.
 async fn with_warning(response: Response, names: &[String]) -> Result<Response, WorkloadError> {
-    let warning = format!("unknown parameters were ignored: {}", audit::list(names));
+    let warning = format!(
+        "unknown parameters were ignored: {}",
+        audit::abbreviated_list(names)
+    );
     let (mut head, mut body) = response.into_parts();
     let header = format!("299 - \"{warning}\"");
     head.headers

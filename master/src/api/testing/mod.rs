@@ -177,7 +177,7 @@ impl TestMaster {
             stats,
             max_request_bytes: BODY_BYTES_MAX,
             files: Arc::default(),
-            agent_files: crate::files::AgentFileLimits::new(1, 1 << 20, 1),
+            agent_files: crate::files::AgentProxyLimits::new(1, 1 << 20, 1),
             services,
             backup_age_max: flags.limits.backup_age_max,
             term_watches: crate::slots::SlotLimit::new(flags.events.term_watches_max.into()),
@@ -446,7 +446,7 @@ async fn offer(
         role,
         agent: agent.clone(),
         resources,
-        described: 0,
+        description_version: 0,
     };
     let issue = Command::IssueOffers(IssueOffers {
         plans: vec![plan],

@@ -151,7 +151,7 @@ impl WorkloadMaster {
                 .expect("one of both")
                 .key
                 .clone(),
-            expected: change.before.map(|it| it.version),
+            expected_version: change.before.map(|it| it.version),
             value: change.after.map(|it| it.value.clone()),
             principal: change.after.and_then(|it| it.principal.clone()),
         });

@@ -90,7 +90,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             rounds.plan(&leader, &round)
         };
         let duration = started.elapsed();
-        let pause_factor = if round_plan.plan.is_full && !leader.is_backed_up() {
+        let pause_factor = if round_plan.plan.is_at_launch_limit && !leader.is_backed_up() {
             SIZE_LIMITED_PLAN_PAUSE_FACTOR
         } else {
             PAUSE_FACTOR
@@ -99,7 +99,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let replan_delay = commit(&leader, round_plan).await;
         replan_at = replan_delay.map(|delay| Instant::now() + delay);
         let applied = leader.state();
-        rounds.planner.assign(&applied.state);
+        rounds.planner.assign_offers_to_owners(&applied.state);
         leader.publish_planner_report(&rounds.planner, &applied.state);
         drop(applied);
         if duration > LONG_ROUND {

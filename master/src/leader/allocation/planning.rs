@@ -176,7 +176,7 @@ impl AllocationRounds {
 fn has_outside_demand(state: &State) -> bool {
     let mut frameworks = state
         .frameworks()
-        .filter(|it| !framework::is_reserved(it.id.as_str()));
+        .filter(|it| !framework::is_builtin_id(it.id.as_str()));
     frameworks.any(|framework| {
         let mut roles = framework.spec.roles.iter();
         roles.any(|role| !framework.suppressed.contains(role))

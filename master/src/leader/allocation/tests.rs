@@ -139,7 +139,7 @@ fn quotas_and_weights_reach_the_allocator() {
         role: "eng/web".into(),
         agent,
         resources: resources("cpus:3.001"),
-        described: 0,
+        description_version: 0,
     };
     let outcome = cluster.ok(Command::IssueOffers(IssueOffers {
         plans: vec![plan],
@@ -179,7 +179,10 @@ fn offers_planned_on_the_newest_state_are_never_skipped() {
         let roles = ["eng", "ops", "*"].into();
         for (role, has) in cluster.state.consumed_quotas(&roles) {
             for (name, limit) in cluster.state.quota_of(role).limits {
-                assert!(has.promised().get(&name) <= limit, "{role}: {has:?}");
+                assert!(
+                    has.including_offers().get(&name) <= limit,
+                    "{role}: {has:?}"
+                );
             }
         }
     }
@@ -226,7 +229,7 @@ fn a_revive_lifts_filters_ahead_of_its_commit_but_none_after_its_answer() {
     cluster.ok(Command::DeclineOffers(regency_state::DeclineOffers {
         framework: framework.clone(),
         offers: cluster.state.offers().map(|offer| offer.id).collect(),
-        refuse: DurationMs::from_secs(3600),
+        refuse_for: DurationMs::from_secs(3600),
     }));
     let call = Arc::new(ReviveOffers {
         framework: framework.clone(),
@@ -252,7 +255,7 @@ fn a_subscription_is_planned_for_under_the_id_that_it_gets_and_only_once() {
         spec,
         suppressed: Vec::new(),
         stream: regency_types::StreamId(u128::MAX),
-        kept: None,
+        offers_to_keep: None,
     };
     let framework =
         apply_pending_subscription(&mut cluster.state.clone(), &call).expect("it is valid");
@@ -290,7 +293,7 @@ fn a_round_is_cut_into_entries_of_bounded_size_and_loses_nothing() {
         role: "eng".into(),
         agent: AgentId::new(format!("a{n}")).expect("valid"),
         resources: resources("cpus:1;mem:64;ports:[31000-32000]"),
-        described: 0,
+        description_version: 0,
     };
     let plans: Vec<OfferPlan> = (0..10_000).map(plan).collect();
     let entries = entries(plans.clone(), None);

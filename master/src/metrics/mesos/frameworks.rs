@@ -150,17 +150,17 @@ fn add_to_counter<T: PartialEq>(counters: &[AtomicU64], kinds: &[T], kind: &T, n
 
 impl FrameworkCounters {
     /// Counts a call.
-    pub(crate) fn call(&self, call: CallType) {
+    pub(crate) fn count_call(&self, call: CallType) {
         add_to_counter(&self.calls, &CALLS, &call, 1);
     }
 
     /// Counts a sent event.
-    pub(crate) fn event(&self, event: EventType) {
+    pub(crate) fn count_event(&self, event: EventType) {
         add_to_counter(&self.events, &EVENTS, &event, 1);
     }
 
     /// Counts a requested operation.
-    pub(crate) fn operation(&self, operation: OperationType) {
+    pub(crate) fn count_operation(&self, operation: OperationType) {
         add_to_counter(&self.operations, &OPERATIONS, &operation, 1);
     }
 
@@ -170,7 +170,7 @@ impl FrameworkCounters {
     }
 
     /// Counts `n` offers with this outcome.
-    pub(crate) fn offers(&self, outcome: OfferOutcome, n: usize) {
+    pub(crate) fn count_offers(&self, outcome: OfferOutcome, n: usize) {
         let outcomes = OFFER_OUTCOMES.map(|(_, outcome)| outcome);
         add_to_counter(&self.offers, &outcomes, &outcome, n as u64);
     }
@@ -280,9 +280,9 @@ mod tests {
         let before = keys[&format!("{prefix}/calls/kill")];
         assert_eq!(keys[&format!("{prefix}/subscribed")], 1.0);
         assert_eq!(keys[&format!("{prefix}/tasks/active/task_staging")], 1.0);
-        counts.call(CallType::Kill);
-        counts.call(CallType::Unknown);
-        counts.offers(OfferOutcome::Sent, 3);
+        counts.count_call(CallType::Kill);
+        counts.count_call(CallType::Unknown);
+        counts.count_offers(OfferOutcome::Sent, 3);
         write(&cluster.state, &mut keys);
         assert_eq!(keys[&format!("{prefix}/calls/kill")], before + 1.0);
         assert!(keys[&format!("{prefix}/offers/sent")] >= 3.0);

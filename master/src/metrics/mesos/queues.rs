@@ -78,7 +78,7 @@ pub(super) fn write(depths: &QueueDepths, keys: &mut BTreeMap<String, f64>) {
     }
     set(
         "registrar/state_fetch_ms",
-        backlog.read_in.as_secs_f64() * 1_000.0,
+        backlog.startup_read_time.as_secs_f64() * 1_000.0,
     );
     set("registrar/log/recovered", bit(recovered));
     set("registrar/log/ensemble_size", voters as f64);
@@ -109,7 +109,7 @@ mod tests {
                 proposals: 3,
                 effect_batches: 2,
                 stored_bytes: None,
-                read_in: Duration::from_micros(1_500),
+                startup_read_time: Duration::from_micros(1_500),
             },
             recovered: true,
             voters: 5,

@@ -85,7 +85,7 @@ impl ExplainInput {
 
     /// The time since `at` in wall-clock time, as text.
     pub(super) fn wall_time_since(&self, at: WallTime) -> String {
-        short_duration(DurationMs(self.live.now.0.saturating_sub(at.0)).to_std())
+        short_duration(DurationMs(self.local.now.0.saturating_sub(at.0)).to_std())
     }
 
     /// The time since `at` in cluster time, as text.

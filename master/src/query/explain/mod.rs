@@ -35,12 +35,12 @@ pub(crate) use lookup::NotFound;
 pub(crate) struct ExplainInput {
     pub(crate) state: State,
     /// The frameworks whose retained statuses the reader may see; `None` for all.
-    pub(crate) status_frameworks: Option<BTreeSet<FrameworkId>>,
+    pub(crate) frameworks_with_visible_statuses: Option<BTreeSet<FrameworkId>>,
     /// The cluster as the next allocation sees it.
     pub(crate) view: ClusterView,
     pub(crate) options: Options,
     pub(crate) cycle: Cycle,
-    pub(crate) live: LocalState,
+    pub(crate) local: LocalState,
     /// Time since the last contact with each registered agent that is not attached.
     pub(crate) silences: BTreeMap<AgentId, Duration>,
     /// Silence after which an agent is marked unreachable.

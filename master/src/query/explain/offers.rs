@@ -17,7 +17,7 @@ use regency_api::explain::{
 use regency_leader_core::allocation::{self, WithholdReason};
 use regency_resources::{Quantities, role};
 use regency_state::model::{AgentPhase, Framework};
-use regency_workload::framework::{JOBS, SERVICES, is_reserved};
+use regency_workload::framework::{JOBS, SERVICES, is_builtin_id};
 
 use super::ExplainInput;
 use super::formatting::{amounts_text, count_text, escape_control};
@@ -94,7 +94,7 @@ pub(super) fn explain_frameworks_in_roles(
     // Outside frameworks are therefore explained in a view in which the built-in ones are inactive.
     let mut outside_view = input.view.clone();
     for client in &mut outside_view.frameworks {
-        let is_builtin = is_reserved(client.id.as_str());
+        let is_builtin = is_builtin_id(client.id.as_str());
         if is_builtin {
             client.active = false;
         }
@@ -336,7 +336,7 @@ fn quota_text(input: &ExplainInput, name: &str) -> String {
     let consumption = input.state.consumed_quotas(&[top].into());
     let consumption = consumption
         .get(top)
-        .map(|consumption| consumption.promised())
+        .map(|consumption| consumption.including_offers())
         .unwrap_or_default();
     let quota = input.state.quota_of(top);
     let mut text = format!("'{top}' has {}", amounts_text(&consumption));
@@ -360,7 +360,7 @@ fn quota_text(input: &ExplainInput, name: &str) -> String {
 fn agent_counts_text(input: &ExplainInput) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for agent in input.state.agents() {
-        let is_attached = input.live.attached.contains(&agent.id);
+        let is_attached = input.local.attached_agents.contains(&agent.id);
         let condition = match agent.phase {
             AgentPhase::Unreachable { .. } => "unreachable",
             AgentPhase::Down { .. } => "down for maintenance",

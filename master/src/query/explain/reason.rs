@@ -160,7 +160,7 @@ fn agents_in_use_text(obstacle: &Obstacle, agent: &str) -> String {
 }
 
 fn inactive_framework_reason(input: &ExplainInput, framework: &Framework) -> NoOfferReason {
-    let is_connected = input.live.connected.contains(&framework.id);
+    let is_connected = input.local.connected_frameworks.contains(&framework.id);
     match (
         allocation::idle_reason(&input.state, framework, is_connected),
         &framework.phase,
@@ -203,7 +203,7 @@ fn holds_offers_reason(input: &ExplainInput, framework: &Framework, role: &str) 
     let held: Vec<_> = offers.filter(|offer| offer.role == role).collect();
     let oldest = held
         .iter()
-        .map(|offer| offer.made)
+        .map(|offer| offer.created_at)
         .min()
         .unwrap_or_default();
     NoOfferReason::new(
@@ -248,7 +248,7 @@ fn agents_out_of_use_reason(input: &ExplainInput, obstacle: &Obstacle) -> NoOffe
     let nearest = obstacle.nearest.as_ref().map(|nearest| &nearest.agent);
     let agent = nearest.and_then(|id| input.state.agent(id));
     let withheld = agent.and_then(|agent| {
-        allocation::withhold_reason(agent, input.live.attached.contains(&agent.id))
+        allocation::withhold_reason(agent, input.local.attached_agents.contains(&agent.id))
     });
     let (Some(agent), Some(withheld)) = (agent, withheld) else {
         return NoOfferReason::new(
@@ -322,7 +322,7 @@ fn declined_text(
 }
 
 fn quota_limit_reason(input: &ExplainInput, top_role: &str) -> NoOfferReason {
-    let consumption = input.state.committed_quota(top_role);
+    let consumption = input.state.quota_usage_with_offers_and_claims(top_role);
     let limits = input.state.quota_of(top_role).limits;
     let is_reached = |(name, limit): &(&String, &Milli)| consumption.get(name) >= **limit;
     // The text names the limits that are reached. If no limit is reached, the remainder is too small for an offer, and
@@ -352,7 +352,7 @@ fn guarantees_of_others_reason(input: &ExplainInput, own_role: &str) -> NoOfferR
     let roles = others.iter().map(|config| config.role.as_str()).collect();
     let consumption = input.state.consumed_quotas(&roles);
     let unmet_guarantees = others.iter().filter_map(|config| {
-        let consumption = consumption.get(config.role.as_str())?.promised();
+        let consumption = consumption.get(config.role.as_str())?.including_offers();
         let shortfall = config.quota.guarantees.less(&consumption);
         (!shortfall.is_empty()).then(|| format!("'{}' ({shortfall})", config.role))
     });
@@ -394,7 +394,7 @@ fn offered_to_others_reason(
         };
         let oldest = held
             .iter()
-            .map(|offer| offer.made)
+            .map(|offer| offer.created_at)
             .min()
             .unwrap_or_default();
         let held = if held.len() == n {

@@ -13,7 +13,7 @@ use regency_wire::v1::TaskInfo;
 use super::ExplainInput;
 use super::formatting::{count_text, escape_control, short_duration};
 use super::lookup::{self, NotFound};
-use crate::query::task::{info, last_agent_status};
+use crate::query::task::{last_agent_status, task_info_without_secrets};
 
 /// Maximum number of tasks in one explanation.
 const ENTRIES_MAX: usize = 20;
@@ -97,11 +97,11 @@ fn index_tasks<'s>(input: &'s ExplainInput, name: Option<&str>) -> Result<TaskIn
         // `retained` has the statuses that the masters made, as for refused launches. The reader may see only those of
         // `status_frameworks`, if that is set. A task with the same id replaces the status below.
         let may_view_statuses = input
-            .status_frameworks
+            .frameworks_with_visible_statuses
             .as_ref()
             .is_none_or(|visible| visible.contains(&framework.id));
         if may_view_statuses {
-            for (_, status) in framework.retained.iter() {
+            for (_, status) in framework.statuses_to_resend.iter() {
                 let key = (&framework.id, status.task_id.as_str());
                 index.insert(key, (framework, TaskEntry::Refused(status)));
             }
@@ -178,7 +178,7 @@ fn explain_task(input: &ExplainInput, framework: &Framework, task: &Task) -> Tas
     let age = since
         .map(|since| input.wall_time_since(since))
         .unwrap_or_default();
-    let retained = framework.retained.iter().rev();
+    let retained = framework.statuses_to_resend.iter().rev();
     let master_status = retained
         .map(|(_, master_status)| master_status)
         .find(|master_status| master_status.task_id == task.key.task.as_str());
@@ -265,7 +265,7 @@ fn live_stage(input: &ExplainInput, task: &Task, agent: &Agent, age: &str) -> St
         return unreachable_stage(input, agent, since);
     }
     let state = state_in_words(task.state);
-    if !input.live.attached.contains(&agent.id) {
+    if !input.local.attached_agents.contains(&agent.id) {
         let silence = input.silence(&agent.id).unwrap_or_default();
         let text = format!("was {state} when {name} was last heard, {silence} ago");
         let advice = format!(
@@ -296,7 +296,7 @@ fn live_stage(input: &ExplainInput, task: &Task, agent: &Agent, age: &str) -> St
         TaskState::Staging => {
             let is_launch_confirmed = agent.confirmed_seq >= task.launch_seq;
             let activity = if is_launch_confirmed {
-                preparation_text(&info(task))
+                preparation_text(&task_info_without_secrets(task))
             } else {
                 "has not confirmed the order yet".to_owned()
             };
@@ -308,7 +308,7 @@ fn live_stage(input: &ExplainInput, task: &Task, agent: &Agent, age: &str) -> St
             )
         }
         TaskState::Starting => {
-            let info = info(task);
+            let info = task_info_without_secrets(task);
             // An agent pulls the image after it has reported TASK_STARTING.
             let image = image(&info);
             let image = image

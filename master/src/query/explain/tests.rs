@@ -28,10 +28,10 @@ fn explain_input(cluster: &Cluster, away: &[&AgentId]) -> ExplainInput {
             now: state.now(),
             seed: 1,
         },
-        live: LocalState {
-            leader: true,
-            attached: attached.into(),
-            connected,
+        local: LocalState {
+            is_leader: true,
+            attached_agents: attached.into(),
+            connected_frameworks: connected,
             now: WallTime(WALL + cluster.at + 65_000),
             ..LocalState::default()
         },
@@ -39,7 +39,7 @@ fn explain_input(cluster: &Cluster, away: &[&AgentId]) -> ExplainInput {
             .iter()
             .map(|id| ((*id).clone(), Duration::from_secs(20)))
             .collect::<BTreeMap<_, _>>(),
-        status_frameworks: None,
+        frameworks_with_visible_statuses: None,
         agent_timeout: Duration::from_secs(75),
         unreachable_max: DurationMs::from_secs(14 * 24 * 3600),
         offer_timeout: Duration::from_secs(30),

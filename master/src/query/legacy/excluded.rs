@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_types::AgentId;
 use serde::Serialize;
 
-use crate::convert::offer_constraints::{all_facts, excluded, for_framework};
+use crate::convert::offer_constraints::{
+    excluded_agents, facts_of_registered_agents, for_framework,
+};
 use crate::query::View;
 
 #[derive(Serialize)]
@@ -25,11 +27,11 @@ struct RoleJson {
 
 /// All frameworks, with those of their roles that have constraints.
 pub fn offer_constraints_debug<'a>(view: &View<'a>) -> impl Serialize + 'a {
-    let facts = all_facts(view.state);
+    let facts = facts_of_registered_agents(view.state);
     let agents = || facts.iter().map(|(id, facts)| (id, facts));
     let frameworks = view.state.frameworks().map(|framework| {
         let exclusions = for_framework(&framework.spec)
-            .map(|constraints| excluded(&framework.spec, &constraints, agents()))
+            .map(|constraints| excluded_agents(&framework.spec, &constraints, agents()))
             // Unreadable constraints exclude all agents, as in the allocator.
             .unwrap_or_else(|_| {
                 let all_agents: BTreeSet<AgentId> = agents().map(|(id, _)| id.clone()).collect();
@@ -73,7 +75,7 @@ mod tests {
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            live: &live,
+            local: &live,
             identity: &identity,
         };
         let json = serde_json::to_value(offer_constraints_debug(&view)).expect("it is JSON");

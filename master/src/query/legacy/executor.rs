@@ -6,7 +6,7 @@ use regency_wire::legacy::ResourceTotals;
 use regency_wire::v1::{CommandInfo, ContainerInfo, DiscoveryInfo, Environment, Label};
 use serde::Serialize;
 
-use crate::query::executor::info;
+use crate::query::executor::executor_info_without_secrets;
 
 #[derive(Serialize)]
 pub(super) struct ExecutorJson<'a> {
@@ -30,7 +30,7 @@ pub(super) struct ExecutorJson<'a> {
 
 impl<'a> ExecutorJson<'a> {
     pub(super) fn new(agent: &'a AgentId, executor: &'a Executor) -> Self {
-        let info = info(executor);
+        let info = executor_info_without_secrets(executor);
         let kind = match info.r#type {
             Some(_) => info.r#type().as_str_name(),
             None => "CUSTOM",

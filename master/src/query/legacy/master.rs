@@ -144,12 +144,12 @@ mod tests {
                 ..identity()
             };
             let live = LocalState {
-                leader,
+                is_leader: leader,
                 ..LocalState::default()
             };
             let view = View {
                 state: &cluster.state,
-                live: &live,
+                local: &live,
                 identity: &identity,
             };
             let state = serde_json::to_value(state(&view)).expect("it is JSON");

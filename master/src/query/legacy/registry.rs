@@ -203,13 +203,13 @@ mod tests {
         }));
         cluster.ok(Command::UpdateWeights(UpdateWeights {
             weights: vec![("eng".to_owned(), Milli(2500))],
-            initial: false,
+            only_if_none_set: false,
         }));
         let live = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            live: &live,
+            local: &live,
             identity: &identity,
         };
         let json = serde_json::to_value(registry(&view)).expect("it is JSON");

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::LazyList;
 use crate::query::View;
 use crate::query::status::reported_state;
-use crate::query::task::{info, launch_time, statuses};
+use crate::query::task::{launch_time, statuses, task_info_without_secrets};
 
 #[derive(Serialize)]
 pub(super) struct TaskJson<'a> {
@@ -41,7 +41,7 @@ pub(super) struct TaskJson<'a> {
 
 impl<'a> TaskJson<'a> {
     pub(super) fn new(task: &'a Task, capabilities: &Capabilities) -> Self {
-        let info = info(task);
+        let info = task_info_without_secrets(task);
         let user = info.user().map(str::to_owned);
         Self {
             id: task.key.task.as_str(),
@@ -230,7 +230,7 @@ mod tests {
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            live: &live,
+            local: &live,
             identity: &identity,
         };
         let json = serde_json::to_value(tasks(&view, query)).expect("it is JSON");

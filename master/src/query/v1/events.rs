@@ -30,7 +30,7 @@ fn with_replicated_view<T>(
 ) -> T {
     read(&View {
         state,
-        live: &LocalState::default(),
+        local: &LocalState::default(),
         identity,
     })
 }
@@ -279,7 +279,7 @@ fn update_origin(old: &Task, new: &Task, after: &State) -> Option<UpdateOrigin> 
     match new.state {
         TaskState::Unreachable => set_by_masters(StatusReason::AgentRemoved),
         TaskState::Killed if framework.is_none() => set_by_masters(StatusReason::FrameworkRemoved),
-        TaskState::GoneByOperator if new.lost => {
+        TaskState::GoneByOperator if new.is_lost_by_agent => {
             set_by_masters(StatusReason::AgentRemovedByOperator)
         }
         TaskState::Lost | TaskState::Gone | TaskState::Unknown => set_by_masters_without_reason,

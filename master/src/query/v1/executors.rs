@@ -3,7 +3,7 @@
 use regency_wire::v1::master::response::{GetExecutors, get_executors};
 
 use crate::query::View;
-use crate::query::executor::info;
+use crate::query::executor::executor_info_without_secrets;
 
 /// All executors on registered agents. Command executors are omitted, as in Mesos, and there are never orphans.
 pub(super) fn get(view: &View<'_>) -> GetExecutors {
@@ -11,7 +11,7 @@ pub(super) fn get(view: &View<'_>) -> GetExecutors {
     let executors = agents.flat_map(|agent| {
         let executors = agent.executors.values();
         executors.map(|executor| get_executors::Executor {
-            executor_info: info(executor),
+            executor_info: executor_info_without_secrets(executor),
             agent_id: (&agent.id).into(),
         })
     });

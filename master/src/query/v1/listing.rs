@@ -153,7 +153,7 @@ mod tests {
             let identity = identity();
             let view = View {
                 state: &cluster.state,
-                live: &live,
+                local: &live,
                 identity: &identity,
             };
             for response_type in [Type::GetState, Type::GetTasks, Type::GetAgents] {

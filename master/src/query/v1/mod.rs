@@ -86,7 +86,7 @@ pub fn answer(view: &View<'_>, response_type: Type) -> Response {
         Type::GetMetrics => answer.get_metrics = Some(master::metrics(view)),
         Type::GetLoggingLevel => {
             answer.get_logging_level = Some(response::GetLoggingLevel {
-                level: view.live.log_level,
+                level: view.local.log_level,
             });
         }
         Type::GetState => {

@@ -53,7 +53,7 @@ fn check(dir: &Path) -> EngineKind {
     drop(Identity::open(dir, NodeId(1), kind, &CountingIds::default()).expect("opens"));
     let summary = crate::offline::data_dir::DataDir::open(dir)
         .expect("opens")
-        .facts()
+        .summary()
         .clone();
     assert_eq!((summary.engine, summary.last), (kind, Some((2, 299))));
     let place = log_dir::finish_conversion(dir, kind).expect("settled");
@@ -63,7 +63,7 @@ fn check(dir: &Path) -> EngineKind {
         last: Some(at(2, 299)),
         vote: Some(Vote::new_committed(3, 2)),
         committed: Some(at(2, 250)),
-        unfinished: None,
+        torn_entry_index: None,
     };
     assert_eq!(recovered, expected);
     let read = log.reader().read(40..400, usize::MAX).expect("read");

@@ -125,12 +125,12 @@ async fn an_entry_that_stops_a_master_is_left_out_and_it_goes_on() {
             matches!(seen.content, LogContent::Unreadable { .. }) && seen.command.is_none(),
             "{seen:?}"
         );
-        assert_eq!((seen.index, seen.already), (index, false));
+        assert_eq!((seen.index, seen.is_already_skipped), (index, false));
         // Looking changed nothing, and another entry is not meant.
         assert!(run(dir, index, seen.digest + 1).is_err());
-        assert!(!plan(dir, index).expect("as before").already);
+        assert!(!plan(dir, index).expect("as before").is_already_skipped);
         run(dir, index, seen.digest).expect("noted");
-        assert!(plan(dir, index).expect("again").already);
+        assert!(plan(dir, index).expect("again").is_already_skipped);
         let mut listed = Vec::new();
         let data = DataDir::open(dir).expect("opens");
         data.entries(|entry| {

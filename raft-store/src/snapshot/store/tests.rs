@@ -246,7 +246,7 @@ fn state(cluster: ClusterId) -> State {
             process: 1,
             hostname: "h".into(),
             http: "h:1".into(),
-            agent: "h:2".into(),
+            address_for_agents: "h:2".into(),
             version: "test".into(),
         },
     });
@@ -277,7 +277,7 @@ fn state(cluster: ClusterId) -> State {
         },
         suppressed: Vec::new(),
         stream: StreamId(1),
-        kept: None,
+        offers_to_keep: None,
     });
     for command in [begin, register, subscribe] {
         let proposal = Proposal {

@@ -11,7 +11,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use axum::response::IntoResponse;
 use regency_auth::Caller;
-use regency_wire::legacy::whole_characters;
+use regency_wire::legacy::decode_whole_characters;
 use regency_wire::v1;
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
@@ -98,7 +98,7 @@ pub(crate) async fn read(
         Some(_) => part.offset,
     };
     // JSON cannot hold invalid UTF-8; READ_FILE returns all bytes.
-    let data = whole_characters(&part.data);
+    let data = decode_whole_characters(&part.data);
     json_response(
         &parameters,
         &json!({"offset": reported_offset, "data": data}),

@@ -25,7 +25,7 @@ impl FileAuthorizer {
         caller: &Caller,
     ) -> Result<Self, HttpError> {
         let mut users_by_sandbox = BTreeMap::new();
-        if !caller.may_all(Action::AccessSandboxes) {
+        if !caller.is_allowed_for_all_objects(Action::AccessSandboxes) {
             for framework in
                 model::frameworks(&operator.view().await?, &operator.paths).into_values()
             {
@@ -58,7 +58,10 @@ impl FileAuthorizer {
     /// `sandbox` is the directory that was opened, not a link to it. If the agent has forgotten its executor, the ACL
     /// is checked for `uid`, the owner of the directory.
     pub(super) fn authorize_sandbox(&self, sandbox: &Path, uid: u32) -> Result<(), AccessDenied> {
-        if self.caller.may_all(Action::AccessSandboxes) {
+        if self
+            .caller
+            .is_allowed_for_all_objects(Action::AccessSandboxes)
+        {
             return Ok(());
         }
         let user = self

@@ -98,7 +98,11 @@ pub(crate) fn is_privileged(docker: &v1::container_info::DockerInfo) -> bool {
 }
 
 /// Returns the reason why Docker cannot run a task, if any. It is found by building the arguments and discarding them.
-pub(crate) fn defect(task: &v1::TaskInfo, is_in_group: bool, assigns_gpus: bool) -> Option<String> {
+pub(crate) fn why_unrunnable(
+    task: &v1::TaskInfo,
+    is_in_group: bool,
+    assigns_gpus: bool,
+) -> Option<String> {
     let mut task = task.clone();
     if !is_docker(task.container.as_ref())
         && let Err(error) = MesosImage::translate(&mut task, None, &Confinement::default())

@@ -113,7 +113,7 @@ async fn a_container_is_followed_from_its_start_to_its_end() {
     });
     assert!(matches!(news, ContainerEvent::Running(_)), "{news:?}");
     docker.set_state("exited", ONCE, 7);
-    start.end();
+    start.mark_ended();
     assert_eq!(ended(&mut follower).await, Exit::Container(7).into());
 }
 
@@ -123,7 +123,7 @@ async fn without_an_answer_there_is_no_end() {
     docker.set_state("exited", ONCE, 137);
     std::fs::write(docker.path().join("away"), "").expect("a writable disk");
     let (mut follower, start, _stops) = docker.follower();
-    start.end();
+    start.mark_ended();
     let (end, ()) = tokio::join!(ended(&mut follower), async {
         docker.called("inspect", 3).await;
         std::fs::remove_file(docker.path().join("away")).expect("it is there");
@@ -139,7 +139,7 @@ async fn what_was_not_started_is_removed_and_never_runs() {
     let docker = Docker::new();
     docker.set_state("created", NEVER, 0);
     let (mut follower, start, _stops) = docker.follower();
-    start.end();
+    start.mark_ended();
     assert_eq!(ended(&mut follower).await, Exit::Lost.into());
     docker.called("rm --force --volumes c1", 1).await;
     assert!(!docker.path().join("inspect").exists());
@@ -151,7 +151,7 @@ async fn a_start_that_failed_without_a_recorded_error_names_the_program() {
     docker.set_state("created", NEVER, 0);
     let (mut follower, start, _stops) = docker.follower();
     start.fail();
-    start.end();
+    start.mark_ended();
     let end = ended(&mut follower).await;
     assert_eq!(end.exit, Exit::NotStarted);
     let message = end.limitation.expect("a reason").message;

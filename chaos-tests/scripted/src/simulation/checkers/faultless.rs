@@ -31,7 +31,10 @@ fn check_state(world: &World) -> CheckResult {
         .map_err(|it| Violation::new("invalid state", it.to_string()))?;
     for pool in state.role_configs() {
         for (resource, limit) in &pool.quota.limits {
-            let used = state.consumed_quota(&pool.role).promised().get(resource);
+            let used = state
+                .consumed_quota(&pool.role)
+                .including_offers()
+                .get(resource);
             if used == *limit {
                 world.count("a pool is at its limit");
             }

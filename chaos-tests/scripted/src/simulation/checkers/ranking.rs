@@ -40,7 +40,7 @@ impl Checker for RankingChecker {
             Event::Committing(command) => {
                 self.has_entries = true;
                 self.has_outside_offer |= matches!(command, Command::IssueOffers(it)
-                    if it.plans.iter().any(|it| !framework::is_reserved(it.framework.as_str())));
+                    if it.plans.iter().any(|it| !framework::is_builtin_id(it.framework.as_str())));
                 let processes = world.machines.iter().flat_map(|it| &it.processes);
                 let failed = processes.filter(|it| !it.is_alive() && it.signalled.is_none());
                 self.last_failures
@@ -60,7 +60,7 @@ impl Checker for RankingChecker {
 
 impl RankingChecker {
     fn compare(&mut self, world: &World) -> CheckResult {
-        let has_rivals = world.masters.jobs.is_used() || world.outside.is_some();
+        let has_rivals = world.masters.jobs.has_job_documents() || world.outside.is_some();
         let checkpoint = has_rivals.then(|| Checkpoint::read(world)).flatten();
         let current = checkpoint.map(|it| (it, demands(world)));
         let previous = std::mem::replace(&mut self.previous, current);

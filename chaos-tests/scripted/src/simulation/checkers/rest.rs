@@ -93,7 +93,7 @@ impl RestChecker {
 
     /// Whether it is a tick, a renewal of claims, or part of the outside framework's offer cycle.
     fn is_routine(&mut self, command: &Command) -> bool {
-        let is_outside = |id: &FrameworkId| !framework::is_reserved(id.as_str());
+        let is_outside = |id: &FrameworkId| !framework::is_builtin_id(id.as_str());
         match command {
             Command::ExpireFilters(_) => true,
             Command::IssueOffers(it) => it.plans.iter().all(|it| is_outside(&it.framework)),

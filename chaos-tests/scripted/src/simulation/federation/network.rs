@@ -1,6 +1,6 @@
 //! The links between clusters. Messages travel as JSON, and may be lost, late or repeated.
 
-use regency_jobs::federation::{Exchange, ExchangeError, Host};
+use regency_jobs::federation::{Exchange, ExchangeError, GuestHost};
 use regency_state::{Command, WriteDocuments};
 use regency_types::{ClusterId, Term};
 use serde_json::{Value, json};
@@ -133,7 +133,7 @@ impl Federation {
         let masters = &world.masters;
         let answer = with_context(world, peer, |cx| {
             masters.with_conditions(|conditions| {
-                let host = Host {
+                let host = GuestHost {
                     home: NAMES[home],
                     principal_of: &|caller| {
                         Some(format!("{}:{}", NAMES[home], caller.unwrap_or_default()))

@@ -124,5 +124,5 @@ pub enum Record {
     /// The members of a launch have come this far.
     Progressed(LaunchId, MemberProgress),
     /// A launch enters [`TaskPhase::Waiting`](crate::TaskPhase::Waiting).
-    Waiting(LaunchId),
+    WaitingForMembers(LaunchId),
 }

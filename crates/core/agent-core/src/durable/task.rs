@@ -22,7 +22,7 @@ pub enum TaskPhase {
     /// Its shim process is checkpointed and may have been ordered to run the command.
     Started(ProcessRef),
     /// Its command does not run: it waits for its members to start, or to end.
-    Waiting,
+    WaitingForMembers,
     /// Handed to its executor, or on its way there.
     HandedOver,
     /// Its terminal update exists.
@@ -41,13 +41,13 @@ pub struct Task {
     /// The pid of the task's shim, also after the shim has exited.
     pub executor_pid: Option<u32>,
     /// Set once the task is being killed: the time between SIGTERM and SIGKILL.
-    pub kill: Option<DurationMs>,
+    pub ordered_kill_grace: Option<DurationMs>,
     /// The cause of the kill, if the task is being killed.
     pub kill_cause: KillCause,
     /// The limit that it is killed for.
     pub limitation: Option<Limitation>,
     /// Whether the task's framework is gone, so that the task is no longer reported.
-    pub silent: bool,
+    pub is_framework_gone: bool,
     /// State of the newest update; TASK_STAGING before the first.
     pub latest_state: TaskState,
     /// The start time of the task's command.
@@ -63,7 +63,7 @@ pub struct Task {
     /// Unacknowledged updates, oldest first.
     pub updates: VecDeque<Update>,
     /// Uuids of the newest updates that its executor made, oldest first.
-    pub seen: VecDeque<UpdateUuid>,
+    pub seen_executor_updates: VecDeque<UpdateUuid>,
     /// Number of updates ever made.
     pub n_updates: u64,
     /// Number of the newest report; 0 before the first.
@@ -95,10 +95,10 @@ impl Task {
             phase: TaskPhase::Intended,
             progress: None,
             executor_pid: None,
-            kill: None,
+            ordered_kill_grace: None,
             kill_cause: KillCause::Requested,
             limitation: None,
-            silent: false,
+            is_framework_gone: false,
             latest_state: TaskState::Staging,
             started: None,
             healthy: None,
@@ -106,7 +106,7 @@ impl Task {
             check_status,
             description: Bytes::new(),
             updates: VecDeque::new(),
-            seen: VecDeque::new(),
+            seen_executor_updates: VecDeque::new(),
             n_updates: 0,
             report_seq: 0,
         }
@@ -136,7 +136,10 @@ impl Task {
     /// Whether its command or a member runs or may run.
     #[must_use]
     pub fn is_started(&self) -> bool {
-        matches!(self.phase, TaskPhase::Started(_) | TaskPhase::Waiting)
+        matches!(
+            self.phase,
+            TaskPhase::Started(_) | TaskPhase::WaitingForMembers
+        )
     }
 
     /// Its init steps, then its sidecars.
@@ -150,7 +153,7 @@ impl Task {
     }
 
     pub(crate) fn is_being_killed(&self) -> bool {
-        self.kill.is_some()
+        self.ordered_kill_grace.is_some()
     }
 
     /// `None` if the task is not being killed.
@@ -164,11 +167,11 @@ impl Task {
 
     /// The grace period of the kill in progress, or else that of the task's kill policy.
     pub(crate) fn effective_kill_grace(&self) -> DurationMs {
-        self.kill.unwrap_or(self.launch.kill_grace)
+        self.ordered_kill_grace.unwrap_or(self.launch.kill_grace)
     }
 
     /// The terminal update of a task with members, which is held back until all its processes have exited.
     pub(crate) fn pending_terminal_update(&self) -> Option<&Update> {
-        self.progress.as_ref()?.outcome.as_ref()
+        self.progress.as_ref()?.pending_terminal_update.as_ref()
     }
 }

@@ -72,7 +72,7 @@ fn is_subject_to_checks(task: &Task) -> bool {
     task.is_started()
         && !task.is_being_killed()
         && task.pending_terminal_update().is_none()
-        && !task.silent
+        && !task.is_framework_gone
 }
 
 pub(super) fn on_check_result(

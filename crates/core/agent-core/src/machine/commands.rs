@@ -53,10 +53,10 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
         } => {
             let launch = Launch {
                 id,
-                container: cx.mint.container_id(),
+                container: cx.id_source.container_id(),
                 task_info,
                 kill_grace: kill_grace.unwrap_or(KILL_GRACE_DEFAULT),
-                killing_state,
+                framework_accepts_task_killing: killing_state,
                 health,
                 check,
                 max_completion,
@@ -90,7 +90,7 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
         } => {
             let grace = shutdown_grace.unwrap_or(core.timing.shutdown_grace);
             let executor = Executor {
-                container: cx.mint.container_id(),
+                container: cx.id_source.container_id(),
                 info: executor_info,
                 built_in,
                 shutdown_grace: grace,
@@ -99,8 +99,8 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
                 ending: false,
                 cause: None,
                 limitation: None,
-                used: false,
-                silent: false,
+                was_handed_a_task: false,
+                is_framework_gone: false,
                 report_seq: 0,
             };
             executors::launch(core, id, executor, framework_info, cx);
@@ -183,7 +183,7 @@ fn kill(core: &mut Core, id: &LaunchId, grace: Option<DurationMs>, cx: &mut Cx<'
                 subscriptions::forward_kill(core, id, &instance, grace, cx);
             }
         }
-        TaskPhase::Started(_) | TaskPhase::Waiting => {
+        TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
             let grace = grace.unwrap_or(task.launch.kill_grace);
             kills::kill_started(core, id, grace, KillCause::Requested, cx);
         }
@@ -268,7 +268,7 @@ fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>)
         .durable
         .tasks
         .iter()
-        .filter(|(id, task)| id.key.framework == *framework && !task.silent)
+        .filter(|(id, task)| id.key.framework == *framework && !task.is_framework_gone)
         .map(|(id, task)| {
             (
                 id.clone(),
@@ -293,8 +293,12 @@ fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>)
     for (id, phase, report_seq, container) in tasks {
         core.reports.remove(&report_seq);
         match phase {
-            TaskPhase::Started(_) | TaskPhase::Waiting => {
-                let kill = core.durable.tasks.get(&id).and_then(|task| task.kill);
+            TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
+                let kill = core
+                    .durable
+                    .tasks
+                    .get(&id)
+                    .and_then(|task| task.ordered_kill_grace);
                 kills::terminate(core, &id, kill.unwrap_or(grace), cx);
             }
             TaskPhase::Intended => {

@@ -128,7 +128,7 @@ fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: 
         return;
     };
     let cause = executor.cause.unwrap_or(Reason::ExecutorTerminated);
-    let silent = executor.silent;
+    let silent = executor.is_framework_gone;
     let container = executor.container;
     let state = match cause {
         Reason::AgentRestarted => TaskState::Dropped,
@@ -140,7 +140,7 @@ fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: 
     }
     if silent {
         core.record(Record::ExecutorForgotten(id.clone()), cx);
-        cx.act(Action::Forget(id.clone(), container));
+        cx.act(Action::RemoveLaunchFiles(id.clone(), container));
     } else {
         let report_seq = core.assign_report_seq(id);
         core.record(
@@ -167,7 +167,7 @@ pub(super) fn forget_committed_exits(core: &mut Core, report_seq: u64, cx: &mut 
     for (id, container, exit_report_seq) in ended_executors {
         core.reports.remove(&exit_report_seq);
         core.record(Record::ExecutorForgotten(id.clone()), cx);
-        cx.act(Action::Forget(id, container));
+        cx.act(Action::RemoveLaunchFiles(id, container));
     }
 }
 
@@ -239,7 +239,9 @@ pub(super) fn end_if_idle(core: &mut Core, id: &InstanceId, cx: &mut Cx<'_>) {
         }
         return;
     }
-    let is_idle = !executor.used && has_received_first_tasks && core.live_tasks_of(id).is_empty();
+    let is_idle = !executor.was_handed_a_task
+        && has_received_first_tasks
+        && core.live_tasks_of(id).is_empty();
     if is_idle && core.subscribed_executors.contains(id) {
         shutdown(core, id, None, cx);
     }

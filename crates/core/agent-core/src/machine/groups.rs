@@ -82,10 +82,10 @@ pub(super) fn launch(
         ids.push(member.id.clone());
         let launch = Launch {
             id: member.id,
-            container: cx.mint.container_id(),
+            container: cx.id_source.container_id(),
             task_info: member.task_info,
             kill_grace: member.kill_grace.unwrap_or(KILL_GRACE_DEFAULT),
-            killing_state,
+            framework_accepts_task_killing: killing_state,
             executor: Some(executor.clone()),
             group: Some(group),
             parent,

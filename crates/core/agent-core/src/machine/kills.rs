@@ -31,7 +31,8 @@ pub(super) fn kill_started(
     };
     let is_first_kill = !task.is_being_killed();
     // Mesos reports a task that ran too long as failed, not as killed.
-    let sends_killing = is_first_kill && task.launch.killing_state && cause != KillCause::TooLong;
+    let sends_killing =
+        is_first_kill && task.launch.framework_accepts_task_killing && cause != KillCause::TooLong;
     let record = match cause {
         KillCause::Requested => Record::KillRequested(id.clone(), grace),
         KillCause::Unhealthy
@@ -50,7 +51,7 @@ pub(super) fn kill_started(
 pub(super) fn terminate(core: &mut Core, id: &LaunchId, grace: DurationMs, cx: &mut Cx<'_>) {
     match core.durable.tasks.get(id).map(|task| task.phase) {
         // There is no command to signal. Since the kill is recorded, this stops the init steps and sidecars.
-        Some(TaskPhase::Waiting) => members::start_or_stop_next(core, id, cx),
+        Some(TaskPhase::WaitingForMembers) => members::start_or_stop_next(core, id, cx),
         _ => terminate_process(core, id, grace, cx),
     }
 }
@@ -82,7 +83,7 @@ pub(super) fn abort_unstarted(core: &mut Core, id: &LaunchId, draft: UpdateDraft
     else {
         return;
     };
-    let has_command = task.launch.has_command();
+    let has_command = task.launch.is_run_by_agent();
     core.queue_status_update(id, draft, cx);
     if has_command {
         core.prepared_group_tasks.remove(id);
@@ -114,7 +115,7 @@ pub(super) fn kill_in_built_in_executor(
         }
         // The kill in progress continues unchanged.
         TaskPhase::Started(_) if task.is_being_killed() && grace_max.is_none() => {}
-        TaskPhase::Started(_) | TaskPhase::Waiting => {
+        TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
             let task_grace = task.launch.kill_grace;
             let grace = grace_max.map_or(task_grace, |max| task_grace.min(max));
             kill_started(core, id, grace, cause, cx);
@@ -137,10 +138,10 @@ pub(super) fn add_tombstone(core: &mut Core, id: LaunchId, draft: UpdateDraft, c
     }
     let launch = Launch {
         id: id.clone(),
-        container: cx.mint.container_id(),
+        container: cx.id_source.container_id(),
         task_info: Bytes::new(),
         kill_grace: KILL_GRACE_DEFAULT,
-        killing_state: false,
+        framework_accepts_task_killing: false,
         health: None,
         check: None,
         max_completion: None,
@@ -167,7 +168,7 @@ pub(super) fn send_due_sigkills(core: &mut Core, cx: &mut Cx<'_>) {
     for (id, timer) in &mut core.kill_timers {
         if cx.now_ms >= timer.at_ms {
             timer.at_ms = retry_at_ms;
-            cx.step.act(Action::Destroy(id.clone()));
+            cx.step.act(Action::SendSigkill(id.clone()));
         }
     }
 }

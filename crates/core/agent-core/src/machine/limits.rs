@@ -46,7 +46,7 @@ fn on_task_limit_exceeded(core: &mut Core, id: &LaunchId, limitation: Limitation
     match task.phase {
         TaskPhase::Started(_) => kill_without_grace(core, id, limitation, cx),
         // The task's command does not run, so only its init steps and sidecars are stopped.
-        TaskPhase::Waiting => {
+        TaskPhase::WaitingForMembers => {
             core.record(Record::LimitExceeded(id.clone(), limitation), cx);
             members::start_or_stop_next(core, id, cx);
         }

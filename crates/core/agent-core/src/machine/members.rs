@@ -32,12 +32,12 @@ pub(super) fn launch(core: &mut Core, task_id: &LaunchId, specs: Vec<MemberSpec>
         .map(|spec| new_member(task_id, spec, cx))
         .collect();
     core.record_member_progress(task_id, cx, |progress| progress.members = members);
-    core.record(Record::Waiting(task_id.clone()), cx);
+    core.record(Record::WaitingForMembers(task_id.clone()), cx);
     start_or_stop_next(core, task_id, cx);
 }
 
 fn new_member(task_id: &LaunchId, spec: MemberSpec, cx: &mut Cx<'_>) -> Member {
-    let container = cx.mint.container_id();
+    let container = cx.id_source.container_id();
     let mut member_id = task_id.clone();
     member_id.key.task = TaskId::new(format!("member-{:032x}", container.0))
         .expect("letters, digits and a hyphen are an id");
@@ -178,7 +178,7 @@ fn decide_terminal_update(
         .is_none()
     {
         core.record_member_progress(task_id, cx, |progress| {
-            progress.outcome = Some(terminal_update.into())
+            progress.pending_terminal_update = Some(terminal_update.into())
         });
     }
 }
@@ -232,7 +232,7 @@ fn next_process_to_start(task: &Task) -> Option<&LaunchId> {
         }
     }
     let main_command_id = &task.launch.id;
-    if task.phase == TaskPhase::Waiting {
+    if task.phase == TaskPhase::WaitingForMembers {
         Some(main_command_id)
     } else {
         None
@@ -261,7 +261,7 @@ fn stop_remaining_processes(core: &mut Core, task_id: &LaunchId, cx: &mut Cx<'_>
     let grace = task.effective_kill_grace();
     // A task that stops without a kill is reported as TASK_KILLING too, so that it gets no traffic while it stops.
     let still_appears_running = !task.is_being_killed() && task.latest_state == TaskState::Running;
-    if task.launch.killing_state && still_appears_running {
+    if task.launch.framework_accepts_task_killing && still_appears_running {
         let update = UpdateDraft {
             message: task
                 .pending_terminal_update()
@@ -279,7 +279,10 @@ fn stop_remaining_processes(core: &mut Core, task_id: &LaunchId, cx: &mut Cx<'_>
 fn end_stopped_task(core: &mut Core, task_id: &LaunchId, cx: &mut Cx<'_>) {
     let task = &core.durable.tasks[task_id];
     for member in task.members() {
-        cx.act(Action::Forget(member.id.clone(), member.container));
+        cx.act(Action::RemoveLaunchFiles(
+            member.id.clone(),
+            member.container,
+        ));
     }
     let update = if let Some(pending) = task.pending_terminal_update() {
         UpdateDraft::from(pending.clone())

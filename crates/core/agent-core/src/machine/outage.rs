@@ -132,7 +132,8 @@ impl CheckpointOutage {
                 step.actions.push(Action::Abort(id.clone()));
                 step.failures.push(Input::Ended(id, Exit::NotStarted, None));
             }
-            Action::Forget(..) | Action::SendToExecutor(_, ExecutorEvent::Acknowledged(..)) => {
+            Action::RemoveLaunchFiles(..)
+            | Action::SendToExecutor(_, ExecutorEvent::Acknowledged(..)) => {
                 if !self.deferred.contains(&action) {
                     self.deferred.push(action);
                 }
@@ -141,7 +142,7 @@ impl CheckpointOutage {
             | Action::Abort(_)
             | Action::Check(_)
             | Action::Terminate(_)
-            | Action::Destroy(_)
+            | Action::SendSigkill(_)
             | Action::Stop(_)
             | Action::SendToExecutor(
                 _,
@@ -181,7 +182,8 @@ impl CheckpointOutage {
     /// Whether a task has ended, and would not run after a crash either.
     fn stays_ended_after_crash(&self, task: &Task) -> bool {
         // After a crash, a task for which its executor has sent no update could be delivered again.
-        let may_be_delivered = !task.launch.has_command() && task.seen.is_empty();
+        let may_be_delivered =
+            !task.launch.is_run_by_agent() && task.seen_executor_updates.is_empty();
         // A task with init steps or sidecars that never reached TASK_RUNNING could resume its start.
         let may_continue = task
             .progress
@@ -203,12 +205,12 @@ impl CheckpointOutage {
         let tasks = durable
             .tasks
             .iter()
-            .filter(|(_, task)| !task.silent)
+            .filter(|(_, task)| !task.is_framework_gone)
             .filter_map(|(id, task)| {
                 let mut report = reports::task_report(core, id, reports::UNNUMBERED)?;
                 if !self.stays_ended_after_crash(task) {
                     // Withholds the task's oldest unacknowledged update.
-                    report.head = None;
+                    report.oldest_unacknowledged_update = None;
                     // A placeholder without effect: the masters move no task back to this state.
                     report.latest_state = TaskState::Staging;
                 }
@@ -224,7 +226,7 @@ impl CheckpointOutage {
         let executors = durable.executors.iter().filter(|(id, executor)| {
             let is_end_withheld =
                 executor.report_seq > self.written.report_seq && executors_with_tasks.contains(id);
-            !executor.silent && (!executor.is_ended() || is_end_withheld)
+            !executor.is_framework_gone && (!executor.is_ended() || is_end_withheld)
         });
         let resync = AgentMessage::Resync {
             report_seq: self.written.report_seq,

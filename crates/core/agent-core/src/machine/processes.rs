@@ -108,7 +108,7 @@ pub(super) fn on_exit(
     };
     match task.phase {
         // In these phases the task has no process of its own.
-        TaskPhase::Waiting | TaskPhase::HandedOver | TaskPhase::Ended => return,
+        TaskPhase::WaitingForMembers | TaskPhase::HandedOver | TaskPhase::Ended => return,
         // The process exited before it could be told to run the command.
         TaskPhase::Intended => {
             return on_launch_failed(
@@ -131,7 +131,7 @@ pub(super) fn on_exit(
 /// Ends a task whose last process is gone. A `silent` one, whose framework is gone, is forgotten without an update.
 pub(super) fn end_task(core: &mut Core, id: &LaunchId, update: UpdateDraft, cx: &mut Cx<'_>) {
     let task = &core.durable.tasks[id];
-    if task.silent {
+    if task.is_framework_gone {
         let report_seq = task.report_seq;
         let container = task.launch.container;
         core.forget(id, cx);

@@ -43,7 +43,7 @@ pub(super) fn recover(
             continue;
         };
         // A task of a custom executor has no process here, and was handled with its executor.
-        if !task.launch.has_command() {
+        if !task.launch.is_run_by_agent() {
             continue;
         }
         match task.phase {
@@ -56,7 +56,9 @@ pub(super) fn recover(
                 core.queue_status_update(&id, draft, cx);
             }
             // Only a task with init steps or sidecars can be `Waiting`.
-            TaskPhase::Waiting => members::recover(core, &id, found_processes, has_rebooted, cx),
+            TaskPhase::WaitingForMembers => {
+                members::recover(core, &id, found_processes, has_rebooted, cx)
+            }
             TaskPhase::Started(_) if task.has_init_steps_or_sidecars() => {
                 members::recover(core, &id, found_processes, has_rebooted, cx)
             }
@@ -83,7 +85,11 @@ pub(super) fn recover(
 /// Resumes a kill that was requested before the restart. The grace period starts over, because the elapsed part is
 /// unknown.
 fn resume_kill(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
-    let kill = core.durable.tasks.get(id).and_then(|task| task.kill);
+    let kill = core
+        .durable
+        .tasks
+        .get(id)
+        .and_then(|task| task.ordered_kill_grace);
     if let Some(grace) = kill {
         kills::terminate(core, id, grace, cx);
     }
@@ -91,7 +97,11 @@ fn resume_kill(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
 
 /// Ends a task whose process was lost in a reboot.
 fn end_after_reboot(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
-    let is_silent = core.durable.tasks.get(id).is_some_and(|task| task.silent);
+    let is_silent = core
+        .durable
+        .tasks
+        .get(id)
+        .is_some_and(|task| task.is_framework_gone);
     if is_silent {
         return processes::on_exit(core, id, Exit::Lost, None, cx);
     }

@@ -43,7 +43,7 @@ fn kill_everything(core: &mut Core, cx: &mut Cx<'_>) {
                 core.queue_status_update(&id, draft, cx);
                 cx.act(Action::Abort(id));
             }
-            TaskPhase::Started(_) | TaskPhase::Waiting => {
+            TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
                 core.record(Record::KillRequested(id.clone(), grace), cx);
                 terminate(core, &id, grace, cx);
             }

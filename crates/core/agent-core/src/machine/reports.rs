@@ -26,7 +26,7 @@ pub(super) fn send_resync(core: &mut Core, stream: StreamNo, inventory: bool, cx
     let tasks = durable
         .tasks
         .iter()
-        .filter(|(_, task)| !task.silent)
+        .filter(|(_, task)| !task.is_framework_gone)
         .filter_map(|(id, task)| {
             let mut report = task_report(core, id, UNNUMBERED)?;
             if inventory {
@@ -38,7 +38,7 @@ pub(super) fn send_resync(core: &mut Core, stream: StreamNo, inventory: bool, cx
     let executors = durable
         .executors
         .iter()
-        .filter(|(_, executor)| !executor.silent && !executor.is_ended())
+        .filter(|(_, executor)| !executor.is_framework_gone && !executor.is_ended())
         .map(|(id, executor)| (id.clone(), executor.info.clone()))
         .collect();
     let resync = AgentMessage::Resync {
@@ -66,7 +66,7 @@ pub(super) fn task_report(core: &Core, id: &LaunchId, report_seq: u64) -> Option
         executor_pid: task.executor_pid,
         executor: task.launch.executor.clone(),
         description: task.description.clone(),
-        head: task.updates.front().cloned(),
+        oldest_unacknowledged_update: task.updates.front().cloned(),
         latest_state: task.reported_state(),
         task_info: Bytes::new(),
     })
@@ -103,7 +103,8 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
         }
         // A task whose updates are all acknowledged has nothing to report.
         let report = task_report(core, id, *report_seq);
-        let Some(report) = report.filter(|report| report.head.is_some()) else {
+        let Some(report) = report.filter(|report| report.oldest_unacknowledged_update.is_some())
+        else {
             continue;
         };
         let report_bytes = report.bytes();

@@ -59,7 +59,7 @@ impl Core {
         let reports = durable
             .tasks
             .iter()
-            .filter(|(_, task)| task.report_seq > 0 && !task.silent)
+            .filter(|(_, task)| task.report_seq > 0 && !task.is_framework_gone)
             .map(|(id, task)| (task.report_seq, id.clone()));
         let ends = durable
             .executors
@@ -139,7 +139,7 @@ impl Core {
         let Some(task) = self.durable.tasks.get(id) else {
             return;
         };
-        if task.silent {
+        if task.is_framework_gone {
             return;
         }
         if task.is_being_killed() {
@@ -160,7 +160,7 @@ impl Core {
             check_status = draft.check_status.or(task.check_status);
         }
         let update = Update {
-            uuid: cx.mint.update_uuid(),
+            uuid: cx.id_source.update_uuid(),
             task_seq: task.n_updates + 1,
             state: draft.state,
             source: draft.source,
@@ -213,7 +213,7 @@ impl Core {
         self.kill_timers.remove(id);
         self.prepared_group_tasks.remove(id);
         self.end_checks(id);
-        cx.act(Action::Forget(id.clone(), container));
+        cx.act(Action::RemoveLaunchFiles(id.clone(), container));
     }
 
     /// Stops the health check and the time limit of a launch.

@@ -93,14 +93,14 @@ pub(super) fn on_subscribed(
             // would list it, or would have sent an update.
             TaskPhase::HandedOver if entry.n_updates == 0 && !is_listed => undelivered.push(task),
             TaskPhase::HandedOver => {
-                if let Some(grace) = entry.kill {
+                if let Some(grace) = entry.ordered_kill_grace {
                     // The task's own grace period is omitted: the executor has it from the `TaskInfo`.
                     let grace_override =
                         Some(grace).filter(|grace| *grace != entry.launch.kill_grace);
                     send_to_executor(id, ExecutorEvent::Kill(task, grace_override), cx);
                 }
             }
-            TaskPhase::Started(_) | TaskPhase::Waiting | TaskPhase::Ended => {}
+            TaskPhase::Started(_) | TaskPhase::WaitingForMembers | TaskPhase::Ended => {}
         }
     }
     deliver_unless_killed(core, id, &undelivered, cx);
@@ -168,7 +168,9 @@ pub(super) fn on_status_update(
     let newest = core.durable.task_in(instance, &update.task);
     // A `silent` task is one whose framework is gone. An update that is dropped here is still acknowledged below.
     let target = newest.filter(|(_, task)| {
-        !task.silent && task.phase != TaskPhase::Ended && !task.seen.contains(&update.uuid)
+        !task.is_framework_gone
+            && task.phase != TaskPhase::Ended
+            && !task.seen_executor_updates.contains(&update.uuid)
     });
     if let Some((id, task)) = target {
         let id = id.clone();

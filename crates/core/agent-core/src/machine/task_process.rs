@@ -82,7 +82,7 @@ impl TaskProcess {
                     MemberPhase::Started(shim) | MemberPhase::Running(shim) => {
                         Record::Started(task_id, shim)
                     }
-                    MemberPhase::Pending | MemberPhase::Ended => Record::Waiting(task_id),
+                    MemberPhase::Pending | MemberPhase::Ended => Record::WaitingForMembers(task_id),
                 };
                 core.record(record, cx);
             }

@@ -54,7 +54,10 @@ impl World {
                     );
                     self.sent_report_seq = report.report_seq;
                     self.applied_report_seq = report.report_seq;
-                    let head = report.head.clone().expect("a report carries its head");
+                    let head = report
+                        .oldest_unacknowledged_update
+                        .clone()
+                        .expect("a report carries its head");
                     self.record_report(&report, head);
                 }
                 self.send_to_agent(
@@ -75,7 +78,7 @@ impl World {
                 self.applied_report_seq = report_seq;
                 self.sent_report_seq = report_seq;
                 for report in tasks {
-                    if let Some(head) = report.head.clone() {
+                    if let Some(head) = report.oldest_unacknowledged_update.clone() {
                         self.record_report(&report, head);
                     }
                 }

@@ -25,7 +25,9 @@ impl World {
 
     pub(super) fn advance_members(&mut self, index: u8) {
         let tasks = self.machine.core().durable().tasks.values();
-        let tasks: Vec<_> = tasks.filter(|it| it.phase == TaskPhase::Waiting).collect();
+        let tasks: Vec<_> = tasks
+            .filter(|it| it.phase == TaskPhase::WaitingForMembers)
+            .collect();
         let Some(task) = Self::pick(&tasks, index).cloned() else {
             return;
         };
@@ -53,7 +55,7 @@ impl World {
     pub(super) fn has_outcome(&self, id: &LaunchId) -> bool {
         let task = self.machine.core().durable().tasks.get(id);
         task.and_then(|it| it.progress.as_ref())
-            .is_some_and(|it| it.outcome.is_some())
+            .is_some_and(|it| it.pending_terminal_update.is_some())
     }
 
     pub(super) fn check_members(&self) {

@@ -185,7 +185,7 @@ impl World {
                     self.stream = None;
                 }
             }
-            Action::Forget(id, _) => {
+            Action::RemoveLaunchFiles(id, _) => {
                 let gone = self.gone.contains(&id.key.framework);
                 let done = self.is_end_acknowledged(&id) || self.machine.is_executor(&id);
                 assert!(

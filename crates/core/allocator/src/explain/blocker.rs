@@ -123,20 +123,20 @@ impl Blocker {
                 }
             }
             Self::HeldByOthers => {
-                for agent in view.agents.iter_mut().filter(|agent| agent.candidate) {
+                for agent in view.agents.iter_mut().filter(|agent| agent.may_be_offered) {
                     for offer in offers.iter().filter(|offer| offer.agent == agent.id) {
                         agent.available += &offer.resources.non_shared();
                     }
                 }
             }
             Self::InUse => {
-                for agent in view.agents.iter_mut().filter(|agent| agent.candidate) {
+                for agent in view.agents.iter_mut().filter(|agent| agent.may_be_offered) {
                     agent.available = agent.total.clone();
                 }
             }
             Self::OutOfUse => {
-                for agent in view.agents.iter_mut().filter(|agent| !agent.candidate) {
-                    agent.candidate = true;
+                for agent in view.agents.iter_mut().filter(|agent| !agent.may_be_offered) {
+                    agent.may_be_offered = true;
                     agent.available = agent.total.clone();
                 }
             }

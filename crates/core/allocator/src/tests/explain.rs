@@ -61,7 +61,7 @@ fn each_rule_is_named() {
     assert_eq!(is(&|v| v.agents.clear()), Rule::NoAgents);
     assert_eq!(
         is(&|v| for agent in &mut v.agents {
-            agent.candidate = false;
+            agent.may_be_offered = false;
             agent.available = Resources::empty();
         }),
         Rule::OutOfUse
@@ -227,7 +227,7 @@ fn rules_that_hold_together_are_named_together_and_others_apart() {
     let mut view = idle();
     view.agents[0].available = Resources::empty();
     view.agents[1].available = Resources::empty();
-    view.agents[1].candidate = false;
+    view.agents[1].may_be_offered = false;
     let either = stopped(&view);
     assert_eq!(either.by.rule, Rule::InUse);
     let rules = |all: &[Obstacle]| all.iter().map(|one| one.rule.clone()).collect::<Vec<_>>();
@@ -269,15 +269,15 @@ fn without(
             }
         }
         Rule::OutOfUse => {
-            for agent in view.agents.iter_mut().filter(|agent| !agent.candidate) {
-                agent.candidate = true;
+            for agent in view.agents.iter_mut().filter(|agent| !agent.may_be_offered) {
+                agent.may_be_offered = true;
                 usable(agent);
             }
         }
         Rule::InUse => view
             .agents
             .iter_mut()
-            .filter(|a| a.candidate)
+            .filter(|a| a.may_be_offered)
             .for_each(usable),
         Rule::Limit => {
             for role in view.roles.iter_mut().filter(|one| one.role == top) {

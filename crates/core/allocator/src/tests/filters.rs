@@ -30,7 +30,7 @@ fn inactive_frameworks_and_suppressed_roles_get_nothing() {
     assert!(!is_offered(|_, f| f.roles[0].active = false));
     assert!(!is_offered(|_, f| f.roles.clear()));
     assert!(!is_offered(|_, f| f.new_offers_max = Some(0)));
-    assert!(!is_offered(|a, _| a.candidate = false));
+    assert!(!is_offered(|a, _| a.may_be_offered = false));
 }
 
 #[test]

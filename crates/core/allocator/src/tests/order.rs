@@ -169,7 +169,7 @@ fn a_framework_of_two_roles_gets_one_offer_for_each() {
 fn a_shared_volume_is_offered_to_one_framework_in_a_run_even_when_in_use() {
     let key = regency_resources::ResourceKey {
         shared: true,
-        ..regency_resources::ResourceKey::fixed("disk", "r")
+        ..regency_resources::ResourceKey::statically_reserved("disk", "r")
     };
     let shared: Resources = [(key, regency_resources::Value::units(100))]
         .into_iter()
@@ -194,7 +194,7 @@ fn a_shared_volume_is_offered_to_one_framework_in_a_run_even_when_in_use() {
 #[test]
 fn agents_that_are_no_candidates_count_for_totals_only() {
     let mut hidden = agent("s0", "cpus:100");
-    hidden.candidate = false;
+    hidden.may_be_offered = false;
     let view = view(
         vec![hidden, agent("s1", "cpus:1")],
         vec![framework("f1", &["a"])],

@@ -26,11 +26,11 @@ prop_compose! {
             resources += text(&format!("ports:[1-{ports}]"));
         }
         for (role, amount) in reserved {
-            resources.insert(ResourceKey::fixed("cpus", role), Value::Scalar(Milli(amount)));
+            resources.insert(ResourceKey::statically_reserved("cpus", role), Value::Scalar(Milli(amount)));
         }
         let key = ResourceKey { revocable: true, ..ResourceKey::new("cpus") };
         resources.insert(key, Value::Scalar(Milli(revocable)));
-        let key = ResourceKey { shared: true, ..ResourceKey::fixed("disk", "a") };
+        let key = ResourceKey { shared: true, ..ResourceKey::statically_reserved("disk", "a") };
         resources.insert(key, Value::Scalar(Milli(shared)));
         resources
     }
@@ -47,7 +47,7 @@ prop_compose! {
         let mut agent = agent("unnamed", "cpus:1");
         agent.available = total.clone();
         agent.total = total;
-        agent.candidate = !hidden;
+        agent.may_be_offered = !hidden;
         agent.capabilities = AgentCapabilities { multi_role: !old, hierarchical_role: !old };
         agent.declined = declined
             .into_iter()
@@ -254,7 +254,7 @@ proptest! {
                 .map(|p| &p.resources)
                 .sum();
             prop_assert!(agent.available.contains(&offered), "{} of {}", offered, agent.available);
-            prop_assert!(agent.candidate || offered.is_empty());
+            prop_assert!(agent.may_be_offered || offered.is_empty());
         }
     }
 
@@ -321,7 +321,7 @@ proptest! {
             framework.capabilities.shared_resources = false;
         }
         let next = after(&view, &allocate(&view, &Options::default(), &cycle(seed)));
-        for agent in next.agents.iter().filter(|a| a.candidate) {
+        for agent in next.agents.iter().filter(|a| a.may_be_offered) {
             for framework in next.frameworks.iter().filter(|f| f.active) {
                 for role in framework.roles.iter().filter(|r| r.active) {
                     let missed = missed(&next, agent, framework, role);

@@ -27,7 +27,8 @@ impl Catalog {
     pub fn advance(&mut self, state: &State) {
         // After a restore there may be tasks without any document.
         let is_restored = state.ancestors().next().is_some();
-        if is_restored || self.is_used() || state.documents(JOBS_PREFIX).next().is_some() {
+        if is_restored || self.has_job_documents() || state.documents(JOBS_PREFIX).next().is_some()
+        {
             self.advance_even_without_jobs(state);
         }
     }

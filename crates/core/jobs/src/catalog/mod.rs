@@ -83,7 +83,7 @@ impl Catalog {
 
     /// Whether any job was ever written.
     #[must_use]
-    pub fn is_used(&self) -> bool {
+    pub fn has_job_documents(&self) -> bool {
         self.store_usage.total().documents > 0
     }
 
@@ -110,7 +110,7 @@ impl Catalog {
 
     /// A number that changes with the id of the cluster, and so at each restore.
     #[must_use]
-    pub fn epoch(&self) -> u64 {
+    pub fn restore_epoch(&self) -> u64 {
         epoch(&self.state)
     }
 
@@ -145,7 +145,7 @@ impl Catalog {
 
     /// Whether a run was unfinished in a backup, and was not released since the restore.
     pub(crate) fn is_held_after_restore(&self, run: &Run) -> bool {
-        run.end.is_none() && run.epoch != self.epoch()
+        run.end.is_none() && run.epoch != self.restore_epoch()
     }
 
     pub(crate) fn children_of<'a>(&'a self, parent: &'a JobId) -> impl Iterator<Item = &'a JobId> {

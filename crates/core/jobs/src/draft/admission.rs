@@ -50,7 +50,9 @@ impl Draft<'_> {
     /// Below the feature level of the shared store, the first job takes half of the store from apps.
     /// They must fit into the other half.
     fn check_room_for_first_job(&self) -> Result<(), Error> {
-        if self.state.feature_level() >= FEATURE_LEVEL_SHARED_STORE || self.catalog.is_used() {
+        if self.state.feature_level() >= FEATURE_LEVEL_SHARED_STORE
+            || self.catalog.has_job_documents()
+        {
             return Ok(());
         }
         let total_size = StoreSize {
@@ -60,7 +62,7 @@ impl Draft<'_> {
         // An admission level is in 32nds, so in 64ths it applies to half of the store.
         let apps_size_max = Store::Services
             .default_size()
-            .share(Admission::Request as usize, 64);
+            .fraction(Admission::Request as usize, 64);
         if total_size.exceeds(apps_size_max) {
             return Err(Error::Forbidden(format!(
                 "jobs need half of the document store, and apps take {} bytes in {} documents; delete apps, or lower --service-versions-kept",
@@ -84,7 +86,7 @@ impl Draft<'_> {
                     .total()
                     .bytes
                     .saturating_sub(before.total().bytes),
-                capacity.size.share(Admission::Request as usize, 32),
+                capacity.size.fraction(Admission::Request as usize, 32),
                 before.describe_largest_users(capacity),
             )));
         }
@@ -105,7 +107,7 @@ impl Draft<'_> {
         usage.add(owner.clone(), extra);
         usage.is_admitted(
             &owner,
-            capacity.size.share(admission as usize, 32),
+            capacity.size.fraction(admission as usize, 32),
             capacity,
         )
     }
@@ -119,7 +121,7 @@ impl Draft<'_> {
     ) -> bool {
         let unfinished = jobs.iter().flat_map(|id| self.catalog.unfinished_runs(id));
         let backlog = reserved_size(unfinished.map(|run| &**run)) + extra;
-        let quarter_of_store = self.capacity(limits).size.share(1, 4);
+        let quarter_of_store = self.capacity(limits).size.fraction(1, 4);
         backlog.exceeds(quarter_of_store)
     }
 }

@@ -236,7 +236,7 @@ impl<'a> Draft<'a> {
     /// Removes a document, if it exists.
     pub(crate) fn remove(&mut self, key: DocumentKey) {
         let write = document::remove(self.state, key.to_string());
-        if write.expected.is_some() {
+        if write.expected_version.is_some() {
             self.add(key, write, 0);
         }
     }
@@ -286,8 +286,8 @@ impl<'a> Draft<'a> {
                 None,
             );
             // If the catalog has no jobs, the write requires that the counter does not exist yet.
-            if !self.catalog.is_used() {
-                counter_write.expected = None;
+            if !self.catalog.has_job_documents() {
+                counter_write.expected_version = None;
             }
             self.writes.insert(
                 DocumentKey::WriteCounter,

@@ -123,7 +123,7 @@ impl Engine {
                 self.try_launch(inputs, &key, OfferSource::Claim, &mut offered, draft);
             if has_launched {
                 // The offers that were not used are declined by a later round.
-                let (accepts, _) = offers::answer(offered);
+                let (accepts, _) = offers::into_accepts_and_unused(offered);
                 launches.add(&accepts);
                 round.atomic_calls.extend(accepts);
             }
@@ -159,7 +159,7 @@ impl Engine {
             return ids.to_vec();
         }
         // The offers that are left over stay open. The next round uses or declines them.
-        let (accepts, _) = offers::answer(offered);
+        let (accepts, _) = offers::into_accepts_and_unused(offered);
         launches.add(&accepts);
         round.atomic_calls.extend(accepts);
         Vec::new()

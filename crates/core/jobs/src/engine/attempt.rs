@@ -127,7 +127,7 @@ impl AttemptJudge<'_> {
     fn needs_last_update(&self, task: &Task) -> bool {
         let is_plain_success = task.state == TaskState::Finished && self.is_surely_in_time(task);
         let agent = self.inputs.catalog.state.agent(&task.agent);
-        !is_plain_success && !task.lost && agent.is_some_and(|it| it.is_registered())
+        !is_plain_success && !task.is_lost_by_agent && agent.is_some_and(|it| it.is_registered())
     }
 
     /// Judges a task that has not ended: marks its timeout, and abandons it if its agent has been

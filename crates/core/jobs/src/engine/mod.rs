@@ -202,7 +202,7 @@ impl Engine {
     }
 
     /// The jobs that are skipped because they caused a panic.
-    pub fn set_aside(&self) -> impl Iterator<Item = &JobId> {
+    pub fn skipped_jobs(&self) -> impl Iterator<Item = &JobId> {
         self.skipped_jobs.keys()
     }
 

@@ -32,7 +32,7 @@ pub(super) fn divide_offers(
         while needs.admits(offer.agent, offer.host).is_ok()
             && let Ok(resources) = needs.take_scalars(offer.agent, &offer.free)
         {
-            offer.free = offer.free.less(&resources);
+            offer.free = offer.free.saturating_sub(&resources);
             allocations.push(TaskAllocation {
                 offer_index,
                 resources,

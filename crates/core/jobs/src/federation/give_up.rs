@@ -5,13 +5,17 @@ use regency_api::jobs::Stopped;
 use regency_workload::Error;
 
 use crate::draft::Draft;
-use crate::request::{RequestPlanner, Subject};
+use crate::request::{RequestPlanner, ResponseSubject};
 use crate::run::Run;
 use crate::{JobId, RunId};
 
 impl RequestPlanner<'_> {
     /// Takes back one unknown run of a job, or all.
-    pub(crate) fn give_up(&mut self, job: &JobId, id: Option<&RunId>) -> Result<Subject, Error> {
+    pub(crate) fn give_up(
+        &mut self,
+        job: &JobId,
+        id: Option<&RunId>,
+    ) -> Result<ResponseSubject, Error> {
         self.runnable_job(job)?;
         let catalog = self.catalog;
         let named = id.map(|id| self.runnable_run(job, id)).transpose()?;
@@ -25,7 +29,7 @@ impl RequestPlanner<'_> {
                 continue;
             }
             self.runnable_run(job, &run.key.id)?;
-            let mut run = taken_back(run, catalog.epoch());
+            let mut run = taken_back(run, catalog.restore_epoch());
             run.resubmit_to_peers_as(self.cx.rights.principal());
             self.draft.put_run(run);
             result.stopped += 1;
@@ -35,7 +39,7 @@ impl RequestPlanner<'_> {
                 "Only runs that are unknown in a peer cluster can be given up; see 'regency job status {job}'"
             )));
         }
-        Ok(Subject::Stopped(result))
+        Ok(ResponseSubject::Stopped(result))
     }
 }
 
@@ -48,7 +52,7 @@ pub(super) fn abandon_runs_of_removed_jobs(draft: &mut Draft<'_>, peer: &str) {
             && catalog.unknown_state_reason(run).is_some()
             && !draft.is_full()
         {
-            draft.put_run(taken_back(run, catalog.epoch()));
+            draft.put_run(taken_back(run, catalog.restore_epoch()));
         }
     }
 }

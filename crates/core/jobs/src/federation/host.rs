@@ -26,7 +26,7 @@ const TEMPLATES_MAX: usize = 2_000;
 
 /// A cluster as the peer of one home.
 #[derive(Clone, Copy)]
-pub struct Host<'a> {
+pub struct GuestHost<'a> {
     /// The authenticated name of the home.
     pub home: &'a str,
     /// The principal that a caller of the home has here.
@@ -39,7 +39,7 @@ pub struct Host<'a> {
     pub reader: Reader<'a>,
 }
 
-impl Host<'_> {
+impl GuestHost<'_> {
     /// The response to a request, which may be sent only once the writes are committed.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl Host<'_> {
         let jobs: Vec<_> = request.templates.iter().map(read).collect();
 
         let pair = ClusterPair {
-            peer_epoch: catalog.epoch(),
+            peer_epoch: catalog.restore_epoch(),
             ..request.pair.clone()
         };
         let mut inboxes = catalog.inboxes.get(self.home).cloned().unwrap_or_default();
@@ -98,7 +98,7 @@ impl Host<'_> {
             BTreeMap::new()
         };
         let response = PeerResponse {
-            epoch: catalog.epoch(),
+            epoch: catalog.restore_epoch(),
             highest_seen_number: session.inbox.highest_seen_number,
             reports,
             probe_answers: session.answer_probes(request),

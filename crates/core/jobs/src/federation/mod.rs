@@ -43,10 +43,11 @@ mod trial;
 
 pub use self::dispatch::{Dispatcher, ExchangeError};
 pub use self::guest::is_guest_job;
-pub use self::host::Host;
+pub use self::host::GuestHost;
 pub use self::message::{PeerRequest, PeerResponse};
 pub use self::names::ClusterNames;
 pub use self::orders::Exchange;
 
 /// The warning in the plan of a job that names a peer. Such a plan has no obstacle, and does not say that the job fits.
-pub const UNTRIED_WARNING: &str = "its room was not checked: only a run asks the peer clusters";
+pub const ROOM_UNCHECKED_WARNING: &str =
+    "its room was not checked: only a run asks the peer clusters";

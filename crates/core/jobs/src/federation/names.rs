@@ -1,6 +1,6 @@
 //! The check of the field `clusters` against the clusters that the masters know.
 
-use regency_api::clusters::unknown_name;
+use regency_api::clusters::unknown_name_message;
 use regency_state::FEATURE_LEVEL_CLUSTERS;
 use regency_workload::Error;
 
@@ -22,7 +22,7 @@ impl ClusterNames<'_> {
             Error::require_level("'clusters'", FEATURE_LEVEL_CLUSTERS, feature_level)?;
             let path = format!("/run/clusters({position})");
             if !self.known.contains(name) {
-                return Err(Error::invalid(path, unknown_name(name, self.known)));
+                return Err(Error::invalid(path, unknown_name_message(name, self.known)));
             }
             if clusters[..position].contains(name) {
                 return Err(Error::invalid(path, format!("'{name}' is listed twice")));

@@ -48,7 +48,7 @@ impl Exchange {
             peer: peer.to_owned(),
             pair: ClusterPair {
                 home: home.to_owned(),
-                home_epoch: catalog.epoch(),
+                home_epoch: catalog.restore_epoch(),
                 peer_epoch: outbox.map_or(0, |it| it.pair.peer_epoch),
             },
             // If a number up to `last_issued_number` has no order, the peer concludes that its run

@@ -40,7 +40,7 @@ impl Dispatcher {
         let request = &exchange.request;
         let key = DocumentKey::Outbox(request.peer.clone());
         // Nothing is written for a request from before a restore, nor over an unreadable outbox.
-        if request.pair.home_epoch != catalog.epoch() || catalog.is_unreadable(&key) {
+        if request.pair.home_epoch != catalog.restore_epoch() || catalog.is_unreadable(&key) {
             return Vec::new();
         }
         let stored = catalog

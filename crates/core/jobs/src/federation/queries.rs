@@ -37,7 +37,7 @@ impl Catalog {
     pub(crate) fn home_before_restore<'a>(&self, run: &'a Run) -> Option<&'a str> {
         let pair = &run.guest_placement.as_ref()?.pair;
         let newest = self.inboxes.get(&pair.home)?.last()?;
-        (pair.peer_epoch != self.epoch() || newest.pair != *pair).then_some(&pair.home)
+        (pair.peer_epoch != self.restore_epoch() || newest.pair != *pair).then_some(&pair.home)
     }
 
     /// The unfinished runs that may go to a peer, or have.

@@ -19,7 +19,7 @@ impl Catalog {
         }
         let placement = run.peer_placement()?;
         let pair_at_placement = &placement.id.pair;
-        if pair_at_placement.home_epoch != self.epoch() {
+        if pair_at_placement.home_epoch != self.restore_epoch() {
             return Some("this cluster was restored since".to_owned());
         }
         let Some(outbox) = self.outboxes.get(&placement.cluster) else {

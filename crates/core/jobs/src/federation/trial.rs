@@ -43,7 +43,7 @@ impl<'v, 'a> RoomTrial<'v, 'a> {
     /// The reason why a run does not fit. It names no other work.
     pub(super) fn obstacle(&mut self, definition: &'a Definition) -> String {
         let tasks = self.first_tasks(definition);
-        let cause = self.trial.probe(&tasks, &|_rival| false);
+        let cause = self.trial.preview_and_roll_back(&tasks, &|_rival| false);
         cause.unwrap_or_else(|| "the agents with room are not attached".to_owned())
     }
 

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use regency_planner::{Bidder, Tender, Terms};
+use regency_planner::{BidStatus, Bidder, EffectiveBid};
 use regency_resources::Milli;
 use regency_types::ClusterTime;
 
@@ -63,9 +63,9 @@ impl RunBidder<'_> {
 }
 
 impl Bidder for RunBidder<'_> {
-    fn terms(&self, role: &str, required: usize, wanted: usize) -> Terms {
+    fn terms(&self, role: &str, required: usize, wanted: usize) -> BidStatus {
         let Some(bid) = self.bid(role) else {
-            return Terms::Free;
+            return BidStatus::Free;
         };
         let balance = self
             .balances
@@ -74,20 +74,20 @@ impl Bidder for RunBidder<'_> {
             .copied()
             .unwrap_or_default();
         let Some(rate) = bid.effective_rate(balance, required, wanted) else {
-            return Terms::Unaffordable;
+            return BidStatus::Unaffordable;
         };
         let since = waiting_since(self.inputs.catalog, self.run);
         // A run that has waited for `WAIT_UNTIL_FIRST_IN_LINE` goes first at the pool's lowest price, but only with
         // the tasks that it needs to start.
-        Terms::Priced(
+        BidStatus::Priced(
             if self.inputs.now.since(since) >= WAIT_UNTIL_FIRST_IN_LINE {
-                Tender {
+                EffectiveBid {
                     rate: bid.floor(),
                     aged_since: Some(since),
                     n_tasks: required,
                 }
             } else {
-                Tender {
+                EffectiveBid {
                     rate,
                     aged_since: None,
                     n_tasks: wanted.min(bid.n_affordable(rate, balance)),

@@ -70,7 +70,7 @@ impl RunKey {
 #[must_use]
 pub fn demands<'a>(inputs: Inputs<'a>, waiting: Option<&'a WaitingRuns>) -> Option<RunDemands<'a>> {
     let catalog = inputs.catalog;
-    if !catalog.is_used() {
+    if !catalog.has_job_documents() {
         return Some(RunDemands::default());
     }
     let waiting = waiting?;
@@ -100,7 +100,7 @@ pub fn demands<'a>(inputs: Inputs<'a>, waiting: Option<&'a WaitingRuns>) -> Opti
         is_partial: !waiting.is_complete,
         uses_pools: !catalog.pool_jobs.is_empty(),
         n_running,
-        active: Some(Box::new(move || active_runs(catalog))),
+        list_active_runs: Some(Box::new(move || active_runs(catalog))),
         claims: claimants.into_iter().map(|it| it.claim).collect(),
     })
 }
@@ -134,7 +134,7 @@ fn lane<'a>(
         .filter_map(move |(_, key)| demand_with_bid(inputs, key, &balances));
     let amounts = [spec.cpus, spec.mem, spec.disk, spec.gpus.into()];
     regency_planner::Lane {
-        digest: key.shape,
+        shape_digest: key.shape,
         roles: spec.roles(),
         amounts: amounts.map(|it| Milli::from_f64(it).unwrap_or(Milli::INPUT_MAX)),
         priority: Some(key.priority),
@@ -190,7 +190,7 @@ pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime
             1
         },
         is_gang: spec.gang.is_some(),
-        borrows: spec.preemptible,
+        may_borrow_guarantees: spec.preemptible,
         may_preempt: !run.is_preempted,
         failed_on: failure.and_then(|it| it.agent.as_deref()),
         record_bytes: run.reserved_bytes,

@@ -10,7 +10,7 @@ use regency_api::jobs::{Backfill, Backfilled, Submission};
 use regency_types::WallTime;
 use regency_workload::Error;
 
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::JobId;
 use crate::cron::{RangeEnd, Timetable};
 use crate::draft::reserved_size;
@@ -21,7 +21,11 @@ use crate::spec::{ConcurrencyPolicy, JobSpec, Schedule};
 const RUNS_MAX: usize = 4_000;
 
 impl RequestPlanner<'_> {
-    pub(super) fn backfill(&mut self, id: &JobId, request: &Backfill) -> Result<Subject, Error> {
+    pub(super) fn backfill(
+        &mut self,
+        id: &JobId,
+        request: &Backfill,
+    ) -> Result<ResponseSubject, Error> {
         let job = self.scheduled_job(id)?;
         let jobs = self.workflow_jobs(id);
         let ids: BTreeSet<_> = jobs.iter().map(|it| &it.job.id).collect();
@@ -71,7 +75,7 @@ impl RequestPlanner<'_> {
                 "the backfill takes {size}; with the unfinished runs of its jobs that is over a quarter of the job store. Choose a shorter range, or see 'regency store list'"
             )));
         }
-        Ok(Subject::Backfilled(Backfilled {
+        Ok(ResponseSubject::Backfilled(Backfilled {
             due_times: times.len(),
             first: timetable.describe(**first),
             last: timetable.describe(**last),

@@ -12,7 +12,7 @@ use regency_api::pools::BudgetSettings;
 use regency_state::FEATURE_LEVEL_POOLS;
 use regency_workload::{Error, Violations};
 
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::document::DocumentKey;
 use crate::market::{Budget, Credits};
 
@@ -28,7 +28,7 @@ impl RequestPlanner<'_> {
         &mut self,
         principal: &str,
         settings: &BudgetSettings,
-    ) -> Result<Subject, Error> {
+    ) -> Result<ResponseSubject, Error> {
         self.cx.rights.authorize(None)?;
         let level = self.cx.state.feature_level();
         if level < FEATURE_LEVEL_POOLS {
@@ -77,11 +77,11 @@ impl RequestPlanner<'_> {
         };
         self.draft.put_budget(principal, budget);
         self.check_fits()?;
-        Ok(Subject::Budget(principal.to_owned()))
+        Ok(ResponseSubject::Budget(principal.to_owned()))
     }
 
     /// Removes the budget of a principal, unless running attempts have deposits from it.
-    pub(super) fn remove_budget(&mut self, principal: &str) -> Result<Subject, Error> {
+    pub(super) fn remove_budget(&mut self, principal: &str) -> Result<ResponseSubject, Error> {
         self.cx.rights.authorize(None)?;
         let budget = self
             .draft
@@ -94,7 +94,7 @@ impl RequestPlanner<'_> {
             )));
         }
         self.draft.remove(DocumentKey::Budget(principal.to_owned()));
-        Ok(Subject::Budget(principal.to_owned()))
+        Ok(ResponseSubject::Budget(principal.to_owned()))
     }
 }
 

@@ -12,7 +12,7 @@ use regency_workload::Error;
 use regency_workload::stable_ports::{PortTable, role_of_missing_app};
 use serde_json::Value;
 
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::document::DocumentKey;
 use crate::job::JobVersion;
 use crate::spec::{self, JobSpec};
@@ -22,7 +22,7 @@ use crate::{Definition, JobId};
 const JOBS_MAX: usize = 2_000;
 
 impl RequestPlanner<'_> {
-    pub(super) fn apply(&mut self, body: &Value) -> Result<Subject, Error> {
+    pub(super) fn apply(&mut self, body: &Value) -> Result<ResponseSubject, Error> {
         let Value::Array(list) = body else {
             return self.store(vec![spec::read(body, self.cx.defaults)?], |_, error| error);
         };
@@ -32,7 +32,7 @@ impl RequestPlanner<'_> {
                 format!("has {} jobs; the limit is {JOBS_MAX}", list.len()),
             ));
         }
-        let locate = |n: usize, error: Error| error.below(&format!("/({n})"));
+        let locate = |n: usize, error: Error| error.with_path_prefix(&format!("/({n})"));
         let read = |(n, body)| spec::read(body, self.cx.defaults).map_err(|error| locate(n, error));
         let jobs = list
             .iter()
@@ -48,7 +48,7 @@ impl RequestPlanner<'_> {
         &mut self,
         jobs: Vec<JobSpec>,
         locate: impl Fn(usize, Error) -> Error,
-    ) -> Result<Subject, Error> {
+    ) -> Result<ResponseSubject, Error> {
         if let [job] = &jobs[..]
             && let Some(before) = self.catalog.definition(&job.id)
             && switches_schedules_off(&before.job, job)
@@ -60,7 +60,7 @@ impl RequestPlanner<'_> {
                 .try_for_each(|definition| self.authorize_stop(definition))?;
             let jobs =
                 vec![self.write_version(job, before.upstreams.clone(), before.author.as_deref())];
-            return Ok(Subject::Jobs(Applied {
+            return Ok(ResponseSubject::Jobs(Applied {
                 jobs,
                 plan: Vec::new(),
             }));
@@ -74,7 +74,7 @@ impl RequestPlanner<'_> {
             })
             .collect::<Result<_, Error>>()?;
         self.check_fits()?;
-        Ok(Subject::Jobs(Applied {
+        Ok(ResponseSubject::Jobs(Applied {
             jobs,
             plan: Vec::new(),
         }))
@@ -155,7 +155,7 @@ impl RequestPlanner<'_> {
         self.applied_job(job, change)
     }
 
-    pub(super) fn remove(&mut self, id: &JobId, stop_runs: bool) -> Result<Subject, Error> {
+    pub(super) fn remove(&mut self, id: &JobId, stop_runs: bool) -> Result<ResponseSubject, Error> {
         let newest = self
             .catalog
             .jobs
@@ -165,7 +165,7 @@ impl RequestPlanner<'_> {
         if let Some((_, JobVersion::Removed { request, .. })) = newest
             && self.is_repetition_of(request.as_ref())
         {
-            return Ok(Subject::Stopped(Stopped::default()));
+            return Ok(ResponseSubject::Stopped(Stopped::default()));
         }
         // Checks that the job exists, and that the caller may remove it.
         self.stoppable_job(id)?;
@@ -189,7 +189,7 @@ impl RequestPlanner<'_> {
         };
         self.draft
             .remove_job(id, &removal, self.cx.rights.principal());
-        Ok(Subject::Stopped(Stopped {
+        Ok(ResponseSubject::Stopped(Stopped {
             stopped,
             remaining: 0,
         }))

@@ -9,7 +9,7 @@ use regency_workload::Error;
 use regency_workload::json::object;
 use serde_json::{Value, json};
 
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::JobId;
 use crate::cron::{Dialect, ambiguous_days};
 use crate::spec::schema::ADDED_RUN_FIELDS;
@@ -24,7 +24,7 @@ pub(super) enum MissingSchedules {
 }
 
 impl RequestPlanner<'_> {
-    pub(super) fn create(&mut self, body: &Value) -> Result<Subject, Error> {
+    pub(super) fn create(&mut self, body: &Value) -> Result<ResponseSubject, Error> {
         let mut job = spec::read(body, self.cx.defaults)?;
         for (n, schedule) in job.schedules.iter_mut().enumerate() {
             self.choose_dialect(schedule, schedule_json(body, n), &[]);
@@ -44,7 +44,7 @@ impl RequestPlanner<'_> {
         id: &JobId,
         body: &Value,
         missing_schedules: MissingSchedules,
-    ) -> Result<Subject, Error> {
+    ) -> Result<ResponseSubject, Error> {
         let before = &self.runnable_job(id)?.job;
         let fields = with_stored_fields(body, id, before)?;
         let mut job = spec::read(&fields, self.cx.defaults)?;
@@ -67,7 +67,11 @@ impl RequestPlanner<'_> {
         self.store_one(job)
     }
 
-    pub(super) fn create_schedule(&mut self, id: &JobId, body: &Value) -> Result<Subject, Error> {
+    pub(super) fn create_schedule(
+        &mut self,
+        id: &JobId,
+        body: &Value,
+    ) -> Result<ResponseSubject, Error> {
         let before = self.runnable_job(id)?;
         let mut schedule = spec::read_schedule(body)?;
         self.choose_dialect(&mut schedule, body, &[]);
@@ -90,7 +94,7 @@ impl RequestPlanner<'_> {
         job: &JobId,
         id: &JobId,
         body: Option<&Value>,
-    ) -> Result<Subject, Error> {
+    ) -> Result<ResponseSubject, Error> {
         let before = self.stoppable_job(job)?;
         let mut job = before.job.clone();
         if self.is_repetition_of(before.request.as_ref()) {
@@ -136,7 +140,7 @@ impl RequestPlanner<'_> {
         };
     }
 
-    fn store_one(&mut self, job: JobSpec) -> Result<Subject, Error> {
+    fn store_one(&mut self, job: JobSpec) -> Result<ResponseSubject, Error> {
         self.store(vec![job], |_, error| error)
     }
 }

@@ -116,7 +116,7 @@ pub struct Context<'a> {
 
 /// The subject of the response to a request. Receipts store it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Subject {
+pub enum ResponseSubject {
     /// These jobs were stored.
     Jobs(Applied),
     /// This job was paused or resumed.
@@ -137,7 +137,7 @@ pub enum Subject {
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// What to respond with.
-    pub subject: Subject,
+    pub subject: ResponseSubject,
     /// The writes to commit; empty if the request changes nothing.
     pub writes: Vec<DocumentWrite>,
 }
@@ -284,7 +284,7 @@ impl Request {
 
 impl<'a> RequestPlanner<'a> {
     pub(crate) fn new(catalog: &'a Catalog, cx: Context<'a>, digest: Option<String>) -> Self {
-        let state = if catalog.is_used() {
+        let state = if catalog.has_job_documents() {
             &catalog.state
         } else {
             cx.state

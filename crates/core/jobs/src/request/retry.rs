@@ -9,7 +9,7 @@ use regency_workload::Error;
 
 use super::selection::check_selection;
 use super::stop::followers;
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::conditions::skip_if_failure_is_left_out;
 use crate::run::{IndexSet, Outcome, Run};
 use crate::spec::ConcurrencyPolicy;
@@ -20,7 +20,7 @@ impl RequestPlanner<'_> {
     /// Reopens the unsuccessful runs of a workflow and all runs that depend on them, such as a
     /// clean-up. The newest definitions are used, since a retry usually follows a correction.
     /// Indexes that succeeded are not repeated, unless the size of the array has changed.
-    pub(super) fn retry(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
+    pub(super) fn retry(&mut self, job: &JobId, id: &RunId) -> Result<ResponseSubject, Error> {
         let catalog = self.catalog;
         let key = self.runnable_run(job, id)?.key.clone();
         let runs: Vec<_> = catalog
@@ -32,7 +32,7 @@ impl RequestPlanner<'_> {
             .iter()
             .any(|it| self.is_repetition_of(it.retry_request.as_ref()))
         {
-            return Ok(Subject::Run(key));
+            return Ok(ResponseSubject::Run(key));
         }
         let failed = runs.iter().filter(|it| it.is_unsuccessful());
         let failed: BTreeSet<_> = failed.map(|it| &it.key.job).collect();
@@ -63,11 +63,11 @@ impl RequestPlanner<'_> {
             }
         }
         self.check_fits()?;
-        Ok(Subject::Run(key))
+        Ok(ResponseSubject::Run(key))
     }
 
     /// Lets the runs of a workflow continue that are held after a restore.
-    pub(super) fn release(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
+    pub(super) fn release(&mut self, job: &JobId, id: &RunId) -> Result<ResponseSubject, Error> {
         let catalog = self.catalog;
         let key = self.runnable_run(job, id)?.key.clone();
         for run in catalog
@@ -85,7 +85,7 @@ impl RequestPlanner<'_> {
             released.resubmit_to_peers_as(self.cx.rights.principal());
             self.draft.put_run(released);
         }
-        Ok(Subject::Run(key))
+        Ok(ResponseSubject::Run(key))
     }
 
     /// Refuses a retry that would break the concurrency policy of its workflow's schedules.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::selection::read_indexes;
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::conditions::skip_if_failure_is_left_out;
 use crate::run::Origin;
 use crate::run_factory::RunFactory;
@@ -26,10 +26,14 @@ const ENV_BYTES_MAX: usize = 16 * 1024;
 const STARTED_JOBS_MAX: usize = 1_000;
 
 impl<'a> RequestPlanner<'a> {
-    pub(super) fn submit(&mut self, id: &JobId, submission: &Submission) -> Result<Subject, Error> {
+    pub(super) fn submit(
+        &mut self,
+        id: &JobId,
+        submission: &Submission,
+    ) -> Result<ResponseSubject, Error> {
         self.runnable_job(id)?;
         if let Some(first) = self.runs_of_first_copy().next() {
-            return Ok(Subject::Run(first.sibling(id)));
+            return Ok(ResponseSubject::Run(first.sibling(id)));
         }
         let ids = if submission.only {
             BTreeSet::from([id])
@@ -43,14 +47,14 @@ impl<'a> RequestPlanner<'a> {
         let workflow_number = 0;
         let run = self.start(jobs, |job| job == id, submission, workflow_number)?;
         self.check_fits()?;
-        Ok(Subject::Run(RunKey {
+        Ok(ResponseSubject::Run(RunKey {
             id: run,
             job: id.clone(),
         }))
     }
 
     /// Starts exactly the jobs of the request. Those that dependencies join share the id of their runs.
-    pub(super) fn apply_and_start(&mut self, body: &Value) -> Result<Subject, Error> {
+    pub(super) fn apply_and_start(&mut self, body: &Value) -> Result<ResponseSubject, Error> {
         // A repeated request starts nothing, and is answered with the runs of its first copy.
         let existing_runs: Vec<_> = self.runs_of_first_copy().cloned().collect();
         let n_jobs = body.as_array().map_or(1, Vec::len);
@@ -58,7 +62,7 @@ impl<'a> RequestPlanner<'a> {
             return Err(Error::Conflict("this request has started its jobs before, and not all of those runs are still kept".to_owned()));
         }
         if !existing_runs.is_empty() {
-            return Ok(Subject::Started(existing_runs));
+            return Ok(ResponseSubject::Started(existing_runs));
         }
         if let Some(list) = body.as_array().filter(|it| it.len() > STARTED_JOBS_MAX) {
             return Err(Error::invalid(
@@ -80,7 +84,7 @@ impl<'a> RequestPlanner<'a> {
             self.start(jobs, |_| true, &Submission::default(), number)?;
         }
         self.check_fits()?;
-        Ok(Subject::Started(
+        Ok(ResponseSubject::Started(
             self.draft
                 .changed_runs()
                 .map(|run| run.key.clone())

@@ -7,7 +7,7 @@
 use regency_api::jobs::AppliedJob;
 use regency_workload::Error;
 
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::spec::{JobSpec, Schedule};
 use crate::workflow::JobGraph;
 use crate::{Definition, JobId};
@@ -15,7 +15,7 @@ use crate::{Definition, JobId};
 impl<'a> RequestPlanner<'a> {
     /// Pauses the schedules of a job. This works in a full store, and needs no right to its
     /// secrets.
-    pub(super) fn pause(&mut self, id: &JobId) -> Result<Subject, Error> {
+    pub(super) fn pause(&mut self, id: &JobId) -> Result<ResponseSubject, Error> {
         let job = self.scheduled_job(id)?;
         self.workflow_jobs(id)
             .iter()
@@ -24,13 +24,13 @@ impl<'a> RequestPlanner<'a> {
         let mut record = self.draft.job_record(id);
         let was_paused = record.paused.replace(self.cx.wall).is_some();
         if was_paused {
-            return Ok(Subject::Job(self.applied_job(job, "unchanged")));
+            return Ok(ResponseSubject::Job(self.applied_job(job, "unchanged")));
         }
         self.draft.put_job_record(id, record);
-        Ok(Subject::Job(self.applied_job(job, "changed")))
+        Ok(ResponseSubject::Job(self.applied_job(job, "changed")))
     }
 
-    pub(super) fn resume(&mut self, id: &JobId) -> Result<Subject, Error> {
+    pub(super) fn resume(&mut self, id: &JobId) -> Result<ResponseSubject, Error> {
         let job = self.scheduled_job(id)?;
         self.workflow_jobs(id)
             .iter()
@@ -38,11 +38,11 @@ impl<'a> RequestPlanner<'a> {
         let mut record = self.draft.job_record(id);
         let was_paused = record.paused.take().is_some();
         if !was_paused {
-            return Ok(Subject::Job(self.applied_job(job, "unchanged")));
+            return Ok(ResponseSubject::Job(self.applied_job(job, "unchanged")));
         }
         self.draft.put_job_record(id, record);
         self.reset_schedule_cursors(job, &[]);
-        Ok(Subject::Job(self.applied_job(job, "changed")))
+        Ok(ResponseSubject::Job(self.applied_job(job, "changed")))
     }
 
     /// A job with schedules that the caller may see.

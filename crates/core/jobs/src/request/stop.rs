@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use regency_workload::{Error, RunAs};
 
-use super::{RequestPlanner, Subject};
+use super::{RequestPlanner, ResponseSubject};
 use crate::conditions::{survives_replacement, survives_stop};
 use crate::run::{Outcome, Run};
 use crate::workflow::{JobGraph, in_dependency_order};
@@ -17,7 +17,7 @@ use crate::{JobId, RunId};
 
 impl RequestPlanner<'_> {
     /// Stops the runs of a job, and the other steps of its backfills.
-    pub(super) fn stop_all(&mut self, id: &JobId) -> Result<Subject, Error> {
+    pub(super) fn stop_all(&mut self, id: &JobId) -> Result<ResponseSubject, Error> {
         self.stoppable_job(id)?;
         let workflow = JobGraph::from_catalog(self.catalog).workflow(id);
         let is_in_backfill = |run: &Run| {
@@ -40,13 +40,13 @@ impl RequestPlanner<'_> {
         users
             .iter()
             .try_for_each(|it| self.cx.rights.authorize(Some(it)))?;
-        Ok(Subject::Stopped(
+        Ok(ResponseSubject::Stopped(
             self.draft.stop_runs(runs.into_iter(), &self.stop_reason()),
         ))
     }
 
     /// Stops a run; if that has ended, the runs that follow it.
-    pub(super) fn stop(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
+    pub(super) fn stop(&mut self, job: &JobId, id: &RunId) -> Result<ResponseSubject, Error> {
         let run = self.stoppable_run(job, id)?;
         let runs = match run.end {
             None => vec![Arc::clone(&run)],
@@ -58,7 +58,7 @@ impl RequestPlanner<'_> {
                 "Too many runs follow {job} to stop them at once; stop their jobs one by one"
             )));
         }
-        Ok(Subject::Run(run.key.clone()))
+        Ok(ResponseSubject::Run(run.key.clone()))
     }
 
     /// The unfinished runs that depend on `run`, without the clean-ups: those have the condition

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use regency_workload::json::{deserialize_with_path, object};
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 use regency_workload::template::NetworkMode;
 use regency_workload::{Error, Violations};
 use serde::de::DeserializeOwned;
@@ -67,7 +67,7 @@ pub(crate) fn read_schedule(body: &Value) -> Result<Schedule, Error> {
     read_as(&schema::SCHEDULE, Value::Object(object(body)?))
 }
 
-fn read_as<T: DeserializeOwned>(kind: &Kind, mut document: Value) -> Result<T, Error> {
+fn read_as<T: DeserializeOwned>(kind: &FieldType, mut document: Value) -> Result<T, Error> {
     kind.normalize_enum_case(&mut document);
     let mut violations = Violations::default();
     find_unknown(kind, &document, "", &mut violations);
@@ -80,14 +80,14 @@ fn read_as<T: DeserializeOwned>(kind: &Kind, mut document: Value) -> Result<T, E
 }
 
 /// Adds a violation for each field of `document`, at any depth, that its schema `kind` lacks.
-fn find_unknown(kind: &Kind, document: &Value, path: &str, violations: &mut Violations) {
+fn find_unknown(kind: &FieldType, document: &Value, path: &str, violations: &mut Violations) {
     match (kind, document) {
-        (Kind::List(element), Value::Array(items)) => {
+        (FieldType::List(element), Value::Array(items)) => {
             for (n, item) in items.iter().enumerate() {
                 find_unknown(element, item, &format!("{path}({n})"), violations);
             }
         }
-        (Kind::Object(fields), Value::Object(members)) => {
+        (FieldType::Object(fields), Value::Object(members)) => {
             for (key, value) in members {
                 let path = format!("{path}/{key}");
                 match kind.field(key) {
@@ -101,7 +101,7 @@ fn find_unknown(kind: &Kind, document: &Value, path: &str, violations: &mut Viol
 }
 
 /// The message for an unknown field. It suggests a field that `key` misspells or abbreviates.
-fn unknown_field(key: &str, fields: &BTreeMap<String, Kind>) -> String {
+fn unknown_field(key: &str, fields: &BTreeMap<String, FieldType>) -> String {
     let normalized: String = key
         .to_lowercase()
         .replace(['_', '-'], "")

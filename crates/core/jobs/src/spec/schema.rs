@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use regency_workload::schema::Kind::{self, Any, List, Number};
+use regency_workload::schema::FieldType::{self, Any, List, Number};
 use regency_workload::schema::field_schemas;
 
 use super::{JobSpec, RunSpec, Schedule};
@@ -13,16 +13,16 @@ pub(crate) static ADDED_RUN_FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| {
     added.map(|(name, _)| name).collect()
 });
 
-pub(super) static SCHEDULE: LazyLock<Kind> = LazyLock::new(|| {
-    let mut schedule = Kind::from_struct::<Schedule>();
+pub(super) static SCHEDULE: LazyLock<FieldType> = LazyLock::new(|| {
+    let mut schedule = FieldType::from_struct::<Schedule>();
     // Only responses have this field, but clients send back what they have read.
     schedule.insert("nextRunAt", Any);
     schedule
 });
 
 /// The schema of a job in a request. A field that it lacks is refused.
-pub static JOB: LazyLock<Kind> = LazyLock::new(|| {
-    let mut job = Kind::from_struct::<JobSpec>();
+pub static JOB: LazyLock<FieldType> = LazyLock::new(|| {
+    let mut job = FieldType::from_struct::<JobSpec>();
     job.insert("schedules", List(SCHEDULE.clone().into()));
     job.insert("run/maxLaunchDelaySeconds", Number);
     for response_field in ["activeRuns", "history", "historySummary"] {

@@ -41,7 +41,7 @@ pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> R
     }
     violations
         .into_result()
-        .map_err(|error| error.below("/run"))?;
+        .map_err(|error| error.with_path_prefix("/run"))?;
     let mut violations = Violations::default();
     check_schedules(job, before, now, &mut violations);
     if job.run.remove_after_seconds.is_some() && !job.schedules.is_empty() {
@@ -88,8 +88,10 @@ fn check_sample_task(job: &JobSpec) -> Result<(), Error> {
             &[]
         },
     };
-    files.validate().map_err(|error| error.below("/run"))?;
-    template::validate_task(&task).map_err(|error| error.below("/run"))
+    files
+        .validate()
+        .map_err(|error| error.with_path_prefix("/run"))?;
+    template::validate_task(&task).map_err(|error| error.with_path_prefix("/run"))
 }
 
 fn volume_paths(run: &RunSpec) -> impl Iterator<Item = VolumePath<'_>> {

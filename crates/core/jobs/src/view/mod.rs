@@ -18,7 +18,7 @@ mod waiting;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use regency_planner::{Cluster, Conditions};
+use regency_planner::{Cluster, LeaderKnowledge};
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::{Denial, Rights};
@@ -37,7 +37,7 @@ pub struct Reader<'a> {
     /// Whether the author of a definition may still run it, or why not.
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
     /// What the leader knows of agents and loans.
-    pub conditions: Conditions<'a>,
+    pub conditions: LeaderKnowledge<'a>,
     /// The region of the masters.
     pub region: Option<&'a str>,
     /// The resources that jobs take.

@@ -9,7 +9,7 @@ use regency_workload::{Denial, RunAs};
 
 use super::View;
 use crate::JobId;
-use crate::federation::UNTRIED_WARNING;
+use crate::federation::ROOM_UNCHECKED_WARNING;
 use crate::federation::record::Route;
 
 impl View<'_> {
@@ -38,7 +38,9 @@ impl View<'_> {
             let obstacle = check_launch(&new.run_as())
                 .err()
                 .map(|denial| denial.to_string())
-                .or_else(|| trial.probe(&tasks, &|rival| view.may_see_rival(rival)));
+                .or_else(|| {
+                    trial.preview_and_roll_back(&tasks, &|rival| view.may_see_rival(rival))
+                });
             let mut plan = ChangePlan {
                 id: job.id.clone(),
                 action: if old.is_some() { "update" } else { "create" }.to_owned(),
@@ -56,7 +58,7 @@ impl View<'_> {
             let names_peers = Route::for_job(new).is_some();
             if names_peers {
                 plan.obstacle = None;
-                plan.warnings.push(UNTRIED_WARNING.to_owned());
+                plan.warnings.push(ROOM_UNCHECKED_WARNING.to_owned());
             }
             Some(plan)
         });

@@ -5,7 +5,7 @@
 
 use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Rival, Shape};
 use regency_workload::constraint::ConstraintError;
-use regency_workload::explain::agents;
+use regency_workload::explain::agent_count_with_verb;
 
 use super::{View, WaitingKind};
 use crate::planning::{active_runs, demand};
@@ -39,7 +39,7 @@ impl<'a> View<'a> {
             let pool = PoolName::from_role(&claim.role);
             let n_agents = claim.parts.len();
             // "1 agent " or "3 agents ": the empty strings stand in for a verb.
-            let agents_text = agents(n_agents, "", "");
+            let agents_text = agent_count_with_verb(n_agents, "", "");
             let agents_text = agents_text.trim_end();
             parts.push(if claim.is_assured {
                 format!("has a claim in pool '{pool}' on {agents_text}, and starts when the tasks that are being killed there have ended")
@@ -77,7 +77,7 @@ impl<'a> View<'a> {
     pub(crate) fn cluster_model(&self) -> Cluster<'a> {
         let catalog = self.catalog;
         let runs = active_runs(catalog);
-        let mut cluster = Cluster::survey(
+        let mut cluster = Cluster::for_status_queries(
             &catalog.state,
             &catalog.hosts,
             self.reader.conditions,

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use regency_api::pools::{self as api, Amounts, BudgetList, Pool, PoolList, PoolPrice};
-use regency_planner::{Owner, PoolName, WaitingApp, reclaimable, wanted_pools};
+use regency_planner::{Owner, PoolName, WaitingApp, pools_wanted_by_frameworks, reclaimable};
 use regency_resources::{Quantities, role};
 use regency_state::model::{Claim, Pricing, RoleConfig};
-use regency_state::{State, charged};
+use regency_state::{State, quota_amounts};
 
 use super::View;
 use super::pool_backlog::Backlog;
@@ -46,7 +46,7 @@ impl View<'_> {
             .less(&free)
             .least(&self.reclaimable(state));
         let backlogs = self.backlogs(state, apps);
-        let wanted = wanted_pools(state);
+        let wanted = pools_wanted_by_frameworks(state);
         let empty_backlog = Backlog::default();
         let pools = configs.into_iter().map(|config| {
             let policy = config.pool.unwrap_or_default();
@@ -136,7 +136,7 @@ impl View<'_> {
             by_pool
                 .entry(PoolName::from_role(&task.role))
                 .or_default()
-                .add_all(&charged(&task.resources));
+                .add_all(&quota_amounts(&task.resources));
         }
         let mut sum = Quantities::new();
         for (pool, preemptible) in by_pool {
@@ -219,7 +219,9 @@ impl View<'_> {
 fn free_resources(state: &State) -> Quantities {
     let mut free = Quantities::new();
     for agent in state.agents().filter(|agent| agent.is_active()) {
-        free.add_all(&charged(&agent.total.less(&agent.allocated)));
+        free.add_all(&quota_amounts(
+            &agent.total.saturating_sub(&agent.allocated),
+        ));
     }
     free
 }

@@ -2,7 +2,7 @@
 
 use RunState::{Failed, Running, Succeeded, Waiting};
 use regency_api::jobs::{Backfill, Backfilled};
-use regency_jobs::request::Subject;
+use regency_jobs::request::ResponseSubject;
 
 use super::*;
 use crate::schedules::runbooks;
@@ -30,7 +30,7 @@ fn backfill(jobs: &mut Jobs, from: &str, to: &str) -> Result<Backfilled, Error> 
     let subject = jobs.request(&Request::Backfill(job_id("daily"), range))?;
     jobs.settle();
     match subject {
-        Subject::Backfilled(result) => Ok(result),
+        ResponseSubject::Backfilled(result) => Ok(result),
         other => panic!("{other:?}"),
     }
 }

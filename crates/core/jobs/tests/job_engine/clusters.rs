@@ -1,6 +1,6 @@
 //! Scripted tests of runs with `clusters`. The simulation has the partitions, failovers and restores.
 
-use regency_jobs::federation::{ClusterNames, Dispatcher, Host};
+use regency_jobs::federation::{ClusterNames, Dispatcher, GuestHost};
 use regency_scripted::job_engine::{Principal, reader};
 use regency_state::DocumentWrite;
 
@@ -67,7 +67,7 @@ impl Peers {
             if let Some(exchange) = dispatcher.prepare(&east.view(), "east", "west") {
                 let request = serde_json::from_value(transmit(json!(exchange.request))).unwrap();
                 let answer = with_context(west, "west", |cx| {
-                    let host = Host {
+                    let host = GuestHost {
                         home: "east",
                         principal_of: &|_| None,
                         guests_max: 10,

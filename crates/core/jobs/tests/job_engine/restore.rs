@@ -46,7 +46,7 @@ fn report(cluster: &mut Fixture, n: usize) {
         epoch: agent.epoch,
         report_seq: agent.report_seq,
         tasks: Vec::new(),
-        more: false,
+        continues_in_next_entry: false,
     }));
 }
 
@@ -74,9 +74,9 @@ fn release(cluster: &mut Fixture, mode: DrainRelease) {
 fn a_restored_cluster_acts_when_each_agent_has_reported_or_is_unreachable() {
     let mut cluster = Fixture::new(&["a", "b"]);
     restore_as(&mut cluster, RestoreKind::Restore);
-    assert!(!acts(&mut cluster) && restore::is_idle(&cluster.state));
+    assert!(!acts(&mut cluster) && restore::awaits_first_agent(&cluster.state));
     report(&mut cluster, 0);
-    assert!(!acts(&mut cluster) && !restore::is_idle(&cluster.state));
+    assert!(!acts(&mut cluster) && !restore::awaits_first_agent(&cluster.state));
     cluster.lose(&agent(&cluster, 1));
     assert!(acts(&mut cluster));
     restore_as(&mut cluster, RestoreKind::Recover);
@@ -151,7 +151,14 @@ fn restored_during_drains(kind: RestoreKind) -> Fixture {
             evacuation: Some(evacuation),
         }));
     }
-    let machines = cluster.state.agents().next_back().unwrap().spec.machines()[1..2].to_vec();
+    let machines = cluster
+        .state
+        .agents()
+        .next_back()
+        .unwrap()
+        .spec
+        .machine_ids()[1..2]
+        .to_vec();
     let windows = vec![MaintenanceWindow {
         machines: machines.clone(),
         unavailability: Unavailability {

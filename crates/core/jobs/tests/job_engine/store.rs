@@ -80,7 +80,7 @@ fn documents_of_format_1_are_read() {
         serde_json::from_str(include_str!("format-1.json")).unwrap();
     let writes = documents.into_iter().map(|(key, value)| DocumentWrite {
         key,
-        expected: None,
+        expected_version: None,
         value: Some(value.to_string().into()),
         principal: None,
     });
@@ -195,7 +195,7 @@ fn documents_of_feature_level_15_keep_their_meaning() {
         .map(|it| it.split_once(' ').unwrap())
         .map(|(key, value)| DocumentWrite {
             key: key.to_owned(),
-            expected: None,
+            expected_version: None,
             value: Some(value.into()),
             principal: None,
         });

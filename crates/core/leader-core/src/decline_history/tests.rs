@@ -35,7 +35,7 @@ fn offer(plan: &OfferPlan) -> Arc<Offer> {
         agent: plan.agent.clone(),
         resources: plan.resources.clone(),
         deadline: None,
-        made: WallTime(0),
+        created_at: WallTime(0),
     })
 }
 

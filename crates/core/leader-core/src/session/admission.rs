@@ -215,7 +215,7 @@ pub fn admit(state: &State, leader: LeaderContext, attach: &AttachRequest) -> Ad
             "agent {id} was marked gone by an operator; give it an empty --work-dir to come back, without its persistent volumes"
         ));
     }
-    let machine = state.machine_of(&attach.spec);
+    let machine = state.scheduled_machine_of(&attach.spec);
     if let Some((name, _)) = machine.filter(|(_, machine)| machine.down) {
         return refuse_permanently(format!(
             "machine {name} is down for maintenance; start the agent again, as it is, when it is up"
@@ -272,7 +272,7 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
         let message = format!("agent {} has other checkpoints than these", agent.id);
         return admission(AdmissionDecision::Refuse(Reason::WrongEpoch, message));
     }
-    if is_adopted && !agent.inventory_due {
+    if is_adopted && !agent.awaits_inventory {
         // The agent is registered here, and returns from a cluster that is related by a restore.
         return admission(adopt(&agent.id));
     }

@@ -46,7 +46,7 @@ impl AttachedSession {
         else {
             return;
         };
-        if record.inventory_due {
+        if record.awaits_inventory {
             return;
         }
         if self.stores_reservations && self.sent_reservations.as_ref() != Some(&record.checkpointed)
@@ -131,7 +131,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
             task,
             generation,
             max_grace,
-            gone,
+            report_as_gone: gone,
         } => Instruction::DrainTask {
             launch: launch(task, *generation),
             max_grace: *max_grace,

@@ -42,9 +42,9 @@ pub(super) fn prepare_inventory_entries(
         command_seq,
         tasks: tasks.collect(),
         executors: executors.collect(),
-        frameworks: Vec::new(),
+        unknown_frameworks: Vec::new(),
         checkpointed: inventory.checkpointed.clone(),
-        of_ended_tasks: reserved_by_ended_tasks.collect(),
+        reservations_of_ended_tasks: reserved_by_ended_tasks.collect(),
     };
     if inventory.frameworks.is_empty() {
         return vec![Command::PrepareInventory(entry)];
@@ -58,7 +58,7 @@ pub(super) fn prepare_inventory_entries(
         .into_iter()
         .map(|frameworks| {
             Command::PrepareInventory(PrepareInventory {
-                frameworks,
+                unknown_frameworks: frameworks,
                 ..entry.clone()
             })
         })

@@ -355,7 +355,7 @@ impl AttachedSession {
         if self.sent_command_seq.is_some()
             && state
                 .agent(&self.agent)
-                .is_some_and(|agent| agent.inventory_due)
+                .is_some_and(|agent| agent.awaits_inventory)
         {
             return step.refuse(Reason::Retry, "the agent's inventory is due");
         }

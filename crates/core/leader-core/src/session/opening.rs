@@ -94,7 +94,7 @@ impl ResyncDecision {
         is_from_former_cluster: bool,
     ) -> Self {
         // An agent of a former cluster has not been asked yet. `inventory_due` stays set until its answer is applied.
-        let inventory = record.inventory_due || is_from_former_cluster;
+        let inventory = record.awaits_inventory || is_from_former_cluster;
         let is_ahead = attach.command_seq > record.command_seq;
         let has_lost_reports = attach.report_seq < record.report_seq;
         let cursors_agree =
@@ -126,7 +126,7 @@ pub fn digest(state: &State, agent: &Agent) -> Digest {
     let mut digest = DigestBuilder::default();
     for key in &agent.tasks {
         if let Some(task) = state.task(key) {
-            digest.task(
+            digest.add_task(
                 key,
                 task.generation,
                 task.state_before_unreachable.unwrap_or(task.state),
@@ -135,7 +135,7 @@ pub fn digest(state: &State, agent: &Agent) -> Digest {
         }
     }
     for (key, executor) in &agent.executors {
-        digest.executor(&key.framework, &key.executor, executor.instance);
+        digest.add_executor(&key.framework, &key.executor, executor.instance);
     }
     digest.finish()
 }

@@ -55,7 +55,7 @@ impl ReceivedResync {
                 epoch,
                 command_seq,
                 executors,
-                more: false,
+                continues_in_next_entry: false,
             };
             let entries = reports::split_executors(command, bytes_max, level);
             commands.extend(entries.into_iter().map(Command::ResyncExecutors));
@@ -78,7 +78,7 @@ impl ReceivedResync {
                     epoch,
                     report_seq,
                     tasks: inventory.tasks,
-                    more: false,
+                    continues_in_next_entry: false,
                 };
                 let entries = reports::split_inventory(command, bytes_max, level);
                 commands.extend(entries.into_iter().map(Command::TakeInventory));

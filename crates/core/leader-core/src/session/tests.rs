@@ -74,7 +74,7 @@ fn cluster() -> State {
         process: 1,
         hostname: "m1".to_owned(),
         http: "m1:5050".to_owned(),
-        agent: "m1:5061".to_owned(),
+        address_for_agents: "m1:5061".to_owned(),
         version: "1".to_owned(),
     };
     ok(

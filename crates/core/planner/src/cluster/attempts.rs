@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use regency_resources::{Quantities, Resources, Sign};
-use regency_state::charged;
 use regency_state::model::Task;
+use regency_state::quota_amounts;
 use regency_types::{ClusterTime, DurationMs};
 
 use super::bookings::change_amounts;
@@ -104,7 +104,7 @@ impl<'a> Cluster<'a> {
     fn add_victim(&mut self, run_index: usize, run: &ActiveRun<'a>, tasks: Vec<&'a Task>) {
         let mut amounts = Quantities::new();
         for task in &tasks {
-            amounts.add_all(&charged(&task.resources));
+            amounts.add_all(&quota_amounts(&task.resources));
         }
         let first_task = tasks[0];
         self.attempts.victims.push(Victim {
@@ -149,7 +149,7 @@ impl<'a> Cluster<'a> {
         }
         if run.is_preemptible && node_index.is_some() {
             let account = self.account_mut(pool);
-            account.preemptible.add_all(&charged(&task.resources));
+            account.preemptible.add_all(&quota_amounts(&task.resources));
         }
         if let Some(node_index) = node_index
             && let Some(timeout) = run.timeout
@@ -194,7 +194,7 @@ impl<'a> Cluster<'a> {
     fn change_preemptible_use(&mut self, sign: Sign, pool: PoolName<'a>, task: &Task) {
         if self.usable_node_index_of(&task.agent).is_some() {
             let preemptible = &mut self.account_mut(pool).preemptible;
-            change_amounts(preemptible, sign, &charged(&task.resources));
+            change_amounts(preemptible, sign, &quota_amounts(&task.resources));
         }
     }
 }

@@ -4,8 +4,8 @@
 //! of the whole cluster). Most have an inverse, so that a search can try a change and take it back.
 
 use regency_resources::{Milli, Quantities, Resources, Sign, role};
-use regency_state::charged;
 use regency_state::model::{Claim, Offer, Task};
+use regency_state::quota_amounts;
 use regency_types::AgentId;
 use regency_workload::fit::SCALARS;
 use regency_workload::framework::JOBS;
@@ -63,7 +63,7 @@ impl<'a> Cluster<'a> {
             self.pending_launches.insert((node_index, consumer.pool));
             let account = self.account_mut(consumer.pool);
             // The offer now counts as used, so it must not count as offered too.
-            account.offered = account.offered.less(&charged(&offer.resources));
+            account.offered = account.offered.less(&quota_amounts(&offer.resources));
         }
     }
 
@@ -75,7 +75,7 @@ impl<'a> Cluster<'a> {
         offer: &Resources,
     ) {
         if let Some(account) = self.accounts.get_mut(role::top(role)) {
-            account.offered.add_all(&charged(offer));
+            account.offered.add_all(&quota_amounts(offer));
         }
         if let Some(node_index) = self.usable_node_index_of(agent) {
             self.remove_from_idle(node_index, offer);
@@ -86,7 +86,7 @@ impl<'a> Cluster<'a> {
     /// Removes resources from what can be offered in this pass.
     pub(crate) fn remove_from_idle(&mut self, node_index: NodeIndex, resources: &Resources) {
         let room = self.nodes[node_index].availability_mut();
-        room.idle = room.idle.less(resources);
+        room.idle = room.idle.saturating_sub(resources);
         if let Some(headroom) = &mut self.headroom {
             count_charged(&mut headroom.now, Sign::Minus, resources);
         }
@@ -99,7 +99,7 @@ impl<'a> Cluster<'a> {
         resources: &Resources,
     ) {
         let availability = self.nodes[node_index].availability_mut();
-        availability.free_soon = availability.free_soon.less(resources);
+        availability.free_soon = availability.free_soon.saturating_sub(resources);
         self.change_use(Sign::Plus, consumer, Some(node_index), resources);
     }
 
@@ -189,7 +189,7 @@ impl<'a> Cluster<'a> {
         }
         self.change_use(opposite(sign), consumer, node_index, &task.resources);
         let ending = &mut self.account_mut(consumer.pool).ending;
-        change_amounts(ending, sign, &charged(&task.resources));
+        change_amounts(ending, sign, &quota_amounts(&task.resources));
     }
 
     /// Charges resources to a consumer's quota and, if they are on a node, deducts them from the
@@ -202,7 +202,7 @@ impl<'a> Cluster<'a> {
         resources: &Resources,
     ) {
         let used = &mut self.account_mut(consumer.pool).used_soon;
-        change_amounts(used, sign, &charged(resources));
+        change_amounts(used, sign, &quota_amounts(resources));
         if consumer.is_run {
             self.change_use_by_runs(sign, consumer.pool, node_index, resources);
         }
@@ -221,7 +221,7 @@ impl<'a> Cluster<'a> {
         node_index: Option<NodeIndex>,
         resources: &Resources,
     ) {
-        let amounts = charged(resources);
+        let amounts = quota_amounts(resources);
         change_amounts(&mut self.account_mut(pool).used_by_runs, sign, &amounts);
         let Some(node_index) = node_index else { return };
         change_amounts(&mut self.attempts.on_nodes, sign, &amounts);
@@ -241,7 +241,7 @@ const fn opposite(sign: Sign) -> Sign {
 fn change_resources(sum: &mut Resources, sign: Sign, resources: &Resources) {
     match sign {
         Sign::Plus => *sum += resources,
-        Sign::Minus => *sum = sum.less(resources),
+        Sign::Minus => *sum = sum.saturating_sub(resources),
     }
 }
 

@@ -14,8 +14,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_resources::{Quantities, Resources};
-use regency_state::charged;
 use regency_state::model::{Claim, Task};
+use regency_state::quota_amounts;
 use regency_types::AgentId;
 use regency_workload::framework::SERVICES;
 
@@ -54,7 +54,7 @@ impl WaitingClaim {
     pub(crate) fn new(owner: Owner, parts: RoomByNode) -> Self {
         let mut amounts = Quantities::new();
         for part in parts.values() {
-            amounts.add_all(&charged(part));
+            amounts.add_all(&quota_amounts(part));
         }
         Self {
             owner,
@@ -185,7 +185,7 @@ impl<'a> Cluster<'a> {
     ) {
         claim.parts.retain(|node_index, part| {
             if let Some(retained) = retained.get(node_index) {
-                *part = part.less(retained);
+                *part = part.saturating_sub(retained);
             }
             !part.is_empty()
         });

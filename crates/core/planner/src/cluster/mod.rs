@@ -33,7 +33,7 @@ pub use self::node::{Node, NodeKind};
 pub(crate) use self::pool::PoolAccount;
 pub use self::pool::PoolName;
 use self::pool::PoolPrecedence;
-use crate::loans::wanted_pools;
+use crate::loans::pools_wanted_by_frameworks;
 
 /// The agents and pools of one state, with the changes that were planned so far.
 #[derive(Debug)]
@@ -85,16 +85,16 @@ pub(crate) enum Horizon {
 
 /// Facts that only the leader knows, because they are not in the replicated state.
 #[derive(Clone, Copy)]
-pub struct Conditions<'a> {
+pub struct LeaderKnowledge<'a> {
     /// Whether an agent is attached to the leader.
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
     /// Whether no outside framework has wanted offers in a pool for its `lend_after` period.
     pub is_idle: &'a dyn Fn(&str) -> bool,
 }
 
-impl Conditions<'_> {
+impl LeaderKnowledge<'_> {
     /// All agents are attached and all pools idle, as a master that does not lead assumes.
-    pub const ASSUMED: Conditions<'static> = Conditions {
+    pub const ASSUMED: LeaderKnowledge<'static> = LeaderKnowledge {
         is_attached: &|_| true,
         is_idle: &|_| true,
     };
@@ -103,7 +103,7 @@ impl Conditions<'_> {
 impl<'a> Cluster<'a> {
     /// A model without attempts and claims.
     #[must_use]
-    pub fn new(state: &'a State, hosts: &'a Hosts, conditions: Conditions<'_>) -> Self {
+    pub fn new(state: &'a State, hosts: &'a Hosts, conditions: LeaderKnowledge<'_>) -> Self {
         let agents = state
             .agents()
             .filter(|it| it.is_active() && it.spec.faults().next().is_none());
@@ -112,7 +112,7 @@ impl<'a> Cluster<'a> {
             let mut node = Node::new(NodeKind::Active, agent, host, host.group());
             // An agent is out of use while it is silent, or has yet to report what it runs since the cluster id
             // changed.
-            node.is_in_use = agent.suspect_since.is_none() && !agent.inventory_due;
+            node.is_in_use = agent.suspect_since.is_none() && !agent.awaits_inventory;
             node.is_attached = (conditions.is_attached)(&agent.id);
             Some(node)
         });
@@ -146,9 +146,9 @@ impl<'a> Cluster<'a> {
     }
 
     /// Adds an account for each configured pool, and decides whether it lends its guarantee now.
-    fn add_configured_pools(&mut self, conditions: Conditions<'_>) {
+    fn add_configured_pools(&mut self, conditions: LeaderKnowledge<'_>) {
         let state = self.state;
-        let wanted_by_outside_frameworks = wanted_pools(state);
+        let wanted_by_outside_frameworks = pools_wanted_by_frameworks(state);
         let pools = state
             .role_configs()
             .filter(|it| role::parent(&it.role).is_none());
@@ -164,10 +164,10 @@ impl<'a> Cluster<'a> {
     /// A model for status queries. It has no claims yet, and ignores the minimum run time of
     /// attempts.
     #[must_use]
-    pub fn survey(
+    pub fn for_status_queries(
         state: &'a State,
         hosts: &'a Hosts,
-        conditions: Conditions<'_>,
+        conditions: LeaderKnowledge<'_>,
         runs: &[ActiveRun<'a>],
     ) -> Self {
         let mut cluster = Self::new(state, hosts, conditions);
@@ -250,6 +250,6 @@ impl<'a> Cluster<'a> {
         let offers = self.nodes[node_index].agent.offers.iter();
         offers
             .filter_map(move |id| state.offer(*id).map(AsRef::as_ref))
-            .filter(|it| !framework::is_reserved(it.framework.as_str()))
+            .filter(|it| !framework::is_builtin_id(it.framework.as_str()))
     }
 }

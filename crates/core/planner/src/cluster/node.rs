@@ -97,7 +97,7 @@ impl<'a> Node<'a> {
     /// Whether it has neither real nor placed tasks, beside those of apps on every agent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.n_placed == 0 && !every_agent::has_other_tasks(self.agent)
+        self.n_placed == 0 && !every_agent::has_ordinary_tasks(self.agent)
     }
 
     pub(crate) fn n_tasks(&self) -> usize {
@@ -135,14 +135,18 @@ impl<'a> Node<'a> {
 
     pub(crate) fn unclaimed_room(&self, horizon: Horizon) -> Resources {
         self.room_with_claims(horizon)
-            .less(&self.availability().claimed)
+            .saturating_sub(&self.availability().claimed)
     }
 
     pub(crate) fn availability(&self) -> &NodeAvailability {
         self.availability.get_or_init(|| {
-            let free_soon = self.agent.total.less(&self.agent.allocated).non_shared();
+            let free_soon = self
+                .agent
+                .total
+                .saturating_sub(&self.agent.allocated)
+                .non_shared();
             NodeAvailability {
-                idle: free_soon.less(&self.agent.offered),
+                idle: free_soon.saturating_sub(&self.agent.offered),
                 free_soon,
                 used_by_runs: Resources::new(),
                 claimed: Resources::new(),

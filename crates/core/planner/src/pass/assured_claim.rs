@@ -11,7 +11,7 @@ use super::Pass;
 use super::decisions::RoomSource;
 use super::queue::LaneIndex;
 use crate::cluster::{Horizon, PoolName};
-use crate::demand::Terms;
+use crate::demand::BidStatus;
 use crate::placement::Placement;
 use crate::remaining_quota::RemainingQuota;
 use crate::room_rules::{AvoidedOffers, RoomRules};
@@ -78,8 +78,8 @@ impl<'a> Pass<'_, 'a> {
         };
         let (claimed_tasks, deferred_tasks) = placement.split_at(n_claimed);
         let bid = match lane.bid_in(role) {
-            Terms::Priced(bid) => Some(bid),
-            Terms::Free | Terms::Unaffordable => None,
+            BidStatus::Priced(bid) => Some(bid),
+            BidStatus::Free | BidStatus::Unaffordable => None,
         };
         if let Some(bid) = bid
             && let Some(bidder) = &demand.bidder
@@ -106,7 +106,7 @@ impl<'a> Pass<'_, 'a> {
         }
         for (node_index, resources) in deferred_tasks {
             let agent = &self.cluster.nodes[*node_index].agent.id;
-            self.allocator.withhold(role, agent, resources);
+            self.allocator.withhold_from_offers(role, agent, resources);
         }
         for (node_index, resources) in claimed_tasks {
             self.add_to_fair_shares(lane_index, role, *node_index, resources);

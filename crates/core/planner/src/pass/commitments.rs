@@ -72,7 +72,7 @@ impl<'a> Pass<'_, 'a> {
             return;
         };
         self.queue.n_running = std::mem::take(&mut runs.n_running);
-        if uses_pools && let Some(list_active_runs) = &runs.active {
+        if uses_pools && let Some(list_active_runs) = &runs.list_active_runs {
             self.cluster.add_runs(&list_active_runs(), self.now);
         }
         for claim in runs.claims.iter().copied() {

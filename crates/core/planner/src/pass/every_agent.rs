@@ -44,7 +44,7 @@ impl<'a> Pass<'_, 'a> {
         self.cluster
             .set_aside(consumer, node_index, &demand.resources);
         self.allocator
-            .withhold(demand.role, demand.agent, &demand.resources);
+            .withhold_from_offers(demand.role, demand.agent, &demand.resources);
     }
 
     pub(super) fn is_for_every_agent(&self, lane_index: LaneIndex) -> bool {

@@ -58,9 +58,9 @@ impl Pass<'_, '_> {
         };
         // `finish` offers the remaining room to outside frameworks, and `stop` does not.
         let outside_offers = if engines_need_more {
-            self.allocator.stop()
+            self.allocator.finish_without_further_offers()
         } else {
-            self.allocator.finish()
+            self.allocator.finish_with_remaining_offers()
         };
         let mut result = self
             .decisions

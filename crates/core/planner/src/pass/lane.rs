@@ -9,7 +9,7 @@ use regency_resources::{Milli, Resources};
 use regency_state::model::Task;
 
 use crate::cluster::{Cluster, Horizon, NodeIndex, PoolName, QuotaConsumer};
-use crate::demand::{Demand, Lane, Terms};
+use crate::demand::{BidStatus, Demand, Lane};
 use crate::placement::{Placement, PlacementRequest};
 use crate::ranking::{NodeQueue, NodeRank};
 use crate::room_rules::RoomRules;
@@ -78,7 +78,7 @@ impl<'a> LaneState<'a> {
             fewest_instances_on_offered_node: None,
         };
         Self {
-            digest: lane.digest,
+            digest: lane.shape_digest,
             roles: lane.roles,
             amounts: lane.amounts,
             run_priority: lane.priority,
@@ -156,7 +156,7 @@ impl<'a> LaneState<'a> {
             };
             for (node_index, resources) in &self.promised.offered {
                 if let Some(node) = node_index.map(|node_index| &cluster.nodes[node_index]) {
-                    shape.placed(node.agent, node.host, resources);
+                    shape.record_placed_task(node.agent, node.host, resources);
                     self.has_planned_tasks = true;
                 }
             }
@@ -177,19 +177,19 @@ impl<'a> LaneState<'a> {
             .iter_mut()
             .filter_map(|it| it.shape.as_mut())
         {
-            shape.placed(node.agent, node.host, resources);
+            shape.record_placed_task(node.agent, node.host, resources);
         }
         self.has_planned_tasks |= self.is_app();
     }
 
     /// Whether the current demand runs for free in a role, bids, or cannot afford the role.
-    pub(super) fn bid_in(&self, role: &str) -> Terms {
+    pub(super) fn bid_in(&self, role: &str) -> BidStatus {
         if let Some(demand) = &self.current_demand
             && let Some(bidder) = &demand.bidder
         {
             bidder.terms(role, demand.n_required(), n_claimable_tasks(demand))
         } else {
-            Terms::Free
+            BidStatus::Free
         }
     }
 
@@ -201,9 +201,9 @@ impl<'a> LaneState<'a> {
             shape: self.open_role(role)?.shape.as_ref()?,
             required: demand.n_required(),
             wanted: match self.bid_in(role) {
-                Terms::Free => n_claimable_tasks(demand),
-                Terms::Priced(bid) => bid.n_tasks,
-                Terms::Unaffordable => return None,
+                BidStatus::Free => n_claimable_tasks(demand),
+                BidStatus::Priced(bid) => bid.n_tasks,
+                BidStatus::Unaffordable => return None,
             },
             is_gang: demand.is_gang,
             failed_on: demand.failed_on,

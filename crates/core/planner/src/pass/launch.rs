@@ -4,7 +4,7 @@
 //! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
 
 use regency_resources::Resources;
-use regency_state::charged;
+use regency_state::quota_amounts;
 
 use super::lane::OpenRole;
 use super::memory::continue_timer;
@@ -189,7 +189,7 @@ impl<'a> NodeSearch<'_, 'a> {
             }
             let resources = fit?;
             self.remaining_quota
-                .check(&charged(&resources))
+                .check(&quota_amounts(&resources))
                 .map_err(|_| NodeRejection::Quota)?;
             Ok(resources)
         })

@@ -106,7 +106,7 @@ impl Pass<'_, '_> {
     fn room_rules(&self, lane_index: LaneIndex) -> RoomRules<'static> {
         let demand = self.queue.lanes[lane_index].current_demand.as_ref();
         RoomRules {
-            borrows: demand.is_some_and(|demand| demand.borrows),
+            borrows: demand.is_some_and(|demand| demand.may_borrow_guarantees),
             ..RoomRules::default()
         }
     }
@@ -122,7 +122,7 @@ impl Pass<'_, '_> {
             && let Some(node_index) = self.cluster.node_index_of(&task.agent)
             && let Some(part) = parts.get_mut(&node_index)
         {
-            *part = part.less(&task.resources);
+            *part = part.saturating_sub(&task.resources);
         }
         parts.retain(|_, it| !it.is_empty());
         parts
@@ -137,11 +137,11 @@ impl Pass<'_, '_> {
     ) {
         for (node_index, claimed) in claimed_room {
             let unstored = match stored_room.get(node_index) {
-                Some(stored) => claimed.less(stored),
+                Some(stored) => claimed.saturating_sub(stored),
                 None => claimed.clone(),
             };
             let agent = &self.cluster.nodes[*node_index].agent.id;
-            self.allocator.withhold(role, agent, &unstored);
+            self.allocator.withhold_from_offers(role, agent, &unstored);
         }
     }
 }

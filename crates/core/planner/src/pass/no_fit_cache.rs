@@ -38,7 +38,7 @@ impl NoFitCache {
         changed_nodes: &[&Node<'_>],
     ) -> FitVerdict {
         for role_index in 0..lane.roles.len() {
-            let key = (lane.digest, role_index);
+            let key = (lane.shape_digest, role_index);
             let Some(cached_horizon) = previous.0.get(&key).copied() else {
                 return FitVerdict::MayFit;
             };

@@ -54,7 +54,7 @@ impl<'a> Pass<'_, 'a> {
             self.wait_for_offers_on(node_index);
             self.cluster.set_aside(consumer, node_index, &resources);
             let agent = &self.cluster.nodes[node_index].agent.id;
-            self.allocator.withhold(role, agent, &resources);
+            self.allocator.withhold_from_offers(role, agent, &resources);
         }
     }
 

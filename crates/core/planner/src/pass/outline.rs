@@ -89,7 +89,7 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
     };
 
     pass.add_lanes(app_lanes, SERVICES);
-    let state_seen_by_services = apps.as_ref().and_then(|it| it.decided_on);
+    let state_seen_by_services = apps.as_ref().and_then(|it| it.state_seen_by_engine);
     pass.count_killed_instances_as_ending(state_seen_by_services);
     pass.add_runs(runs.as_mut(), input.uses_pools);
 

@@ -13,7 +13,7 @@ use regency_types::ClusterTime;
 
 use super::lane::{LaneState, PromisedRoom};
 use crate::cluster::PoolName;
-use crate::demand::Terms;
+use crate::demand::BidStatus;
 use crate::owner::Owner;
 
 /// An index into [`LaneQueue::lanes`].
@@ -134,9 +134,9 @@ impl<'a> LaneQueue<'a> {
             lane.lowest_sequence
         };
         let bid = match lane.bid_in(role) {
-            Terms::Free => None,
-            Terms::Priced(bid) => Some(bid),
-            Terms::Unaffordable => return None,
+            BidStatus::Free => None,
+            BidStatus::Priced(bid) => Some(bid),
+            BidStatus::Unaffordable => return None,
         };
         let n_running = if lane.is_run() {
             self.n_running.get(&lane.submitter)

@@ -15,7 +15,7 @@ impl<'a> Pass<'_, 'a> {
         if node.is_attached && node.availability().idle.contains(volumes.resources) {
             cluster.remove_from_idle(node_index, volumes.resources);
             self.allocator
-                .withhold(volumes.role, volumes.agent, volumes.resources);
+                .withhold_from_offers(volumes.role, volumes.agent, volumes.resources);
             let n_tasks = 0;
             self.decisions.add_offer(
                 &volumes.owner,

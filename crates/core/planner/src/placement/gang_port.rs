@@ -24,8 +24,8 @@ impl Cluster<'_> {
         let mut unused = room.named("ports");
         for neighbour in neighbours {
             let ports = neighbour.agent.total.named("ports");
-            let taken = ports.less(&neighbour.unclaimed_room(Horizon::Soon));
-            unused = unused.less(&taken);
+            let taken = ports.saturating_sub(&neighbour.unclaimed_room(Horizon::Soon));
+            unused = unused.saturating_sub(&taken);
         }
         first_port(&unused, role).or(Some(fallback))
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use regency_resources::{Quantities, Resources};
-use regency_state::charged;
+use regency_state::quota_amounts;
 
 use super::{PORT_STRIDE, Placement, PlacementRequest};
 use crate::cluster::{Cluster, NodeIndex};
@@ -77,13 +77,13 @@ impl<'r, 'a> PlacementProgress<'r, 'a> {
         let cluster = self.cluster;
         let mut room = cluster.usable_room(node_index, self.request.pool(), self.rules);
         if let Some(placed) = self.tasks_by_node.get(&node_index) {
-            room = room.less(&placed.resources);
+            room = room.saturating_sub(&placed.resources);
         }
         let seed_offset = self.tasks.len() as u64 * PORT_STRIDE;
         let port_seed = self.request.seed.wrapping_add(seed_offset);
         let mut resources = cluster.fit(node_index, &self.next_shape, &room, port_seed)?;
         let mut new_charged_total = self.charged_total.clone();
-        new_charged_total.add_all(&charged(&resources));
+        new_charged_total.add_all(&quota_amounts(&resources));
         if let Err(reason) = self.remaining_quota.check(&new_charged_total) {
             *shortage = reason;
             return Err(NodeRejection::Quota);
@@ -101,7 +101,7 @@ impl<'r, 'a> PlacementProgress<'r, 'a> {
     pub(super) fn add(&mut self, node_index: NodeIndex, task: FittingTask) {
         let node = &self.cluster.nodes[node_index];
         self.next_shape
-            .placed(node.agent, node.host, &task.resources);
+            .record_placed_task(node.agent, node.host, &task.resources);
         let placed = self.tasks_by_node.entry(node_index).or_default();
         placed.count += 1;
         placed.resources += &task.resources;

@@ -9,7 +9,7 @@ use regency_resources::Quantities;
 
 use super::Kills;
 use crate::cluster::{Cluster, Horizon, PoolName, VictimIndex};
-use crate::loans::wanted_pools;
+use crate::loans::pools_wanted_by_frameworks;
 
 impl Cluster<'_> {
     /// Chooses the victims that bring each pool below its limits, as far as they can.
@@ -35,7 +35,7 @@ impl Cluster<'_> {
     /// Chooses the victims that free the guarantees of the pools in which outside frameworks want offers. Their demand
     /// is unknown, so all that those guarantees lack is freed.
     pub(crate) fn preempt_for_frameworks(&mut self) -> Kills {
-        let wanted = wanted_pools(self.state);
+        let wanted = pools_wanted_by_frameworks(self.state);
         let missing = |cluster: &Self| cluster.missing_for_guarantees(&wanted);
         let scarce: Vec<String> = missing(self)
             .iter()

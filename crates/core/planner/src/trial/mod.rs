@@ -59,9 +59,9 @@ pub struct PendingTasks<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     /// Their pool is at its limit.
-    Limit,
+    PoolLimit,
     /// No node has room.
-    Nodes,
+    NoRoom,
     /// The trial has used up its budget of work, so it is unknown whether they fit.
     Budget,
 }

@@ -4,7 +4,7 @@
 //! A *shape* is what one task needs of a node. The work is bounded by a budget of *visits* of a node.
 
 use regency_resources::Resources;
-use regency_state::charged;
+use regency_state::quota_amounts;
 
 use super::{Obstacle, PendingTasks, Trial, TrialChange};
 use crate::cluster::{Node, NodeIndex, NodeKind, PoolName, QuotaConsumer};
@@ -71,7 +71,7 @@ impl<'a> Trial<'a> {
     ) -> PlacementOutcome {
         let mut n_placed = 0;
         // Each role may meet another obstacle. The greatest is reported, and `Limit` is the least.
-        let mut obstacle = Obstacle::Limit;
+        let mut obstacle = Obstacle::PoolLimit;
         for shape in shapes {
             let nodes = &self.cluster.nodes;
             let Some(visits_left) = self.visits_left.checked_sub(nodes.len()) else {
@@ -130,7 +130,7 @@ impl<'a> Trial<'a> {
         self.add_machines_for_guarantees(consumer.pool, rules, &resources, candidates)?;
         let node = &mut self.cluster.nodes[node_index];
         node.n_placed += 1;
-        shape.placed(node.agent, node.host, &resources);
+        shape.record_placed_task(node.agent, node.host, &resources);
         self.cluster.count_as_used(consumer, node_index, &resources);
         self.undo_log
             .push(TrialChange::Placed(consumer, node_index, resources));
@@ -174,7 +174,7 @@ impl<'a> Trial<'a> {
                 port_seed,
             )?;
             limits
-                .check(&charged(&resources))
+                .check(&quota_amounts(&resources))
                 .map_err(|_| NodeRejection::Quota)?;
             Ok(resources)
         };
@@ -185,9 +185,9 @@ impl<'a> Trial<'a> {
         );
         self.spend_visits(FIT_VISITS + cluster.accounts.len() + n_nodes_tried * visits_per_node)?;
         let obstacle = if is_at_limit {
-            Obstacle::Limit
+            Obstacle::PoolLimit
         } else {
-            Obstacle::Nodes
+            Obstacle::NoRoom
         };
         best.ok_or(obstacle)
     }
@@ -202,7 +202,7 @@ impl<'a> Trial<'a> {
         candidates: &[NodeIndex],
     ) -> Result<(), Obstacle> {
         while let Err(Shortage::Guarantees(name)) =
-            RemainingQuota::new(&self.cluster, pool, rules).check(&charged(resources))
+            RemainingQuota::new(&self.cluster, pool, rules).check(&quota_amounts(resources))
         {
             let nodes = &self.cluster.nodes;
             let adds_resource = |node_index: &NodeIndex| {
@@ -214,7 +214,7 @@ impl<'a> Trial<'a> {
                 .copied()
                 .filter(adds_resource)
                 .min_by_key(|node_index| nodes[*node_index].kind);
-            self.set_in_use(next.ok_or(Obstacle::Nodes)?, true);
+            self.set_in_use(next.ok_or(Obstacle::NoRoom)?, true);
         }
         Ok(())
     }

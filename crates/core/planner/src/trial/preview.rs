@@ -28,7 +28,7 @@ impl<'a> Trial<'a> {
             Obstacle::Budget => {
                 "the others were not tried, because the request is too large".to_owned()
             }
-            Obstacle::Limit | Obstacle::Nodes => {
+            Obstacle::PoolLimit | Obstacle::NoRoom => {
                 let request = PlacementRequest::up_to(1, shapes.first()?);
                 let diagnosis =
                     self.cluster
@@ -40,7 +40,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Like [`Self::preview`], but the placed tasks are rolled back.
-    pub fn probe(
+    pub fn preview_and_roll_back(
         &mut self,
         tasks: &PendingTasks<'a>,
         may_see: &dyn Fn(Rival<'_>) -> bool,

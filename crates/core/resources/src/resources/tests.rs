@@ -174,7 +174,7 @@ fn key() -> impl Strategy<Value = ResourceKey> {
     )
         .prop_map(|(name, role, revocable)| ResourceKey {
             revocable,
-            ..ResourceKey::fixed(name, role)
+            ..ResourceKey::statically_reserved(name, role)
         });
     let whole = (prop::sample::select(vec!["v", "w"]), any::<bool>())
         .prop_map(|(id, shared)| volume(id, shared));
@@ -212,7 +212,7 @@ fn some_resources(side: u64) -> impl Strategy<Value = Resources> {
 fn assert_canonical(resources: &Resources) {
     for entry in resources.entries() {
         assert!(!entry.value.is_empty() && entry.copies > 0, "{entry}");
-        assert!(entry.copies == 1 || entry.key.is_whole(), "{entry}");
+        assert!(entry.copies == 1 || entry.key.is_indivisible(), "{entry}");
     }
     for pair in resources.entries().windows(2) {
         assert_eq!(
@@ -279,7 +279,7 @@ proptest! {
 #[test]
 fn less_takes_what_is_there_and_ignores_the_rest() {
     let read = |text| crate::parse::resources(text, "*").unwrap();
-    let left =
-        read("cpus:2;cpus(a):1;mem:8;ports:[1-9]").less(&read("cpus:3;mem:2;gpus:1;ports:[5-20]"));
+    let left = read("cpus:2;cpus(a):1;mem:8;ports:[1-9]")
+        .saturating_sub(&read("cpus:3;mem:2;gpus:1;ports:[5-20]"));
     assert_eq!(left, read("cpus(a):1;mem:6;ports:[1-4]"));
 }

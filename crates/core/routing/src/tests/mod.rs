@@ -105,7 +105,7 @@ impl Cluster {
     fn apply(&mut self, id: &str, role: &str, labels: &str) -> BTreeSet<String> {
         let withheld = self
             .registry
-            .contested(id, &owner(role), &routing(id, labels));
+            .entries_to_withhold(id, &owner(role), &routing(id, labels));
         self.load(id, role, labels, withheld.clone());
         withheld
     }

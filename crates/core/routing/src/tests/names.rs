@@ -3,14 +3,14 @@
 use serde_json::json;
 
 use super::{Cluster, assert_contains};
-use crate::{VipHost, mangle};
+use crate::{VipHost, to_dns_label};
 
 #[test]
 fn names_are_mangled_as_by_mesos_dns() {
-    assert_eq!(mangle("_My.App/é 1-"), "my-app1");
-    assert_eq!(mangle("$-"), "");
+    assert_eq!(to_dns_label("_My.App/é 1-"), "my-app1");
+    assert_eq!(to_dns_label("$-"), "");
     let head = "a".repeat(61);
-    assert_eq!(mangle(&format!("{head}---bcd")), format!("{head}bc"));
+    assert_eq!(to_dns_label(&format!("{head}---bcd")), format!("{head}bc"));
 }
 
 #[test]

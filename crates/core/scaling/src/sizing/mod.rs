@@ -102,7 +102,7 @@ impl GroupSizer<'_, '_> {
         }
         let tasks_without_room: Vec<_> = unplaced_work
             .iter()
-            .filter(|work| work.obstacle == Obstacle::Nodes)
+            .filter(|work| work.obstacle == Obstacle::NoRoom)
             .map(|work| work.tasks)
             .collect();
         for (name, group) in &self.snapshot.groups {

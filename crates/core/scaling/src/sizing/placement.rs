@@ -8,7 +8,9 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_planner::{Cluster, Conditions, Node, NodeKind, Obstacle, Owner, PendingTasks, Trial};
+use regency_planner::{
+    Cluster, LeaderKnowledge, Node, NodeKind, Obstacle, Owner, PendingTasks, Trial,
+};
 use regency_state::model::Agent;
 use regency_types::AgentId;
 use regency_workload::every_agent;
@@ -84,12 +86,12 @@ impl<'a> GroupSizer<'a, '_> {
         'a: 't,
     {
         let inputs = self.inputs;
-        let conditions = Conditions {
+        let conditions = LeaderKnowledge {
             is_attached: inputs.is_attached,
-            is_idle: inputs.is_idle,
+            is_idle: inputs.is_pool_idle,
         };
         let mut cluster =
-            Cluster::survey(inputs.state, self.snapshot.hosts, conditions, inputs.runs);
+            Cluster::for_status_queries(inputs.state, self.snapshot.hosts, conditions, inputs.runs);
         let pending: BTreeSet<&str> = inputs.pending.iter().map(|it| it.owner.as_str()).collect();
         cluster.add_claims(|claim| {
             let keeps_room_for_app = claim.is_assured

@@ -8,7 +8,7 @@ use regency_planner::NodeKind;
 use regency_resources::Resources;
 use regency_state::model::{Agent, Evacuation};
 use regency_workload::constraint::Host;
-use regency_workload::every_agent::has_other_tasks;
+use regency_workload::every_agent::has_ordinary_tasks;
 
 use super::GroupSizer;
 use crate::document::Group;
@@ -144,10 +144,10 @@ impl<'a> GroupSizer<'a, '_> {
             evacuation: None,
             ..leaving.clone()
         };
-        if !self.inputs.on_every_agent.is_empty() && !has_other_tasks(leaving) {
+        if !self.inputs.on_every_agent.is_empty() && !has_ordinary_tasks(leaving) {
             agent.allocated = agent
                 .total
-                .less(&self.free_after_every_agent_apps(&agent, &host));
+                .saturating_sub(&self.free_after_every_agent_apps(&agent, &host));
         }
         (agent, host)
     }
@@ -159,7 +159,7 @@ impl<'a> GroupSizer<'a, '_> {
         let port_seed = 0;
         for shape in self.inputs.on_every_agent {
             if let Ok(fit) = shape.fit(agent, host, &free, port_seed) {
-                free = free.less(&fit.total());
+                free = free.saturating_sub(&fit.total());
             }
         }
         free

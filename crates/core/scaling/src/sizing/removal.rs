@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_planner::{Node, NodeKind, Trial};
 use regency_state::model::Agent;
 use regency_types::AgentId;
-use regency_workload::every_agent::has_other_tasks;
+use regency_workload::every_agent::has_ordinary_tasks;
 use regency_workload::framework::SERVICES;
 
 use super::removal_trial::RemovalObstacle;
@@ -46,7 +46,7 @@ impl<'a> GroupSizer<'a, '_> {
         let mut progress = ShrinkProgress {
             n_staying: self.n_staying(name),
             is_agent_with_tasks_leaving: members
-                .any(|member| member.is_leaving() && member.agent.is_some_and(has_other_tasks)),
+                .any(|member| member.is_leaving() && member.agent.is_some_and(has_ordinary_tasks)),
             is_growing: trial.nodes().iter().any(|node| {
                 node.group == Some(name.as_str()) && node.is_in_use && node.kind != NodeKind::Active
             }),
@@ -82,7 +82,7 @@ impl<'a> GroupSizer<'a, '_> {
             match verdict {
                 Ok(()) => {
                     progress.n_staying -= 1;
-                    progress.is_agent_with_tasks_leaving |= has_other_tasks(agent);
+                    progress.is_agent_with_tasks_leaving |= has_ordinary_tasks(agent);
                     plan.agents_to_evacuate.insert(agent.id.clone());
                 }
                 Err(obstacle) => {
@@ -180,7 +180,7 @@ impl<'a> GroupSizer<'a, '_> {
                 return Some("the group is growing");
             }
         }
-        if progress.is_agent_with_tasks_leaving && has_other_tasks(agent) {
+        if progress.is_agent_with_tasks_leaving && has_ordinary_tasks(agent) {
             return Some("another agent with tasks is leaving");
         }
         None

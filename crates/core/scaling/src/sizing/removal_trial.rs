@@ -59,8 +59,8 @@ impl<'a> GroupSizer<'a, '_> {
             trial
                 .place(&tasks, is_usable)
                 .map_err(|obstacle| match obstacle {
-                    Obstacle::Limit => RemovalObstacle::PoolLimit(tasks.owner.clone()),
-                    Obstacle::Nodes => RemovalObstacle::NoRoom(tasks.owner.clone()),
+                    Obstacle::PoolLimit => RemovalObstacle::PoolLimit(tasks.owner.clone()),
+                    Obstacle::NoRoom => RemovalObstacle::NoRoom(tasks.owner.clone()),
                     Obstacle::Budget => RemovalObstacle::TrialBudget,
                 })?;
         }

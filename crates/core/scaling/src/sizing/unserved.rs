@@ -24,7 +24,7 @@ impl GroupSizer<'_, '_> {
         if obstacle == Obstacle::Budget {
             return "was not tried, because too much else waits".to_owned();
         }
-        if obstacle == Obstacle::Nodes
+        if obstacle == Obstacle::NoRoom
             && let Some(shape) = tasks.shapes.first()
         {
             return self.explain_lack_of_room(tasks, shape, at_maximum);

@@ -132,7 +132,7 @@ impl Cloud {
         attached.retain(|it| state.agent(it).is_some());
         for call in round.calls {
             let result = (self.fault)(&call).unwrap_or_else(|| Ok(self.carry_out(&call)));
-            self.scaler.record(&call.operation, result);
+            self.scaler.record_call_result(&call.operation, result);
         }
     }
 
@@ -155,7 +155,7 @@ impl Cloud {
             on_every_agent: &[],
             state,
             is_attached: &|it| attached.contains(it),
-            is_idle: &|it| !planner.paused_lenders().contains(it),
+            is_pool_idle: &|it| !planner.paused_lenders().contains(it),
             runs: &regency_jobs::planning::active_runs(&self.pools.jobs.catalog),
             pending: &pending,
             replacements: &|it| evacuation::replacements(catalog, it, AcceptedRoles::Any, None),

@@ -83,7 +83,7 @@ fn is_empty(value: &Value) -> bool {
 pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
     if let Some(uris) = app.remove("uris") {
         let uris: Vec<String> =
-            deserialize_with_path(&uris).map_err(|error| error.below("/uris"))?;
+            deserialize_with_path(&uris).map_err(|error| error.with_path_prefix("/uris"))?;
         set_unless_given(
             app,
             "fetch",
@@ -92,7 +92,7 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
     }
     if let Some(ports) = app.remove("ports") {
         let ports: Vec<u16> =
-            deserialize_with_path(&ports).map_err(|error| error.below("/ports"))?;
+            deserialize_with_path(&ports).map_err(|error| error.with_path_prefix("/ports"))?;
         set_unless_given(
             app,
             "portDefinitions",

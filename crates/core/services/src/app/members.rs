@@ -149,7 +149,7 @@ pub(super) fn validate(app: &App) -> Result<(), Error> {
         }
         violations
             .into_result()
-            .map_err(|error| error.below(&path))?;
+            .map_err(|error| error.with_path_prefix(&path))?;
     }
     if names.is_empty() {
         Ok(())

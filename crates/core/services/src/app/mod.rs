@@ -54,7 +54,7 @@ pub const ROLLBACK_AFTER_LABEL: &str = "REGENCY_ROLLBACK_AFTER_SECONDS";
 
 /// Fields that Marathon lacks. Its clients do not see them, so an update that omits one keeps its value; only `null`
 /// removes it.
-pub const KEPT_FIELDS: [&str; 8] = [
+pub const NON_MARATHON_FIELDS: [&str; 8] = [
     "upstreams",
     "shutdownDelaySeconds",
     "files",
@@ -318,7 +318,7 @@ impl App {
     /// Returns why no instance can be launched, although Marathon accepts the definition. Such an app is still stored,
     /// so that it does not block the migration of a whole cluster.
     #[must_use]
-    pub fn unsupported(&self) -> Option<&'static str> {
+    pub fn unsupported_reason(&self) -> Option<&'static str> {
         let container = self.container.as_ref();
         let docker = container.and_then(|it| it.docker.as_ref());
         let mut parameters = docker.iter().flat_map(|it| &it.parameters);

@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use super::typos::find_misspelt;
 use super::unreachable_strategy::{UnreachableStrategy, UnreachableTimeouts};
 use super::upgrade_strategy::UpgradeStrategy;
-use super::{App, KEPT_FIELDS, Network, NetworkMode, container, legacy, rollout, schema, validate};
+use super::{
+    App, NON_MARATHON_FIELDS, Network, NetworkMode, container, legacy, rollout, schema, validate,
+};
 use crate::{Error, PathId};
 
 /// Defaults from the masters' flags for fields that an app leaves out.
@@ -53,7 +55,7 @@ pub(crate) fn read(
         merged[key] = value.clone();
     }
     // An explicit null removes one of these fields.
-    for field in KEPT_FIELDS.into_iter().chain(["autoscale"]) {
+    for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
         if let (Some(Value::Null), Some(fields)) = (body.get(field), merged.as_object_mut()) {
             fields.remove(field);
         }
@@ -138,7 +140,7 @@ pub(crate) fn with_kept_fields<'a>(body: &'a Value, stored: Option<&App>) -> Cow
     };
     let mut stored = json!(stored);
     if let Some(fields) = body.to_mut().as_object_mut() {
-        for field in KEPT_FIELDS
+        for field in NON_MARATHON_FIELDS
             .into_iter()
             .chain(is_export.then_some("autoscale"))
         {

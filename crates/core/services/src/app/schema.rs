@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 
-use regency_workload::schema::Kind::{
+use regency_workload::schema::FieldType::{
     self, Any, Cpus, DefinitionList, List, Map, Mebibytes, Number, Text, Word,
 };
 
@@ -32,15 +32,15 @@ const IGNORED_FIELDS: [&str; 14] = [
 ];
 
 /// An app.
-pub static APP: LazyLock<Kind> = LazyLock::new(|| {
-    let mut app = Kind::from_struct::<App>();
+pub static APP: LazyLock<FieldType> = LazyLock::new(|| {
+    let mut app = FieldType::from_struct::<App>();
     for path in IGNORED_FIELDS {
         app.insert(path, Any);
     }
     for (pattern, _) in legacy::UNSUPPORTED {
         app.insert(&pattern.replace("/*", ""), Any);
     }
-    let limits = Kind::object([("cpus", Cpus), ("mem", Mebibytes)]);
+    let limits = FieldType::object([("cpus", Cpus), ("mem", Mebibytes)]);
     app.insert("resourceLimits", limits);
     app.insert("container/volumes/persistent/maxSize", Mebibytes);
     app.insert("version", Text);
@@ -48,7 +48,7 @@ pub static APP: LazyLock<Kind> = LazyLock::new(|| {
     // The remaining fields are from older releases of Marathon.
     let port_mappings = app.fields_mut("container")["portMappings"].clone();
     let network_modes = ["HOST", "BRIDGE", "USER"].map(String::from);
-    let ip_address = Kind::object([
+    let ip_address = FieldType::object([
         ("networkName", Text),
         ("labels", Map(Text.into())),
         ("groups", Any),
@@ -64,8 +64,8 @@ pub static APP: LazyLock<Kind> = LazyLock::new(|| {
 });
 
 /// A group.
-pub static GROUP: LazyLock<Kind> = LazyLock::new(|| {
-    Kind::object([
+pub static GROUP: LazyLock<FieldType> = LazyLock::new(|| {
+    FieldType::object([
         ("id", Text),
         ("apps", DefinitionList(&APP)),
         ("groups", DefinitionList(&GROUP)),

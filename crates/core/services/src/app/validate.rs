@@ -187,7 +187,7 @@ pub(super) fn task(app: &App) -> Result<(), Error> {
     let task = task_info::sample(app);
     // An unsupported app is stored although it never runs, so its container is not checked.
     if let Some(container) = &task.container
-        && app.unsupported().is_none()
+        && app.unsupported_reason().is_none()
     {
         validate::container::container(container)
             .map_err(|reason| Error::invalid("/container", reason))?;

@@ -7,7 +7,7 @@
 use regency_api::short_id;
 use regency_types::{ClusterTime, DurationMs, WallTime};
 
-use crate::{Catalog, Change, Definition, Deployment, Service, Status};
+use crate::{AppChange, Catalog, Definition, Deployment, Service, Status};
 
 /// Longest detail in the reason of a rollback. The document of a deployment reserves little space for its end.
 const CAUSE_CHARS_MAX: usize = 120;
@@ -17,7 +17,7 @@ const CAUSE_CHARS_MAX: usize = 120;
 pub(super) fn failure_cause(
     catalog: &Catalog,
     deployment: &Deployment,
-    change: &Change,
+    change: &AppChange,
     start: ClusterTime,
     now: ClusterTime,
     wall: WallTime,

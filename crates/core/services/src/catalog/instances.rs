@@ -103,7 +103,7 @@ impl Catalog {
     /// Refreshes an app's unreachable and ended instances. Its definition decides for how long the former are listed.
     pub(super) fn refresh_absent_instances(&mut self, id: &PathId) {
         let has_absent =
-            |service: &&Arc<Service>| service.counts().present < service.instances.len();
+            |service: &&Arc<Service>| service.counts().live_and_reachable < service.instances.len();
         let Some(service) = self.services.get(id).filter(has_absent).cloned() else {
             return;
         };

@@ -31,7 +31,7 @@ impl Catalog {
     fn due_warm_up(&self) -> Option<(WallTime, TaskId)> {
         let now = self.state.wall().0;
         let starts_later = |instance: &Arc<Instance>| {
-            let started = instance.reached(TaskState::Running);
+            let started = instance.time_of_state(TaskState::Running);
             started.is_some_and(|start| start.0 >= now + instance.labels.warm_up_ms())
         };
         let earliest_and_latest = [self.warm_up_ends.get_min(), self.warm_up_ends.get_max()];

@@ -10,7 +10,7 @@ use crate::{Catalog, PathId, Version};
 
 /// The part of a deployment that concerns one app. Afterwards the app has the version of the deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct AppChange {
     /// The app.
     pub app: PathId,
     /// The action on the app.
@@ -45,7 +45,7 @@ pub enum Action {
     Stop,
 }
 
-impl Change {
+impl AppChange {
     /// Whether a user has given the app's whole definition after a restore, and `before` is older than that. Undoing
     /// this change would then return to the backup, or delete an app that the backup lacks.
     pub(crate) fn undo_would_return_to_backup(&self, catalog: &Catalog) -> bool {
@@ -74,7 +74,7 @@ impl Change {
         let counts = service.counts();
         let Some(after) = service.definition() else {
             // A deletion is done when only orphans are left, which it does not stop.
-            return counts.present
+            return counts.live_and_reachable
                 == service
                     .orphans()
                     .filter(|it| it.is_live_and_reachable())
@@ -93,6 +93,6 @@ impl Change {
         let shrinks = self.action == Action::Scale
             && !self.is_takeover
             && before.is_some_and(|it| it.app.instances > after.app.instances);
-        counts.present <= wanted && (shrinks || counts.up_to_date == wanted)
+        counts.live_and_reachable <= wanted && (shrinks || counts.up_to_date == wanted)
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_types::DurationMs;
 
-use super::{Action, Change, Deployment};
+use super::{Action, AppChange, Deployment};
 use crate::dependencies::DependencyGraph;
 use crate::{Catalog, Definition, PathId};
 
@@ -15,7 +15,7 @@ use crate::{Catalog, Definition, PathId};
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DependencyWait<'a> {
     /// The change of the waiting app.
-    pub(crate) change: &'a Change,
+    pub(crate) change: &'a AppChange,
     pub(crate) awaited_app: &'a PathId,
 }
 
@@ -46,7 +46,7 @@ impl Deployment {
             .changes
             .iter()
             .filter(|it| it.step + 1 < self.n_steps());
-        let holds_up_later_steps = |change: &&Change| match change.successor {
+        let holds_up_later_steps = |change: &&AppChange| match change.successor {
             None => !change.is_done(catalog),
             // If the app was taken over, later steps wait only for its instances, not for the end of its successor.
             // A deletion that was taken over is no dependency.

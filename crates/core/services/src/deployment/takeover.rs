@@ -4,12 +4,12 @@
 //! may change such an app anyway. The earlier deployment then waits for its successor, and fails if the successor
 //! fails.
 
-use super::{Change, Deployment};
+use super::{AppChange, Deployment};
 use crate::Catalog;
 
 impl Deployment {
     /// The changes of the apps that it has neither handed over nor released.
-    pub fn own_changes(&self) -> impl Iterator<Item = &Change> {
+    pub fn own_changes(&self) -> impl Iterator<Item = &AppChange> {
         self.changes
             .iter()
             .filter(|it| it.successor.is_none() && !self.has_released_apps)

@@ -90,7 +90,9 @@ impl Catalog {
         let newest = self.definition(&app.id);
         if newest.is_some_and(|newest| newest.version != definition.version) {
             let routing = Arc::new(app.routing());
-            let mut withheld = self.names.contested(id, &app.name_owner(), &routing);
+            let mut withheld = self
+                .names
+                .entries_to_withhold(id, &app.name_owner(), &routing);
             withheld.extend(definition.names.clone().unwrap_or_default().withheld);
             names
                 .to_mut()

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use imbl::OrdSet;
 use regency_types::AgentId;
-use regency_workload::every_agent::has_other_tasks;
+use regency_workload::every_agent::has_ordinary_tasks;
 
 use super::reconcile::Reconciler;
 use super::unreachable::agent_just_returned;
@@ -110,7 +110,7 @@ impl<'a> Reconciler<'_, 'a> {
                 catalog
                     .state
                     .agent(id)
-                    .is_some_and(|agent| !has_other_tasks(agent))
+                    .is_some_and(|agent| !has_ordinary_tasks(agent))
             };
             // Instances of `everyAgent` apps are recognized by a suffix of their task id. One from before the app had
             // `everyAgent` lacks that mark and counts as other work, so its agent would never become empty.

@@ -13,7 +13,7 @@ use regency_workload::Call;
 use super::app_index::AppIndex;
 use super::directives::DeploymentDirectives;
 use super::reconcile::Reconciler;
-use super::{Demand, Engine, Inputs, records};
+use super::{Demand, Engine, RoundInputs, records};
 use crate::task_info::UPGRADE_WARM_UP_SECONDS;
 use crate::volume::VolumeSet;
 use crate::{Catalog, Instance, PathId, Service};
@@ -31,7 +31,7 @@ impl Engine {
     /// Decides on each of these apps, and replaces the queue with their demands.
     pub(super) fn decide_apps<'a>(
         &mut self,
-        inputs: Inputs<'_>,
+        inputs: RoundInputs<'_>,
         directives: &DeploymentDirectives<'_>,
         services: &[&'a Service],
     ) -> RoundDecisions<'a> {
@@ -71,7 +71,7 @@ impl Engine {
     /// Puts what one app lacks into the queue, and returns its kills.
     fn reconcile_app(
         &mut self,
-        inputs: Inputs<'_>,
+        inputs: RoundInputs<'_>,
         directives: &DeploymentDirectives<'_>,
         service: &Service,
         earlier_queue: &BTreeMap<Owner, Demand>,
@@ -137,7 +137,7 @@ pub(super) fn unsettled_services<'a>(
 /// The agent must be attached, because the tasks of a dead agent look healthy until it is marked unreachable. And the
 /// leader must have led for a while: if its clock is ahead of the previous leader's, instances seem to reach their
 /// minimum uptime too early.
-fn can_trust_status(inputs: Inputs<'_>, instance: &Instance, leadership_ms: u64) -> bool {
+fn can_trust_status(inputs: RoundInputs<'_>, instance: &Instance, leadership_ms: u64) -> bool {
     let wait_max_ms = 1000 * u64::from(UPGRADE_WARM_UP_SECONDS);
     let wait_ms = instance.labels.warm_up_ms().min(wait_max_ms);
     (inputs.is_attached)(&instance.task.agent) && leadership_ms >= wait_ms

@@ -54,7 +54,8 @@ impl Backoffs {
             .retain(|task| catalog.instances.contains_key(task));
         self.count_refused_launches(framework, now);
         for service in unsettled {
-            let may_have_ended_instances = service.counts().present < service.instances.len();
+            let may_have_ended_instances =
+                service.counts().live_and_reachable < service.instances.len();
             if may_have_ended_instances {
                 self.count_ended_instances(service, now);
             }
@@ -66,7 +67,7 @@ impl Backoffs {
         let launched = std::mem::take(&mut self.launched);
         // The state retains the statuses of refused launches with their framework.
         for (_, status) in framework
-            .retained
+            .statuses_to_resend
             .iter()
             .filter(|(_, it)| it.state == TaskState::Error)
         {

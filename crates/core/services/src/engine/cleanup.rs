@@ -9,14 +9,14 @@ use regency_workload::document;
 use super::app_index::AppIndex;
 use super::version_expiry::expired_versions;
 use super::version_pruning::versions_pruned_for_room;
-use super::{Inputs, Round};
+use super::{Round, RoundInputs};
 use crate::deployment::DEPLOYMENT_RETENTION;
 use crate::document::DocumentKey;
 use crate::{Deployment, DeploymentEnd};
 
 /// Adds the cleanup writes to `round`, the decisions of one pass of the engine. Then cuts its writes down to what fits
 /// into one log entry; the next round does the rest.
-pub(super) fn add_writes(inputs: Inputs<'_>, index: &AppIndex, round: &mut Round) {
+pub(super) fn add_writes(inputs: RoundInputs<'_>, index: &AppIndex, round: &mut Round) {
     let catalog = inputs.catalog;
     let state = &inputs.catalog.state;
     let successors: BTreeSet<_> = catalog
@@ -54,7 +54,7 @@ pub(super) fn add_writes(inputs: Inputs<'_>, index: &AppIndex, round: &mut Round
 /// `successors` are the deployments that took over apps of a running one. They are not removed, because the running
 /// one fails if they have failed.
 fn deployment_write(
-    inputs: Inputs<'_>,
+    inputs: RoundInputs<'_>,
     deployment: &Deployment,
     successors: &BTreeSet<&String>,
 ) -> Option<DocumentWrite> {

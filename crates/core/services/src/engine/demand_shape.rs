@@ -3,7 +3,7 @@
 //! A `Demand` is an app's request to launch instances. Its `predecessor` is an instance that must stop before the next
 //! one starts.
 
-use regency_planner::{Cluster, Restart, Shape};
+use regency_planner::{Cluster, RestartNeeds, Shape};
 use regency_resources::Milli;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -66,9 +66,9 @@ impl Demand {
         let demand = regency_planner::Demand {
             owner: self.owner(),
             count: 1,
-            restart: Restart {
+            restart: RestartNeeds {
                 predecessor: self.blocking_predecessor(),
-                ..Restart::default()
+                ..RestartNeeds::default()
             },
             ..regency_planner::Demand::default()
         };

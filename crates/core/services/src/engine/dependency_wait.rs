@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::every_agent::CoverMode;
 use super::reconcile::{AppDecision, Reconciler, n_lacking};
 use super::{Demand, LaunchHold};
-use crate::{Action, Change, Definition, Instance, PathId};
+use crate::{Action, AppChange, Definition, Instance, PathId};
 
 impl<'a> Reconciler<'_, 'a> {
     /// While an app waits for an earlier step of its deployment, instances that end are replaced by the previous version.
@@ -16,7 +16,7 @@ impl<'a> Reconciler<'_, 'a> {
         &self,
         newest: &Arc<Definition>,
         active: &[&'a Instance],
-        change: &Change,
+        change: &AppChange,
         awaited_app: &PathId,
     ) -> AppDecision<'a> {
         let counted = self.counted_instances(newest, active);
@@ -70,7 +70,7 @@ impl<'a> Reconciler<'_, 'a> {
 }
 
 /// Whether an instance of the newest configuration shows that a change has begun.
-pub(super) fn has_begun(change: &Change, newest: &Definition, counted: &[&Instance]) -> bool {
+pub(super) fn has_begun(change: &AppChange, newest: &Definition, counted: &[&Instance]) -> bool {
     // Scaling keeps the configuration, so such instances may be older than the change.
     let is_plain_scaling =
         change.action == Action::Scale && !newest.app.every_agent && !newest.progress.is_at_gate();

@@ -42,7 +42,7 @@ pub(super) fn put_replaced_last(
             .filter(|it| it.id() != instance.id());
         let counts = ConstraintCounts::new(constraints, others.map(|it| &*it.host));
         counts
-            .violated(&instance.host, definition.app.instances as usize)
+            .first_violated_index(&instance.host, definition.app.instances as usize)
             .is_some()
     };
     if let Some(index) = to_move.iter().rposition(is_replaced) {

@@ -7,7 +7,7 @@
 //! A demand's `predecessor` is an instance that must stop before its successor starts. Its `vacancies` are ending
 //! instances, whose resources the planner keeps for their successors.
 
-use regency_planner::{Lane, Owner, Restart};
+use regency_planner::{Lane, Owner, RestartNeeds};
 use regency_state::model::Task;
 use regency_types::{AgentId, ClusterTime, DurationMs};
 
@@ -43,7 +43,7 @@ impl Demand {
         let service = catalog.services.get(&app.id)?;
         let demand = self.planner_demand(service, self.n_launched_since(catalog), delay);
         Some(Lane {
-            digest: self.shape_digest,
+            shape_digest: self.shape_digest,
             roles: std::slice::from_ref(&app.role),
             amounts: self.amounts(),
             // Only runs of jobs have a priority and a submitter.
@@ -83,7 +83,7 @@ impl Demand {
             may_preempt: !self.only_moves(service) || is_for_every_agent,
             is_for_every_agent,
             failed_on: self.failed_on.as_ref().map(AgentId::as_str),
-            restart: Restart {
+            restart: RestartNeeds {
                 n_lacking: n_lacking.saturating_sub(n_launched),
                 delay,
                 vacated: vacancies.chain(stopped_predecessor).collect(),
@@ -100,6 +100,7 @@ impl Demand {
             .values()
             .filter(|it| it.is_active() && it.is_live_and_reachable())
             .filter(|it| it.runs_config_of(&self.definition));
-        service.counts().displaced > 0 && current.count() >= self.definition.app.instances as usize
+        service.counts().on_draining_agents > 0
+            && current.count() >= self.definition.app.instances as usize
     }
 }

@@ -46,7 +46,7 @@ mod withdrawal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regency_planner::{Owner, Stop};
+use regency_planner::{Owner, StopPermission};
 use regency_types::ClusterTime;
 use regency_workload::{Call, framework};
 
@@ -57,7 +57,7 @@ pub use self::demand::{Demand, LaunchHold};
 use self::directives::DeploymentDirectives;
 use self::placement::Placement;
 pub use self::planner_input::demands;
-pub use self::round::{Inputs, Round};
+pub use self::round::{Round, RoundInputs};
 pub use self::waiting::WaitingApps;
 use crate::volume::VolumeSet;
 use crate::{Catalog, PathId};
@@ -99,7 +99,7 @@ impl Engine {
     }
 
     /// Decides one round. There is nothing to do while the framework is not subscribed.
-    pub fn round(&mut self, inputs: Inputs<'_>) -> Round {
+    pub fn round(&mut self, inputs: RoundInputs<'_>) -> Round {
         let catalog = inputs.catalog;
         let Some(framework) = framework::SERVICES
             .current(&catalog.state)
@@ -132,7 +132,7 @@ impl Engine {
                 .for_each(|set| placement.destroy(set));
             calls.extend(self.launch_on_offers(placement));
         }
-        let mut stops: Vec<Stop> = self
+        let mut stops: Vec<StopPermission> = self
             .allowed_stops(inputs)
             .take(STOPS_MAX)
             .cloned()
@@ -150,7 +150,7 @@ impl Engine {
             calls,
             stops,
             writes: due_writes.into_values().flatten().collect(),
-            needs_entry: has_due_timer(inputs),
+            needs_timestamp_entry: has_due_timer(inputs),
             ..Round::default()
         };
         withdrawal::withdraw_before_killing(inputs, &mut round);
@@ -162,7 +162,7 @@ impl Engine {
     /// The snapshot of this round's demands that the planner reads.
     fn waiting_apps(
         &self,
-        inputs: Inputs<'_>,
+        inputs: RoundInputs<'_>,
         volumes_to_destroy: Vec<Arc<VolumeSet>>,
     ) -> WaitingApps {
         let catalog = inputs.catalog;
@@ -180,7 +180,10 @@ impl Engine {
     }
 
     /// The stops that the planner allows and the apps still want.
-    fn allowed_stops<'a>(&'a self, inputs: Inputs<'a>) -> impl Iterator<Item = &'a Stop> {
+    fn allowed_stops<'a>(
+        &'a self,
+        inputs: RoundInputs<'a>,
+    ) -> impl Iterator<Item = &'a StopPermission> {
         let due = self
             .queue
             .values()
@@ -237,7 +240,7 @@ impl Engine {
 }
 
 /// Whether the warm-up of an instance has ended, or an unreachable instance is due to be expunged.
-fn has_due_timer(inputs: Inputs<'_>) -> bool {
+fn has_due_timer(inputs: RoundInputs<'_>) -> bool {
     let next_warm_up = inputs.catalog.warm_up_ends.get_min();
     if next_warm_up.is_some_and(|(end, _task)| *end <= inputs.wall) {
         return true;

@@ -63,7 +63,7 @@ impl Reconciler<'_, '_> {
         if let Err(error) = definition.constraints() {
             return Some(LaunchHold::Refused(error.to_string()));
         }
-        if let Some(reason) = definition.app.unsupported() {
+        if let Some(reason) = definition.app.unsupported_reason() {
             return Some(LaunchHold::Refused(reason.to_owned()));
         }
         if let Err(denial) = (self.inputs.authorize)(definition) {

@@ -15,7 +15,7 @@ use regency_workload::offers::{self, MergedOffer};
 use regency_workload::template::TASK_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Demand, Inputs, ROUND_MAX};
+use super::{Demand, ROUND_MAX, RoundInputs};
 use crate::id::derived_uuid;
 use crate::instance::{instance_id, task_id};
 use crate::task_info::InstanceLaunch;
@@ -34,7 +34,7 @@ struct AppOffers<'a> {
 
 /// The offers of one round, and the operations planned on them.
 pub(super) struct Placement<'a> {
-    inputs: Inputs<'a>,
+    inputs: RoundInputs<'a>,
     by_app: Vec<AppOffers<'a>>,
     /// The offers that belong to no app. They are declined.
     unowned: Vec<OfferId>,
@@ -47,7 +47,7 @@ pub(super) struct Placement<'a> {
 impl<'a> Placement<'a> {
     /// Takes the offers of one app after another, the oldest first, until it has `ROUND_MAX`. The rest stay open for
     /// a later round of the engine.
-    pub(super) fn new(inputs: Inputs<'a>, framework: &Framework) -> Self {
+    pub(super) fn new(inputs: RoundInputs<'a>, framework: &Framework) -> Self {
         let catalog = inputs.catalog;
         let owned = inputs.assignments.offers_of(&catalog.state, framework);
         let mut unowned = owned.unowned;
@@ -142,7 +142,7 @@ impl<'a> Placement<'a> {
                 else {
                     continue;
                 };
-                shape.placed(offered.agent, offered.host, &fit.total());
+                shape.record_placed_task(offered.agent, offered.host, &fit.total());
                 // `generation` counts all launches in the cluster, so this is greater than at any earlier launch of
                 // the same instance.
                 let launch_number = catalog.state.counters().generation + 1;
@@ -164,7 +164,7 @@ impl<'a> Placement<'a> {
         let mut calls = Vec::new();
         let mut unused = self.unowned;
         for offers in self.by_app {
-            let (accepts, rest) = offers::answer(offers.offered);
+            let (accepts, rest) = offers::into_accepts_and_unused(offers.offered);
             calls.extend(accepts);
             if !offers.keeps_unused {
                 unused.extend(rest);

@@ -14,12 +14,12 @@ use super::directives::DeploymentDirectives;
 use super::every_agent::CoverMode;
 use super::free_slots::free_slots;
 use super::unreachable::agent_just_returned;
-use super::{Demand, Inputs, rollout};
+use super::{Demand, RoundInputs, rollout};
 use crate::{Definition, Instance, Service};
 
 /// The inputs for one app.
 pub(super) struct Reconciler<'r, 'a> {
-    pub(super) inputs: Inputs<'r>,
+    pub(super) inputs: RoundInputs<'r>,
     /// The orders of the running deployments: which apps wait, and which tasks are killed.
     pub(super) directives: &'r DeploymentDirectives<'r>,
     pub(super) service: &'a Service,
@@ -131,7 +131,7 @@ impl<'a> Reconciler<'_, 'a> {
             ..AppDecision::default()
         };
         // `displaced` counts the instances on draining agents, which need replacements too.
-        let needs_launches = n_lacking > 0 || self.service.counts().displaced > 0;
+        let needs_launches = n_lacking > 0 || self.service.counts().on_draining_agents > 0;
         if needs_launches && let Some(hold) = self.launch_refusal(definition) {
             // Nothing is killed that could not be replaced.
             decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));

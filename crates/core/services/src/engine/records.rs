@@ -5,14 +5,14 @@
 
 use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS};
 
-use super::Inputs;
+use super::RoundInputs;
 use super::directives::DeploymentDirectives;
 use crate::document::DocumentKey;
 use crate::{Service, progress, restore};
 
 /// The writes that must be committed before the engine kills, launches, destroys or acknowledges anything of an app.
 pub(super) fn due_writes(
-    inputs: Inputs<'_>,
+    inputs: RoundInputs<'_>,
     directives: &DeploymentDirectives<'_>,
     service: &Service,
 ) -> Vec<DocumentWrite> {

@@ -3,7 +3,7 @@
 //! A *claim* keeps resources for one app, so that no other work takes them. A *withdrawal* takes an instance out of
 //! traffic some time before its kill.
 
-use regency_planner::{Assignments, Stop};
+use regency_planner::{Assignments, StopPermission};
 use regency_state::{DocumentWrite, Transaction};
 use regency_types::{AgentId, ClusterTime, WallTime};
 use regency_workload::{Call, Denial};
@@ -12,7 +12,7 @@ use crate::{AcceptedRoles, Catalog, Definition};
 
 /// The inputs of one round.
 #[derive(Clone, Copy)]
-pub struct Inputs<'a> {
+pub struct RoundInputs<'a> {
     /// The newest state.
     pub catalog: &'a Catalog,
     /// Whether an agent is attached to this leader.
@@ -39,14 +39,14 @@ pub struct Round {
     /// Calls of the framework.
     pub calls: Vec<Call>,
     /// Kills that are each committed in one `Transaction` with the claim for a successor.
-    pub stops: Vec<Stop>,
+    pub stops: Vec<StopPermission>,
     /// Entries that withdraw instances, some with the claim for a successor.
     pub withdrawals: Vec<Transaction>,
     /// The documents to write, all in one log entry.
     pub writes: Vec<DocumentWrite>,
     /// Whether a log entry is needed only for its timestamp, which ends the warm-up of an instance, or *expunges* an
     /// unreachable one: drops it from its app's list.
-    pub needs_entry: bool,
+    pub needs_timestamp_entry: bool,
     /// Whether it removes versions that a larger store would keep.
     pub prunes_for_room: bool,
 }
@@ -59,6 +59,6 @@ impl Round {
             && self.stops.is_empty()
             && self.withdrawals.is_empty()
             && self.writes.is_empty()
-            && !self.needs_entry
+            && !self.needs_timestamp_entry
     }
 }

@@ -4,7 +4,7 @@
 
 use regency_types::{DurationMs, TaskState};
 
-use super::Inputs;
+use super::RoundInputs;
 use super::reconcile::Reconciler;
 use crate::{Definition, Instance};
 
@@ -46,7 +46,7 @@ impl<'a> Reconciler<'_, 'a> {
 
 /// Whether an instance is unreachable and to be replaced: immediately if it is outdated, otherwise after its timeout.
 /// Giving up does not kill it: it may be the only one that serves when its agent returns.
-fn is_given_up(inputs: Inputs<'_>, newest: &Definition, instance: &Instance) -> bool {
+fn is_given_up(inputs: RoundInputs<'_>, newest: &Definition, instance: &Instance) -> bool {
     let Some(unreachable_since) = inputs.catalog.unreachable_since(instance) else {
         return false;
     };
@@ -62,8 +62,8 @@ fn is_given_up(inputs: Inputs<'_>, newest: &Definition, instance: &Instance) -> 
 
 /// Whether an instance was unreachable and its agent has only just reregistered. Its status may then still be the one
 /// from before the partition.
-pub(super) fn agent_just_returned(inputs: Inputs<'_>, instance: &Instance) -> bool {
-    if instance.reached(TaskState::Unreachable).is_none() {
+pub(super) fn agent_just_returned(inputs: RoundInputs<'_>, instance: &Instance) -> bool {
+    if instance.time_of_state(TaskState::Unreachable).is_none() {
         return false;
     }
     let agent = inputs.catalog.state.agent(&instance.task.agent);

@@ -15,7 +15,7 @@ use regency_state::model::Task;
 use regency_types::{ClusterTime, DurationMs};
 
 use super::directives::DeploymentDirectives;
-use super::{Demand, Inputs};
+use super::{Demand, RoundInputs};
 use crate::instance::instance_id_of_task;
 use crate::volume::{Ownership, VolumeSet};
 use crate::{Instance, Service};
@@ -39,7 +39,7 @@ impl Demand {
     /// demand in the round before.
     pub(super) fn add_vacancies(
         &mut self,
-        inputs: Inputs<'_>,
+        inputs: RoundInputs<'_>,
         directives: &DeploymentDirectives<'_>,
         service: &Service,
         previous: Option<&Self>,
@@ -64,7 +64,7 @@ impl Demand {
     /// The unfilled vacancies of `previous` whose tasks have left the state, then those of the instances that are ending.
     fn all_vacancies(
         &self,
-        inputs: Inputs<'_>,
+        inputs: RoundInputs<'_>,
         service: &Service,
         previous: Option<&Self>,
     ) -> Vec<Vacancy> {

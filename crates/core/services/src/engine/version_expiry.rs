@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Inputs;
+use super::RoundInputs;
 use super::app_index::AppIndex;
 use crate::{PathId, Service, Version};
 
@@ -18,7 +18,7 @@ const DELETED_MAX: usize = 100;
 ///
 /// The oldest come first, so that a deletion is never removed before the definitions that it hides.
 pub(super) fn expired_versions<'a>(
-    inputs: Inputs<'_>,
+    inputs: RoundInputs<'_>,
     index: &'a AppIndex,
 ) -> BTreeSet<(Version, &'a PathId)> {
     let catalog = inputs.catalog;

@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 
 use regency_workload::store::{Capacity, Owner, StoreSize};
 
-use super::Inputs;
+use super::RoundInputs;
 use super::app_index::AppIndex;
 use super::version_expiry::versions_beyond_limits;
 use crate::revision::Revision;
@@ -14,7 +14,7 @@ use crate::{Catalog, PathId, Version};
 
 /// The versions that a nearly full store gives up, in order: those of deleted apps, then always the oldest of the app that keeps most.
 pub(super) fn versions_pruned_for_room<'a>(
-    inputs: Inputs<'_>,
+    inputs: RoundInputs<'_>,
     index: &'a AppIndex,
 ) -> Vec<(Version, &'a PathId)> {
     let catalog = inputs.catalog;
@@ -25,7 +25,7 @@ pub(super) fn versions_pruned_for_room<'a>(
         return pruned;
     }
     // Pruning begins at 75% and goes down to 73%, so that the next change does not cause another search.
-    let target = capacity.size.share(73, 100);
+    let target = capacity.size.fraction(73, 100);
     let mut used = usage.total();
     let mut candidates = BinaryHeap::new();
     for id in index

@@ -9,12 +9,12 @@ use regency_state::{ClaimChange, Transaction, Withdrawal};
 use regency_types::{ClusterTime, DurationMs, TaskId, TaskState};
 use regency_workload::Call;
 
-use super::{Inputs, ROUND_MAX, Round};
+use super::{ROUND_MAX, Round, RoundInputs};
 use crate::{Catalog, Version};
 
 /// Edits `round`, the decisions of one pass of the service engine: replaces the kills and stops of such apps by
 /// withdrawals, and adds a kill for up to `ROUND_MAX` withdrawn instances whose delay is over.
-pub(super) fn withdraw_before_killing(inputs: Inputs<'_>, round: &mut Round) {
+pub(super) fn withdraw_before_killing(inputs: RoundInputs<'_>, round: &mut Round) {
     let catalog = inputs.catalog;
     let mut without_claims = Transaction::default();
     for call in std::mem::take(&mut round.calls) {
@@ -53,7 +53,7 @@ pub(super) fn withdraw_before_killing(inputs: Inputs<'_>, round: &mut Round) {
 
 /// Whether the signal is due before `signal_at`: the app's newest version has a shorter delay, and was written at least
 /// that long ago.
-fn is_delay_cut_short(inputs: Inputs<'_>, task: &TaskId, signal_at: ClusterTime) -> bool {
+fn is_delay_cut_short(inputs: RoundInputs<'_>, task: &TaskId, signal_at: ClusterTime) -> bool {
     let instance = inputs.catalog.instances.get(task);
     let newest = instance.and_then(|it| inputs.catalog.definition(it.app()));
     let Some(newest) = newest else {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::{EventCollector, run_as_of_apps};
-use crate::{Action, Catalog, Change, Definition, Deployment, PathId, RunAs, view};
+use crate::{Action, AppChange, Catalog, Definition, Deployment, PathId, RunAs, view};
 
 impl EventCollector<'_> {
     /// Adds the events of a deployment since `before`: its start if it is new, then its finished steps or its end.
@@ -77,7 +77,7 @@ impl EventCollector<'_> {
     }
 
     /// Adds the events for the new definition of an app, and for a change of its health check.
-    fn add_app_change(&mut self, before: &Catalog, Change { app, .. }: &Change) {
+    fn add_app_change(&mut self, before: &Catalog, AppChange { app, .. }: &AppChange) {
         let old = before.definition(app);
         let new = self.catalog.definition(app);
         if let Some(new) = new {

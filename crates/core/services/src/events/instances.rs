@@ -68,7 +68,7 @@ impl EventCollector<'_> {
     /// been applied together, so that no catalog has shown it as ended.
     pub(super) fn add_instance_removal(&mut self, old: &Instance) {
         let catalog = self.catalog;
-        match catalog.state.completed(&old.task) {
+        match catalog.state.find_completed_task(&old.task) {
             Some(ended) => self.add_instance_change(Some(old), &old.updated(&ended)),
             None if old.state().is_terminal() => {}
             None => {

@@ -24,8 +24,8 @@ impl Catalog {
             .state
             .agent(id)
             .zip(self.hosts.get(id))
-            .ok_or(Mismatch::Covered)?;
-        let mut free = agent.total.less(&agent.allocated);
+            .ok_or(Mismatch::NoInstanceWanted)?;
+        let mut free = agent.total.saturating_sub(&agent.allocated);
         if let Some(instance) = replaced {
             free += &instance.task.resources;
         }

@@ -14,7 +14,7 @@ const NAMES_MAX: usize = 5;
 
 /// Marks a gap whose cause is the quota limit of its pool. `Mismatch` has no variant for that, so this borrows
 /// `Covered`, which elsewhere means "wants no further instance on this agent".
-const AT_POOL_LIMIT: Mismatch = Mismatch::Covered;
+const AT_POOL_LIMIT: Mismatch = Mismatch::NoInstanceWanted;
 
 /// A target agent whose instance is missing, outdated, not serving, or not the only one.
 struct Gap<'a> {

@@ -40,7 +40,7 @@ pub(super) fn failing_message(service: &Service) -> String {
 pub(super) fn down_message(service: &Service, definition: &Definition) -> String {
     let reason = definition
         .app
-        .unsupported()
+        .unsupported_reason()
         .map(str::to_owned)
         .or_else(|| service.obstacle());
     let reason = reason.unwrap_or_else(|| format!("see 'regency service status {}'", service.id));
@@ -71,7 +71,7 @@ pub(super) fn degraded_message(
         return None;
     }
     if counts.up_to_date >= wanted {
-        return (counts.displaced > 0).then(|| format!("app {id} cannot leave an evacuated agent while an instance fails its health check; see 'regency service status {id}'"));
+        return (counts.on_draining_agents > 0).then(|| format!("app {id} cannot leave an evacuated agent while an instance fails its health check; see 'regency service status {id}'"));
     }
     let n_starting = service
         .instances()

@@ -22,7 +22,7 @@ pub(super) fn id_in(body: &Value, group: &PathId) -> Result<Option<PathId>, Erro
         return Err(Error::malformed("/", "expected an object"));
     }
     let text: Option<String> =
-        deserialize_with_path(&body["id"]).map_err(|error| error.below("/id"))?;
+        deserialize_with_path(&body["id"]).map_err(|error| error.with_path_prefix("/id"))?;
     text.map(|text| {
         group
             .join(&text)
@@ -114,7 +114,7 @@ impl Draft<'_> {
         for (n, body) in bodies.iter().enumerate() {
             member_id(body, &PathId::root(), &mut defined_ids)
                 .and_then(|id| self.put_app(&id, &PathId::root(), body, update))
-                .map_err(|error| error.below(&format!("/({n})")))?;
+                .map_err(|error| error.with_path_prefix(&format!("/({n})")))?;
         }
         Ok(())
     }
@@ -135,8 +135,8 @@ impl Draft<'_> {
         if let Some(version) = fields.get("version")
             && fields.keys().all(|key| key == "version" || key == "id")
         {
-            let version =
-                deserialize_with_path(version).map_err(|error| error.below("/version"))?;
+            let version = deserialize_with_path(version)
+                .map_err(|error| error.with_path_prefix("/version"))?;
             return self.return_to_version(self.catalog.app_version(
                 id,
                 version,

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use super::Draft;
 use crate::dependencies::DependencyGraph;
-use crate::{Action, Change, Error};
+use crate::{Action, AppChange, Error};
 
 /// The changes of a request, in steps. Deleted apps come first, which frees their resources.
-pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
+pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<AppChange>, Error> {
     let catalog = draft.catalog;
     let graph_before = DependencyGraph::from_catalog(catalog);
     let deleted = draft.apps.iter().filter(|(_, it)| it.is_none());
@@ -25,7 +25,7 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
     let changed = draft.apps.keys().chain(draft.groups.keys());
     let depths = graph.depths(changed.flat_map(|path| graph.apps_within(path)))?;
 
-    let mut steps: BTreeMap<isize, Vec<Change>> = BTreeMap::new();
+    let mut steps: BTreeMap<isize, Vec<AppChange>> = BTreeMap::new();
     for (id, after) in &draft.apps {
         let before = catalog.definition(id);
         let action = match (before, after) {
@@ -38,7 +38,7 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
             Action::Stop => -1 - depths_before[id].cast_signed(),
             _ => depths[id].cast_signed(),
         };
-        steps.entry(rank).or_default().push(Change {
+        steps.entry(rank).or_default().push(AppChange {
             app: id.clone(),
             action,
             // A rollback returns to the version that serves. That is not the newest while it waits, such as at its
@@ -54,6 +54,6 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
     }
     let numbered = steps.into_values().enumerate();
     Ok(numbered
-        .flat_map(|(step, changes)| changes.into_iter().map(move |it| Change { step, ..it }))
+        .flat_map(|(step, changes)| changes.into_iter().map(move |it| AppChange { step, ..it }))
         .collect())
 }

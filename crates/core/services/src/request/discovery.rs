@@ -38,10 +38,12 @@ impl Draft<'_> {
             .max_by_key(|it| (it.config == config, it.version));
         let id = app.id.as_str();
         let routing = Arc::new(app.routing());
-        let mut withheld = self.names.contested(id, &app.name_owner(), &routing);
+        let mut withheld = self
+            .names
+            .entries_to_withhold(id, &app.name_owner(), &routing);
         // Also withhold the names of other apps' old versions, which still serve while their deployment waits at a
         // gate, such as a canary.
-        withheld.extend(self.names.reserved_in(
+        withheld.extend(self.names.entries_reserved_in(
             &self.catalog.names_behind_gates,
             id,
             &app.name_owner(),

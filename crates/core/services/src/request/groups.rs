@@ -143,11 +143,11 @@ impl Draft<'_> {
         for (n, app) in members("apps").enumerate() {
             member_id(app, id, defined_ids)
                 .and_then(|member| self.put_app(&member, id, app, UpdateMode::Replace))
-                .map_err(|error| error.below(&format!("/apps({n})")))?;
+                .map_err(|error| error.with_path_prefix(&format!("/apps({n})")))?;
         }
         let mut subgroups = BTreeSet::new();
         for (n, group) in members("groups").enumerate() {
-            let below = |error: Error| error.below(&format!("/groups({n})"));
+            let below = |error: Error| error.with_path_prefix(&format!("/groups({n})"));
             let member = member_id(group, id, defined_ids).map_err(below)?;
             self.put_group(&member, group, defined_ids).map_err(below)?;
             subgroups.insert(member);

@@ -4,7 +4,7 @@
 //! command or its canary.
 
 use super::Draft;
-use crate::{Catalog, Change, Deployment, PathId, Service};
+use crate::{AppChange, Catalog, Deployment, PathId, Service};
 
 /// What a running deployment means for a request that changes some of its apps.
 pub(super) enum LockState {
@@ -78,7 +78,7 @@ impl Draft<'_> {
 /// - One that lacks only the default minimum uptime. Marathon has no such wait, so its clients send their next request
 ///   as soon as the tasks run.
 /// - One that is frozen because the agents contradict a restored backup. It waits for a request.
-fn needs_lock(catalog: &Catalog, change: &Change) -> bool {
+fn needs_lock(catalog: &Catalog, change: &AppChange) -> bool {
     let is_exempt = |service: &Service| {
         service.lacks_only_default_uptime() || service.backup_contradiction().is_some()
     };

@@ -11,7 +11,7 @@ use regency_api::short_id;
 
 use super::Draft;
 use super::lock_state::LockState;
-use crate::{Catalog, Change, Deployment, Error, PathId, Version};
+use crate::{AppChange, Catalog, Deployment, Error, PathId, Version};
 
 impl Draft<'_> {
     /// Supersedes the deployments that lock the request's apps, takes the apps over, or fails with `Error::Locked`.
@@ -127,7 +127,7 @@ impl Draft<'_> {
 /// The *rollback target* to inherit: the version before an unfinished upgrade. `None` after a creation, since undoing
 /// it would delete the app with its volumes. Also `None` after a mere scaling (equal `config`), since undoing it would
 /// stop instances that have no fault.
-fn inherited_target(catalog: &Catalog, earlier: &Change) -> Option<Version> {
+fn inherited_target(catalog: &Catalog, earlier: &AppChange) -> Option<Version> {
     let service = catalog.services.get(&earlier.app)?;
     let target = service.version(earlier.before?)?;
     (target.config != service.definition()?.config).then_some(target.version)

@@ -17,7 +17,7 @@ pub(super) fn is_retry_of(first: &Deployment, draft: &Draft<'_>) -> bool {
     let may_be_unanswered = first.term < draft.deployment.term
         && context.now.since(first.began) <= DEPLOYMENT_RETENTION;
     // Applying the same file again is how a failed `beforeDeploy` is retried.
-    let has_failed = |change: &crate::Change| {
+    let has_failed = |change: &crate::AppChange| {
         draft
             .catalog
             .service(&change.app)

@@ -28,7 +28,7 @@ impl Draft<'_> {
         };
         let limits = self.limits();
         for write in writes {
-            let is_rewrite = write.expected.is_some();
+            let is_rewrite = write.expected_version.is_some();
             let (max, advice) = match DocumentKey::parse(&write.key) {
                 // The end of a deployment goes into the `RESERVED_BYTES` that its own request left free.
                 Some(DocumentKey::Deployment(id))
@@ -74,7 +74,7 @@ impl Draft<'_> {
     fn check_store_capacity(&self, growth: StoreSize) -> Result<(), Error> {
         let capacity = self.catalog.store_capacity();
         // Requests may fill 30/32 of the store. The rest is for recording the ends of deployments.
-        let limit = capacity.size.share(30, 32);
+        let limit = capacity.size.fraction(30, 32);
         let owner = Owner::new(self.context.rights.principal());
         let before = self.catalog.store_usage();
         let mut after = before.clone();

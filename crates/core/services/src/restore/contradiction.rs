@@ -91,7 +91,8 @@ impl RestoreReview {
             .agent_boot_ids
             .iter()
             .any(|(agent, boot)| has_volumes || has_same_boot(agent, boot));
-        let is_unreported = |agent: &AgentId| state.agent(agent).is_some_and(|it| it.inventory_due);
+        let is_unreported =
+            |agent: &AgentId| state.agent(agent).is_some_and(|it| it.awaits_inventory);
         // With volumes, once one agent has reported, the instances on unreported agents count as ended. Otherwise an
         // absent agent would prevent the hold, and the backup's version would start on the data of the others.
         let ignores_unreported = has_volumes && !self.agent_boot_ids.keys().all(is_unreported);

@@ -26,9 +26,9 @@ pub struct Counts {
     /// Serving, with the newest configuration.
     pub up_to_date: usize,
     /// Not ended, on agents that are not unreachable.
-    pub present: usize,
+    pub live_and_reachable: usize,
     /// Active on agents that are evacuated.
-    pub displaced: usize,
+    pub on_draining_agents: usize,
 }
 
 impl Counts {
@@ -56,9 +56,12 @@ impl Counts {
         adjust(&mut self.healthy, runs && instance.healthy == Some(true));
         adjust(&mut self.unhealthy, runs && instance.healthy == Some(false));
         adjust(&mut self.serving, instance.is_serving());
-        adjust(&mut self.present, instance.is_live_and_reachable());
         adjust(
-            &mut self.displaced,
+            &mut self.live_and_reachable,
+            instance.is_live_and_reachable(),
+        );
+        adjust(
+            &mut self.on_draining_agents,
             instance.is_on_draining_agent && instance.is_active(),
         );
     }

@@ -115,7 +115,7 @@ impl Service {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
         self.instances.len() == wanted
             && self.counts().up_to_date == wanted
-            && self.counts().displaced == 0
+            && self.counts().on_draining_agents == 0
             && self
                 .definition()
                 .is_none_or(|it| !it.progress.has_gate_or_fallback())

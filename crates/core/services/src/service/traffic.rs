@@ -20,7 +20,7 @@ impl Service {
             let mut configs = self.instances.serving_by_config.keys();
             let counts = self.instances.counts;
             configs.any(|config| *config != instance.labels.config)
-                || (counts.displaced > 0 && counts.serving > 0)
+                || (counts.on_draining_agents > 0 && counts.serving > 0)
         };
         let awaits_warm_up = || {
             !instance.is_warm

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::bodies::{AppDefinition, AppStatus, DeploymentId, ReadinessResult, VersionInfo};
 use super::condition::condition;
 use super::{LabelSelector, task};
-use crate::app::KEPT_FIELDS;
+use crate::app::NON_MARATHON_FIELDS;
 use crate::{Catalog, Counts, Definition, Instance, PathId, Rights, Service};
 
 /// The optional parts of an app's JSON, beside its counts and deployments.
@@ -108,7 +108,7 @@ fn definition_body(definition: &Definition) -> AppDefinition<'_> {
 /// Removes the fields that Marathon lacks. With one of them, Marathon's Python client fails to list any app.
 fn without_added_fields(mut app: Value) -> Value {
     if let Some(fields) = app.as_object_mut() {
-        for field in KEPT_FIELDS.into_iter().chain(["autoscale"]) {
+        for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
             fields.remove(field);
         }
     }
@@ -203,7 +203,7 @@ fn stats(service: &Service, newest: &Definition, now: WallTime) -> Value {
         } = Counts::from_instances(members(), None);
         let stats = &mut json[name]["stats"];
         stats["counts"] = json!({"staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy});
-        let started = members().filter_map(|it| it.reached(TaskState::Running));
+        let started = members().filter_map(|it| it.time_of_state(TaskState::Running));
         let mut ages: Vec<f64> = started
             .map(|at| now.0.saturating_sub(at.0) as f64 / 1000.0)
             .collect();

@@ -80,7 +80,7 @@ pub(super) fn condition<'a>(
         version_number: service.version_number(newest.version),
         rollback_version: service.rollback_version(),
         rollback_reason: newest.rollback_reason.clone(),
-        unsupported: newest.app.unsupported().map(Into::into),
+        unsupported: newest.app.unsupported_reason().map(Into::into),
         warnings: Vec::new(),
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::app;
 use super::bodies::{DeploymentAction, DeploymentResult, DeploymentStatus, DeploymentStep};
-use crate::{Action, Catalog, Change, Deployment};
+use crate::{Action, AppChange, Catalog, Deployment};
 
 /// Most changes whose steps are listed in an event's plan: each step has two events, and each of them has the plan.
 const PLAN_CHANGES_MAX: usize = 100;
@@ -37,12 +37,12 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
         .filter(|_| deployment.end.is_none());
     let waiting = deployment.waiting_apps(catalog);
     // An app of a later step is under way too, if none of its own dependencies holds it up.
-    let is_ahead = |change: &Change| {
+    let is_ahead = |change: &AppChange| {
         deployment.apps_await_only_own_dependencies
             && !waiting.contains_key(&change.app)
             && !change.is_done(catalog)
     };
-    let is_current = |change: &&Change| {
+    let is_current = |change: &&AppChange| {
         current.is_some_and(|step| change.step == step || (change.step > step && is_ahead(change)))
     };
     let actions = deployment.changes.iter().filter(is_current).map(|change| {
@@ -52,7 +52,7 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
             ..action(change)
         }
     });
-    let affected: Vec<&Change> = match deployment.end {
+    let affected: Vec<&AppChange> = match deployment.end {
         // An app that a later deployment has taken over is listed there.
         None => deployment.own_changes().collect(),
         Some(_) => deployment.changes.iter().collect(),
@@ -79,13 +79,13 @@ pub fn steps(deployment: &Deployment) -> Vec<DeploymentStep<'_>> {
     steps.map(step).collect()
 }
 
-pub(crate) fn step(changes: &[Change]) -> DeploymentStep<'_> {
+pub(crate) fn step(changes: &[AppChange]) -> DeploymentStep<'_> {
     DeploymentStep {
         actions: changes.iter().map(action).collect(),
     }
 }
 
-fn action(change: &Change) -> DeploymentAction<'_> {
+fn action(change: &AppChange) -> DeploymentAction<'_> {
     DeploymentAction {
         action: change.action.to_string(),
         app: change.app.as_str().into(),

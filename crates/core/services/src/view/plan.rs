@@ -10,7 +10,7 @@ mod version_list;
 use std::collections::BTreeSet;
 
 use regency_api::plan::ChangePlan;
-use regency_planner::{ActiveRun, Cluster, Conditions, Owner, Rival, Trial};
+use regency_planner::{ActiveRun, Cluster, LeaderKnowledge, Owner, Rival, Trial};
 use regency_workload::Denial;
 use regency_workload::pattern::PatternBudget;
 use regency_workload::preview::{FieldBudget, author_change};
@@ -23,9 +23,9 @@ use crate::{AcceptedRoles, Catalog, Definition, Deployment, Rights, RunAs};
 
 /// What placement depends on beside the apps.
 #[derive(Clone, Copy)]
-pub struct Surroundings<'a> {
+pub struct PlacementContext<'a> {
     /// What the leader knows of agents and loans.
-    pub conditions: Conditions<'a>,
+    pub conditions: LeaderKnowledge<'a>,
     /// The runs that have tasks.
     pub runs: &'a [ActiveRun<'a>],
     /// The default for apps that set no `acceptedResourceRoles`.
@@ -40,10 +40,10 @@ pub fn changes(
     [before, after]: [&Catalog; 2],
     deployment: &Deployment,
     rights: &dyn Rights,
-    surroundings: Surroundings<'_>,
+    surroundings: PlacementContext<'_>,
     check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
 ) -> Vec<ChangePlan> {
-    let mut cluster = Cluster::survey(
+    let mut cluster = Cluster::for_status_queries(
         &after.state,
         &after.hosts,
         surroundings.conditions,

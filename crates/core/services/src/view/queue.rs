@@ -173,5 +173,5 @@ fn offer(node: &Node<'_>, room: &Resources, role: &str) -> Value {
 }
 
 fn reason_name(miss: &Mismatch) -> &'static str {
-    REASONS[miss.stage()]
+    REASONS[miss.n_checks_passed()]
 }

@@ -20,7 +20,7 @@ pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     // `displaced` counts the instances on agents that are being evacuated.
     let hides_unready = definition
         .is_some_and(|it| it.app.autoscale.is_some() || it.app.shutdown_delay_seconds.is_some())
-        || service.counts().displaced > 0;
+        || service.counts().on_draining_agents > 0;
     let tasks = service.instances().map(move |instance| {
         let mut json = task(instance, definition);
         let is_unready = || {
@@ -124,7 +124,7 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
         health_check_results: health.map(|it| vec![it; n_checks]).unwrap_or_default(),
         local_volumes: volumes(instance.app(), &instance.task.resources),
         staged_at: instance.task.statuses.first().map(|it| timestamp(it.wall)),
-        started_at: instance.reached(TaskState::Running).map(timestamp),
+        started_at: instance.time_of_state(TaskState::Running).map(timestamp),
         region: instance.host.region.as_deref().map(Into::into),
         zone: instance.host.zone.as_deref().map(Into::into),
         check_result: definition
@@ -160,7 +160,7 @@ pub(super) fn failure(instance: &Instance) -> TaskFailure<'_> {
         message: instance.cause_of_end(),
         host: instance.hostname().into(),
         slave_id: instance.task.agent.as_str().into(),
-        timestamp: instance.reached(instance.state()).map(timestamp),
+        timestamp: instance.time_of_state(instance.state()).map(timestamp),
     }
 }
 

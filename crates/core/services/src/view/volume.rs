@@ -100,7 +100,7 @@ pub(crate) fn app_volumes<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<
 /// The persistent volumes on an agent that belong to no app.
 fn framework_volumes(agent: &Agent) -> Vec<Volume> {
     let of_apps = VolumeSet::all_on(agent).fold(Resources::new(), |sum, set| sum + &set.resources);
-    let others = agent.checkpointed.less(&of_apps);
+    let others = agent.checkpointed.saturating_sub(&of_apps);
     let volumes = others.iter().filter_map(|(key, value)| {
         let Value::Scalar(size) = value else {
             return None;

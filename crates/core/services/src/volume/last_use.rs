@@ -30,7 +30,7 @@ impl VolumeUse {
         // An instance that is killed by scaling down may be slow to end. If another crashes during that time, the
         // crashed one has the current data. So the killed one is inserted before it, although it ended later.
         let killing_since = ended
-            .reached(TaskState::Killing)
+            .time_of_state(TaskState::Killing)
             .filter(|_| !ended.has_crashed());
         let crashed_during_kill = |other: &&LastUse| match (killing_since, other.crashed) {
             (Some(since), Some(crashed)) => (since..=ended.ended_at()).contains(&crashed),

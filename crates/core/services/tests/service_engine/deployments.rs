@@ -141,7 +141,7 @@ fn an_app_whose_document_cannot_be_read_is_left_alone() {
     scene.commit(Command::WriteDocuments(WriteDocuments {
         writes: vec![DocumentWrite {
             key,
-            expected: None,
+            expected_version: None,
             value,
             principal: None,
         }],
@@ -168,7 +168,7 @@ fn an_app_that_the_engine_panics_on_is_skipped_until_it_changes() {
     let mut scene = Fixture::new(&["a"]);
     scene.put("bad", app(json!({})));
     scene.put("good", app(json!({})));
-    let inputs = Inputs {
+    let inputs = RoundInputs {
         catalog: &scene.catalog,
         is_attached: &|_| true,
         authorize: &|_| panic!("a defect"),

@@ -21,7 +21,7 @@ mod volumes;
 use prost::Message as _;
 use regency_scripted::cluster::{Fixture, app, id};
 use regency_scripted::service_engine::context;
-use regency_services::engine::{Engine, Inputs};
+use regency_services::engine::{Engine, RoundInputs};
 use regency_services::request::{Context, Request, UpdateMode};
 use regency_services::{AcceptedRoles, Catalog, Deployment, Error, Unrestricted};
 use regency_state::*;

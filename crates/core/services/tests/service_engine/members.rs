@@ -3,7 +3,7 @@
 use regency_services::app::{App, Defaults, with_defaults};
 use regency_wire::abilities::{self, Ability};
 use regency_wire::v1::TaskInfo;
-use regency_wire::validate::extension::extension;
+use regency_wire::validate::extension::validate_extension;
 
 use super::*;
 
@@ -122,7 +122,7 @@ fn an_instance_is_one_task_on_an_agent_with_the_abilities() {
         [2.0, 42.0]
     );
     let info = TaskInfo::decode(task.info.clone()).unwrap();
-    extension(&info, false).unwrap();
+    validate_extension(&info, false).unwrap();
     assert_eq!(info.members().len(), 2);
     assert_eq!(info.limits["mem"].value, 52.0);
 }

@@ -253,7 +253,7 @@ fn documents_of_format_1_are_read() {
         serde_json::from_str(include_str!("format-1.json")).unwrap();
     let writes = documents.into_iter().map(|(key, value)| DocumentWrite {
         key,
-        expected: None,
+        expected_version: None,
         value: Some(value.to_string().into()),
         principal: None,
     });

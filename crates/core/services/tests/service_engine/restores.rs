@@ -67,7 +67,7 @@ fn reporting(
             epoch: agent.epoch,
             report_seq: agent.report_seq,
             tasks: tasks.map(|it| inventory_task(it)).collect(),
-            more: false,
+            continues_in_next_entry: false,
         }));
         cluster.run();
     }

@@ -10,7 +10,7 @@ fn fill_store(cluster: &mut Fixture, numbers: Range<usize>) {
     for number in numbers {
         let write = DocumentWrite {
             key: format!("services/other/{number}"),
-            expected: None,
+            expected_version: None,
             value: value.clone(),
             principal: None,
         };

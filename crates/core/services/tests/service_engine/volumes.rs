@@ -43,8 +43,8 @@ fn submit_with_plan(cluster: &mut Fixture, request: &Request) -> ChangePlan {
         catalogs,
         &deployment,
         &Unrestricted,
-        view::plan::Surroundings {
-            conditions: regency_planner::Conditions::ASSUMED,
+        view::plan::PlacementContext {
+            conditions: regency_planner::LeaderKnowledge::ASSUMED,
             runs: &[],
             default_roles: AcceptedRoles::Any,
             region: None,

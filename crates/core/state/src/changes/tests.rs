@@ -86,7 +86,7 @@ fn a_framework_update_is_reported() {
             framework: framework.clone(),
             spec: TestCluster::framework_spec(),
             suppressed: vec!["*".to_owned()],
-            kept: Vec::new(),
+            offers_to_keep: Vec::new(),
         }));
     });
     assert_eq!(summaries(&new), [format!("~ {framework} true")]);

@@ -16,9 +16,9 @@ pub struct AcceptOffers {
     /// The operations, in order.
     pub operations: Vec<Operation>,
     /// The duration of the decline filter for the unused resources.
-    pub refuse: DurationMs,
+    pub refuse_for: DurationMs,
     /// Digest of the call's content, by which a retry is recognized.
-    pub content: u64,
+    pub content_digest: u64,
 }
 
 /// One operation of an ACCEPT.

@@ -36,13 +36,13 @@ pub struct PrepareInventory {
     /// All executors on the agent, without their launch descriptions.
     pub executors: Vec<ReportedExecutor>,
     /// The frameworks that own these tasks and executors, but are missing from the state.
-    pub frameworks: Vec<RecoveredFramework>,
+    pub unknown_frameworks: Vec<RecoveredFramework>,
     /// The dynamic reservations and persistent volumes that the agent has stored on its disk. They replace the
     /// state's record. `None` if the agent does not store them.
     pub checkpointed: Option<Resources>,
     /// The reservations and volumes that each ended task used. They are added to the state's record, as a substitute
     /// when `checkpointed` is `None`.
-    pub of_ended_tasks: Vec<Resources>,
+    pub reservations_of_ended_tasks: Vec<Resources>,
 }
 
 /// A framework that an agent reports, and that is missing from the state.
@@ -54,5 +54,5 @@ pub struct RecoveredFramework {
     pub spec: FrameworkSpec,
     /// The framework is removed unless it subscribes within this time, or within its failover timeout if that is
     /// longer.
-    pub timeout: DurationMs,
+    pub subscribe_timeout: DurationMs,
 }

@@ -15,7 +15,7 @@ pub struct DocumentWrite {
     /// The document's key.
     pub key: String,
     /// The version that the stored document must have; `None` if the key must not exist.
-    pub expected: Option<u64>,
+    pub expected_version: Option<u64>,
     /// The new content; `None` removes the document.
     pub value: Option<Bytes>,
     /// Its author.

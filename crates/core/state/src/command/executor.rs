@@ -44,7 +44,7 @@ pub struct ResyncExecutors {
     /// The executors that have not exited.
     pub executors: Vec<ReportedExecutor>,
     /// Whether another entry follows, with the launch descriptions that this one omits.
-    pub more: bool,
+    pub continues_in_next_entry: bool,
 }
 
 /// An executor within a [`ResyncExecutors`].

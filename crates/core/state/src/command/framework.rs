@@ -17,7 +17,7 @@ pub struct SubscribeFramework {
     pub stream: StreamId,
     /// If the framework changes its description: its outstanding offers that fit the new one, as the leader sees it.
     /// All others are rescinded.
-    pub kept: Option<Vec<OfferId>>,
+    pub offers_to_keep: Option<Vec<OfferId>>,
 }
 
 /// A subscribed framework changes its description (UPDATE_FRAMEWORK).
@@ -30,7 +30,7 @@ pub struct UpdateFramework {
     /// Roles for which it wants no offers.
     pub suppressed: Vec<String>,
     /// The outstanding offers that the leader considers to fit the new description. All others are rescinded.
-    pub kept: Vec<OfferId>,
+    pub offers_to_keep: Vec<OfferId>,
 }
 
 /// A leader with a quorum saw the framework's stream end.

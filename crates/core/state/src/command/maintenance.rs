@@ -44,5 +44,5 @@ pub struct AnswerInverseOffers {
     /// Whether the framework agrees to vacate the agents.
     pub accepted: bool,
     /// The time for which the framework is not asked again.
-    pub refuse: DurationMs,
+    pub refuse_for: DurationMs,
 }

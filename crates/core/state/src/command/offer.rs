@@ -15,7 +15,7 @@ pub struct OfferPlan {
     /// The resources.
     pub resources: Resources,
     /// [`Framework::described`](crate::model::Framework::described) as the allocator saw it.
-    pub described: u64,
+    pub description_version: u64,
 }
 
 /// Part of an allocation round.
@@ -35,7 +35,7 @@ pub struct DeclineOffers {
     /// The offers; unknown ones are ignored.
     pub offers: Vec<OfferId>,
     /// The time for which the same resources are not offered again.
-    pub refuse: DurationMs,
+    pub refuse_for: DurationMs,
 }
 
 /// The leader takes offers back.

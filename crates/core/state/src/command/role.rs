@@ -46,7 +46,7 @@ pub struct UpdateWeights {
     /// Roles and their weights; of a role named twice, the last counts.
     pub weights: Vec<(String, Milli)>,
     /// Whether the command is ignored if any role has a weight already.
-    pub initial: bool,
+    pub only_if_none_set: bool,
 }
 
 /// An operator replaces the quota, weight and policy of a top-level role together.

@@ -74,7 +74,7 @@ pub struct TakeInventory {
     /// All its tasks.
     pub tasks: Vec<InventoryTask>,
     /// Whether another entry follows, with the launch descriptions that this one omits.
-    pub more: bool,
+    pub continues_in_next_entry: bool,
 }
 
 /// A task within a [`TakeInventory`].

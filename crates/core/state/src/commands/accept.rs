@@ -106,7 +106,7 @@ fn finish_accept(
         &agent,
         &role,
         refused_resources,
-        command.refuse,
+        command.refuse_for,
     );
     let verdict = Ok(Outcome::Accepted {
         n_launched,
@@ -115,7 +115,7 @@ fn finish_accept(
     for offer in &offers {
         if let Some(consumed) = state.consumed_offers.get_mut(&offer.id) {
             consumed.consumption = Consumption::Call {
-                content: command.content,
+                content_digest: command.content_digest,
                 verdict: verdict.clone(),
             };
         }
@@ -147,9 +147,10 @@ fn earlier_verdict(state: &State, command: &AcceptOffers) -> Option<Result<Outco
         let id = (*offer)?;
         let consumed = state.consumed_offers.get(&id)?;
         match &consumed.consumption {
-            Consumption::Call { content, verdict }
-                if *content == command.content && consumed.framework == command.framework =>
-            {
+            Consumption::Call {
+                content_digest: content,
+                verdict,
+            } if *content == command.content_digest && consumed.framework == command.framework => {
                 first = Some(verdict.clone());
             }
             _ => return None,
@@ -224,7 +225,7 @@ fn refuse_all(state: &mut State, command: &AcceptOffers, reason: String) -> Appl
         let offer = state.offers.get(id);
         if offer.is_some_and(|offer| offer.framework == command.framework) {
             let consumption = Consumption::Call {
-                content: command.content,
+                content_digest: command.content_digest,
                 verdict: Err(refusal.clone()),
             };
             released_offers.extend(state.consume_offer(*id, consumption));
@@ -268,7 +269,7 @@ fn invalid_offers_status(task: &LaunchSpec, reason: &str) -> MasterStatus {
         state: TaskState::Dropped,
         reason: StatusReason::InvalidOffers,
         message: format!("Task launched with invalid offers: {reason}"),
-        unreachable: None,
+        unreachable_since: None,
     }
 }
 

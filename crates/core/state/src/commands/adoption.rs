@@ -46,7 +46,7 @@ pub(crate) fn adopt_agent(state: &mut State, AdoptAgent(command): &AdoptAgent) -
     if let Ok(Outcome::AgentRegistered { agent }) = &result.verdict {
         rescind_offers_on_agent(state, agent, &mut result.effects);
         if let Some(agent) = state.agent_mut(agent) {
-            agent.inventory_due = true;
+            agent.awaits_inventory = true;
             // Withdraw all unconfirmed launches: the agent may have run and forgotten them in the other cluster.
             withdraw_launches(agent, |_| true);
         }
@@ -77,7 +77,7 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
         Err(refusal) => return refusal.into(),
     };
     let mut effects = Vec::new();
-    if !agent.inventory_due {
+    if !agent.awaits_inventory {
         return ApplyResult::done(effects);
     }
     // `checkpointed` has the agent's reservations and volumes, if it stores them.
@@ -92,7 +92,7 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
     }
     drop_queued_volume_destructions(state, command);
     raise_generation_counter(state, command);
-    for recovered in &command.frameworks {
+    for recovered in &command.unknown_frameworks {
         framework::add_recovered(state, recovered);
     }
     complete_superseded_launches(state, command);
@@ -114,7 +114,7 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
     if let Some(reported) = &command.checkpointed {
         reservations::replace(state, &agent.id, reported);
     }
-    for resources in &command.of_ended_tasks {
+    for resources in &command.reservations_of_ended_tasks {
         // An agent that stores no reservations reports those of its ended tasks. If they do not fit, they were released
         // after the task ended, so the result is ignored.
         reservations::try_make_room(state, &agent.id, resources);
@@ -172,10 +172,10 @@ fn complete_superseded_launches(state: &mut State, command: &PrepareInventory) {
             !listed.contains(&(key, known.generation))
         } else {
             // The known launch is on another agent. It yields to a newer one only if that agent has not confirmed it.
-            let is_unconfirmed = known.lost
+            let is_unconfirmed = known.is_lost_by_agent
                 || state
                     .agent(&known.agent)
-                    .is_some_and(|agent| agent.inventory_due);
+                    .is_some_and(|agent| agent.awaits_inventory);
             is_unconfirmed && known.generation < running.generation
         };
         if !is_known_launch_over || inventory::is_completed(state, running) {

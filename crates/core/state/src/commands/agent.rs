@@ -63,7 +63,7 @@ pub(crate) fn register_as(
     state.insert_agent(Agent {
         // In a restored cluster (one with ancestors) the agent may have tasks that the backup lacks, so it must first
         // send its inventory, the list of what it has.
-        inventory_due: !state.ancestors.is_empty(),
+        awaits_inventory: !state.ancestors.is_empty(),
         registered: state.wall,
         ..Agent::new(
             id.clone(),
@@ -78,7 +78,7 @@ pub(crate) fn register_as(
 
 /// Returns the refusal for an agent with this description if its machine is down.
 fn refusal_if_machine_down(state: &State, spec: &AgentSpec) -> Option<Refusal> {
-    let (name, machine) = state.machine_of(spec)?;
+    let (name, machine) = state.scheduled_machine_of(spec)?;
     machine.down.then(|| Refusal::MachineDown(name.to_string()))
 }
 
@@ -129,11 +129,11 @@ pub(crate) fn mark_task_lost_as(
     let Some(task) = state.tasks.get(key).cloned() else {
         return;
     };
-    if task.lost {
+    if task.is_lost_by_agent {
         return;
     }
     if let Some(task) = state.task_mut(key) {
-        task.lost = true;
+        task.is_lost_by_agent = true;
     }
     if task.unacked.as_ref().is_some_and(|u| u.state.is_terminal()) {
         // The head of the task's stream is already terminal; its acknowledgement completes the task.
@@ -188,7 +188,7 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
     state.update_agent(&command.agent, |agent| {
         if has_other_window {
             // The answers to inverse offers concerned another maintenance window.
-            agent.answers = OrdMap::new();
+            agent.inverse_offer_answers = OrdMap::new();
         }
         agent.spec = command.spec.clone();
         agent.total = total;
@@ -254,7 +254,7 @@ pub(crate) fn suspect(state: &mut State, command: &SuspectAgents) -> ApplyResult
             n += 1;
         }
     }
-    ApplyResult::ok(Outcome::Removed { n }, Vec::new())
+    ApplyResult::ok(Outcome::Affected { n }, Vec::new())
 }
 
 /// Records that agents are in contact again. The outcome counts those that were suspect.
@@ -268,7 +268,7 @@ pub(crate) fn clear_suspicion(state: &mut State, command: &ClearSuspicion) -> Ap
             n += 1;
         }
     }
-    ApplyResult::ok(Outcome::Removed { n }, Vec::new())
+    ApplyResult::ok(Outcome::Affected { n }, Vec::new())
 }
 
 /// Marks an agent and its tasks unreachable, and withdraws the launches that it never confirmed.
@@ -300,7 +300,7 @@ pub(crate) fn mark_unreachable(state: &mut State, command: &MarkAgentUnreachable
         }
         if let Some(task) = state.task_mut(key) {
             task.state_before_unreachable = Some(before);
-            task.unreachable = Some(wall);
+            task.unreachable_since = Some(wall);
         }
         let mut status = master_status(
             key,
@@ -309,7 +309,7 @@ pub(crate) fn mark_unreachable(state: &mut State, command: &MarkAgentUnreachable
             StatusReason::AgentRemoved,
             "The agent is unreachable",
         );
-        status.unreachable = Some(wall);
+        status.unreachable_since = Some(wall);
         effects.push(Effect::SendStatus {
             framework: key.framework.clone(),
             status,
@@ -388,7 +388,7 @@ pub(crate) fn master_status(
         state,
         reason,
         message: message.to_owned(),
-        unreachable: None,
+        unreachable_since: None,
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn change_cluster(state: &mut State, command: ChangeCluster) -> Apply
         let checkpointed_seq = state.agents.get(&id).map_or(0, |a| a.command_seq) + 1;
         outbox::renumber_if_agent_is_ahead(state, &id, checkpointed_seq);
         if let Some(agent) = state.agent_mut(&id) {
-            agent.inventory_due = true;
+            agent.awaits_inventory = true;
         }
     }
     state.counters.generation += bounds::GENERATIONS_SKIPPED;
@@ -113,7 +113,7 @@ mod tests {
             "{outbox:?}"
         );
         let record = given.state.agent(&agent).expect("kept");
-        assert!(record.inventory_due && record.available().is_empty());
+        assert!(record.awaits_inventory && record.available().is_empty());
         // Nothing is placed on an agent before it has sent its inventory.
         assert_eq!(
             given
@@ -131,8 +131,8 @@ mod tests {
         given.state.frameworks.clear();
         given.ok(change(7, 8));
         let of = |n: u64| -> FrameworkId { ClusterId(7).framework_id(n) };
-        assert!(given.state.is_removed(&of(0)));
-        assert!(!given.state.is_removed(&of(1)));
+        assert!(given.state.is_framework_removed(&of(0)));
+        assert!(!given.state.is_framework_removed(&of(1)));
         assert_eq!(given.subscribe(Some(of(1)), 2), of(1));
         assert_eq!(given.subscribe(None, 3), ClusterId(8).framework_id(1));
     }

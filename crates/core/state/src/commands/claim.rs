@@ -19,7 +19,7 @@ use crate::effect::Effect;
 use crate::model::{Agent, Claim, ClaimPart, Offer};
 use crate::outcome::Refusal;
 use crate::state::State;
-use crate::state::role::charged;
+use crate::state::role::quota_amounts;
 
 pub(super) fn change_all(
     state: &mut State,
@@ -112,7 +112,7 @@ fn put_claim(
 
 /// Whether all assured claims on an agent will be free when the pending kills have taken effect.
 fn covers_assured_claims(state: &State, agent: &Agent) -> bool {
-    let mut free_after_kills = agent.total.less(&agent.allocated);
+    let mut free_after_kills = agent.total.saturating_sub(&agent.allocated);
     let tasks = agent.tasks.iter().filter_map(|key| state.task(key));
     for task in tasks.filter(|task| task.kill.is_some() && !task.is_terminal()) {
         free_after_kills += &task.resources;
@@ -142,7 +142,7 @@ fn rescind_offers_of_claimed_resources(
     claim_offers: &BTreeSet<OfferId>,
     effects: &mut Vec<Effect>,
 ) {
-    let claimed_by_agent = state.claimed();
+    let claimed_by_agent = state.unoffered_claims_by_agent();
     let takes_from_claim = |state: &State, offer: &Offer| {
         let Some(agent) = state.agent(&offer.agent) else {
             return false;
@@ -150,8 +150,8 @@ fn rescind_offers_of_claimed_resources(
         let Some(claimed) = claimed_by_agent.get(&offer.agent) else {
             return false;
         };
-        let missing = claimed.less(&agent.unused_and_unoffered());
-        missing.less(&offer.resources) != missing
+        let missing = claimed.saturating_sub(&agent.unused_and_unoffered());
+        missing.saturating_sub(&offer.resources) != missing
     };
     let agents = claim.parts.keys().filter_map(|id| state.agent(id));
     let on_agents: BTreeSet<OfferId> = agents
@@ -176,7 +176,7 @@ fn rescind_offers_above_pool_limits(
     effects: &mut Vec<Effect>,
 ) {
     let quota = state.quota_of(pool);
-    let mut committed = state.committed_quota(pool);
+    let mut committed = state.quota_usage_with_offers_and_claims(pool);
     let is_over_limits = exceeded_limits(&quota, &committed).next().is_some();
     if is_over_limits {
         let in_pool = state
@@ -184,7 +184,7 @@ fn rescind_offers_above_pool_limits(
             .rev()
             .filter(|offer| top(&offer.role) == pool && !claim_offers.contains(&offer.id));
         for offer in in_pool.cloned().collect::<Vec<_>>() {
-            let amounts = charged(&offer.resources);
+            let amounts = quota_amounts(&offer.resources);
             if exceeded_limits(&quota, &committed).any(|name| amounts.has(name)) {
                 rescind_offer(state, offer.id, effects);
                 committed = committed.less(&amounts);
@@ -233,7 +233,7 @@ fn offer_claim(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Res
             agent,
             resources,
             deadline: Some(state.now + bounds::CLAIM_OFFER_LIFE),
-            made: state.wall,
+            created_at: state.wall,
         });
         offers.push(id);
     }
@@ -241,7 +241,7 @@ fn offer_claim(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Res
     let amounts = claim.charged();
     let quota = state.quota_of(pool);
     // The pool's consumption and offers, including those just made.
-    let promised = state.consumed_quota(pool).promised();
+    let promised = state.consumed_quota(pool).including_offers();
     if exceeded_limits(&quota, &promised).any(|name| amounts.has(name)) {
         return Err(Refusal::QuotaExceeded(format!(
             "the claim of {owner} exceeds the limits '{}' of role '{pool}'",

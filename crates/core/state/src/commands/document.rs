@@ -32,7 +32,8 @@ pub(super) fn write_all(state: &mut State, writes: &[DocumentWrite]) -> Result<(
     for write in writes {
         let old = documents.remove(&write.key);
         // A key that is written twice is refused like one whose version has changed.
-        if !keys.insert(&write.key) || old.as_ref().map(|old| old.version) != write.expected {
+        if !keys.insert(&write.key) || old.as_ref().map(|old| old.version) != write.expected_version
+        {
             return Err(Refusal::DocumentChanged(write.key.clone()));
         }
         removed_bytes += old.map_or(0, |old| old.bytes());
@@ -86,7 +87,7 @@ mod tests {
     ) -> Command {
         let writes = all.into_iter().map(|(key, expected, size)| DocumentWrite {
             key: key.to_string(),
-            expected,
+            expected_version: expected,
             value: size.map(|size| vec![0; size].into()),
             principal: None,
         });

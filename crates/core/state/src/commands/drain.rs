@@ -32,7 +32,7 @@ impl State {
     #[must_use]
     pub fn is_empty_of_work(&self, agent: &Agent) -> bool {
         agent.tasks.is_empty()
-            && !agent.inventory_due
+            && !agent.awaits_inventory
             && self.operations.values().all(|o| o.agent != agent.id)
     }
 }
@@ -45,7 +45,7 @@ pub(crate) fn drain(state: &mut State, command: &DrainAgent) -> ApplyResult {
         Err(refusal) => return refusal.into(),
     };
     // An agent whose machine is in the maintenance schedule cannot be drained.
-    if state.machine_of(&agent.spec).is_some() {
+    if state.scheduled_machine_of(&agent.spec).is_some() {
         return Refusal::AgentScheduled(command.agent.clone()).into();
     }
     let ongoing = if agent.is_draining() {
@@ -88,7 +88,7 @@ fn kill_all(
         let Some(task) = state.tasks.get(key).cloned() else {
             continue;
         };
-        if task.is_terminal() || task.lost || !is_selected(&task) {
+        if task.is_terminal() || task.is_lost_by_agent || !is_selected(&task) {
             continue;
         }
         let framework = state.frameworks.get(&key.framework);
@@ -97,7 +97,7 @@ fn kill_all(
             task: key.clone(),
             generation: task.generation,
             max_grace: drain.max_grace,
-            gone: drain.mark_gone && is_partition_aware,
+            report_as_gone: drain.mark_gone && is_partition_aware,
         };
         queue_kill(state, &task, order, drain.max_grace);
     }
@@ -291,13 +291,13 @@ pub(crate) fn forget(state: &mut State, command: &ForgetAgents) -> ApplyResult {
             n += 1;
         }
     }
-    ApplyResult::ok(Outcome::Removed { n }, effects)
+    ApplyResult::ok(Outcome::Affected { n }, effects)
 }
 
 /// Whether the record may be that of a backup, whose drain or maintenance the former cluster has ended since. Below
 /// `FEATURE_LEVEL_ORPHANS` a restored cluster takes such a record as current.
 fn may_be_stale_from_backup(state: &State, agent: &Agent) -> bool {
-    agent.inventory_due && state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS
+    agent.awaits_inventory && state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS
 }
 
 /// Returns an agent that can be deactivated and reactivated.

@@ -110,7 +110,7 @@ pub(crate) fn ensure_executor(
                 info: spec.info.clone(),
                 resources: spec.resources.clone(),
                 launch_seq,
-                shutdown: false,
+                is_shutdown_requested: false,
                 launched: now,
             };
             state.insert_executor(&cx.agent, executor);
@@ -188,7 +188,7 @@ pub(crate) fn end(state: &mut State, command: &EndExecutors) -> ApplyResult {
         let Some(agent) = state.agent_mut(&command.agent) else {
             break;
         };
-        if agent.inventory_due {
+        if agent.awaits_inventory {
             // The pending inventory determines which executors exist.
             break;
         }
@@ -244,11 +244,11 @@ pub(crate) fn resync(state: &mut State, command: &ResyncExecutors) -> ApplyResul
             let existing = a.executors.get(&reported.key);
             existing.is_some_and(|e| e.instance == reported.instance)
         });
-        let is_described_later = command.more && reported.spec.is_none();
+        let is_described_later = command.continues_in_next_entry && reported.spec.is_none();
         if is_known || is_described_later {
             continue;
         }
-        if agent.inventory_due {
+        if agent.awaits_inventory {
             let is_adopted = try_adopt(state, &command.agent, reported);
             if is_adopted {
                 continue;
@@ -281,7 +281,7 @@ pub(crate) fn remove_unlisted(
         .collect();
     for (key, executor) in &agent.executors {
         // While the inventory is due, the agent's list alone decides, whatever the command numbers are.
-        let has_received_launch = agent.inventory_due || executor.launch_seq <= checkpointed_seq;
+        let has_received_launch = agent.awaits_inventory || executor.launch_seq <= checkpointed_seq;
         if !has_received_launch || listed_instances.contains(&(key, executor.instance)) {
             continue;
         }
@@ -327,7 +327,7 @@ fn try_adopt(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
         info: spec.info.clone(),
         resources: spec.resources.clone(),
         launch_seq: record.confirmed_seq,
-        shutdown: false,
+        is_shutdown_requested: false,
         launched: state.now,
     };
     let has_room = try_make_room(state, agent, &spec.resources);
@@ -348,10 +348,10 @@ pub(crate) fn shutdown(state: &mut State, command: &ShutdownExecutor) -> ApplyRe
         return ApplyResult::done(Vec::new());
     };
     let existing = agent.executors.get_mut(&command.executor);
-    let Some(executor) = existing.filter(|executor| !executor.shutdown) else {
+    let Some(executor) = existing.filter(|executor| !executor.is_shutdown_requested) else {
         return ApplyResult::done(Vec::new());
     };
-    Arc::make_mut(executor).shutdown = true;
+    Arc::make_mut(executor).is_shutdown_requested = true;
     let instance = executor.instance;
     agent.queue_command(AgentCommand::ShutdownExecutor {
         executor: command.executor.clone(),

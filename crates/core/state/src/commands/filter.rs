@@ -64,7 +64,7 @@ pub(crate) fn expire(state: &mut State) -> ApplyResult {
         }
     }
     let effects = super::claim::expire(state);
-    ApplyResult::ok(Outcome::Removed { n }, effects)
+    ApplyResult::ok(Outcome::Affected { n }, effects)
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(crate) fn begin_term(term: u64) -> BeginTerm {
             process: 1,
             hostname: "m1".into(),
             http: "m1:5050".into(),
-            agent: "m1:5061".into(),
+            address_for_agents: "m1:5061".into(),
             version: "0".into(),
         },
     }
@@ -122,7 +122,7 @@ impl TestCluster {
             spec: Self::framework_spec(),
             suppressed: Vec::new(),
             stream: StreamId(stream),
-            kept: None,
+            offers_to_keep: None,
         }));
         match outcome {
             Outcome::Subscribed { framework } => framework,
@@ -152,7 +152,7 @@ impl TestCluster {
                 role: role.into(),
                 agent: agent.clone(),
                 resources: resources(what),
-                described: 0,
+                description_version: 0,
             }],
             timeout: None,
         }));
@@ -182,9 +182,9 @@ impl TestCluster {
             framework: framework.clone(),
             offers: offers.iter().copied().map(Some).collect(),
             operations: vec![Operation::Launch(tasks)],
-            refuse: DurationMs(0),
+            refuse_for: DurationMs(0),
             // Any value: it is the digest by which a retry of the call is recognized.
-            content: 42,
+            content_digest: 42,
         })
     }
 
@@ -196,7 +196,7 @@ impl TestCluster {
         Command::DeclineOffers(DeclineOffers {
             framework: framework.clone(),
             offers,
-            refuse,
+            refuse_for: refuse,
         })
     }
 

@@ -34,7 +34,7 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
         return Refusal::RoleNotSubscribed(role.clone()).into();
     }
     let id = match &command.framework {
-        Some(id) if state.is_removed(id) => return Refusal::FrameworkRemoved.into(),
+        Some(id) if state.is_framework_removed(id) => return Refusal::FrameworkRemoved.into(),
         Some(id) => {
             // A framework that ended unconfirmed and without tasks may return, with the same principal.
             let former = state.resumable_completed_framework(id);
@@ -87,7 +87,7 @@ fn add_subscribed(
     };
     let framework = Framework {
         suppressed,
-        confirmed: command.framework.is_some(),
+        has_used_its_id: command.framework.is_some(),
         subscribed_term: current_term(state),
         ..new_record(state, id, &command.spec, phase)
     };
@@ -97,7 +97,11 @@ fn add_subscribed(
 /// Adds a framework that an agent reported after a restore, in the disconnected phase. A removed framework stays
 /// removed.
 pub(crate) fn add_recovered(state: &mut State, recovered: &RecoveredFramework) {
-    let RecoveredFramework { id, spec, timeout } = recovered;
+    let RecoveredFramework {
+        id,
+        spec,
+        subscribe_timeout: timeout,
+    } = recovered;
     // An undescribed framework counts as unknown if this agent supplies its description.
     let is_known = state
         .frameworks
@@ -106,7 +110,7 @@ pub(crate) fn add_recovered(state: &mut State, recovered: &RecoveredFramework) {
     let is_unissued = state
         .own_framework_number(id)
         .is_some_and(|n| n >= state.counters.framework);
-    if is_known || is_unissued || state.is_removed(id) {
+    if is_known || is_unissued || state.is_framework_removed(id) {
         return;
     }
     let phase = FrameworkPhase::Disconnected {
@@ -133,9 +137,9 @@ fn new_record(
         id: id.clone(),
         spec: spec.clone(),
         suppressed: BTreeSet::new(),
-        described: 0,
+        description_version: 0,
         phase,
-        confirmed: true,
+        has_used_its_id: true,
         subscribed_term: Term(0),
         registered: state.wall,
         reregistered: None,
@@ -145,7 +149,7 @@ fn new_record(
         filters: OrdMap::new(),
         n_unacked: 0,
         completed_tasks: Vector::new(),
-        retained: Vector::new(),
+        statuses_to_resend: Vector::new(),
         refused_operations: Vector::new(),
     }
 }
@@ -193,7 +197,7 @@ fn resubscribe(
             state.consume_offer(*offer, Consumption::Rescinded);
         }
     }
-    if let Some(kept) = &command.kept {
+    if let Some(kept) = &command.offers_to_keep {
         // The description changes, and the command lists the offers that still fit it. The others need no RESCIND
         // event: the framework learns that they are gone because the new stream does not repeat them.
         framework_update::invalidate_for_new_description(state, &old.id, &command.spec.roles, kept);
@@ -211,7 +215,7 @@ fn resubscribe(
             stream: command.stream,
         };
         framework.reregistered = Some(wall);
-        framework.confirmed = true;
+        framework.has_used_its_id = true;
         // Its first subscription after a change of leader shortens its decline filters.
         if framework.subscribed_term != term {
             framework.subscribed_term = term;
@@ -261,7 +265,7 @@ pub(crate) fn disconnected(state: &mut State, command: &FrameworkDisconnected) -
     if let Some(framework) = state.framework_mut(&command.framework) {
         framework.filters = OrdMap::new();
         let mut timeout = framework.spec.failover_timeout;
-        if !framework.confirmed {
+        if !framework.has_used_its_id {
             timeout = timeout.min(bounds::UNCONFIRMED_LIFE_MAX);
         }
         framework.phase = FrameworkPhase::Disconnected {
@@ -300,7 +304,7 @@ pub(crate) fn expire(state: &mut State, command: &ExpireFramework) -> ApplyResul
 /// Removes a framework because it, or an operator, asked for it.
 pub(crate) fn teardown(state: &mut State, command: &TeardownFramework) -> ApplyResult {
     if !state.frameworks.contains_key(&command.framework) {
-        return if state.is_removed(&command.framework) {
+        return if state.is_framework_removed(&command.framework) {
             Refusal::FrameworkRemoved.into()
         } else {
             Refusal::FrameworkUnknown(command.framework.clone()).into()
@@ -364,7 +368,7 @@ fn move_to_completed(state: &mut State, id: &FrameworkId) {
     if let Some(framework) = state.frameworks.remove(id) {
         let mut framework = Framework::clone(&framework);
         framework.filters = OrdMap::new();
-        framework.retained = Vector::new();
+        framework.statuses_to_resend = Vector::new();
         framework.refused_operations = Vector::new();
         framework.n_unacked = 0;
         state
@@ -445,7 +449,7 @@ mod unconfirmed {
             },
             suppressed: Vec::new(),
             stream: StreamId(1),
-            kept: None,
+            offers_to_keep: None,
         })
     }
 
@@ -495,7 +499,7 @@ mod unconfirmed {
             spec,
             suppressed: Vec::new(),
             stream: StreamId(1),
-            kept: None,
+            offers_to_keep: None,
         }));
         let Outcome::Subscribed { framework } = outcome else {
             panic!("{outcome:?}")

@@ -35,14 +35,18 @@ pub(crate) fn update(state: &mut State, command: &UpdateFramework) -> ApplyResul
     if let Some(role) = suppressed.iter().find(|role| !new.roles.contains(*role)) {
         return Refusal::RoleNotSubscribed(role.clone()).into();
     }
-    let mut effects: Vec<Effect> =
-        invalidate_for_new_description(state, &command.framework, &new.roles, &command.kept)
-            .into_iter()
-            .map(|offer| Effect::SendRescind {
-                framework: command.framework.clone(),
-                offer,
-            })
-            .collect();
+    let mut effects: Vec<Effect> = invalidate_for_new_description(
+        state,
+        &command.framework,
+        &new.roles,
+        &command.offers_to_keep,
+    )
+    .into_iter()
+    .map(|offer| Effect::SendRescind {
+        framework: command.framework.clone(),
+        offer,
+    })
+    .collect();
     if let Some(framework) = state.framework_mut(&command.framework) {
         framework.spec = command.spec.clone();
         framework.suppressed = suppressed;
@@ -80,7 +84,7 @@ pub(crate) fn invalidate_for_new_description(
         state.consume_offer(*offer, Consumption::Rescinded);
     }
     if let Some(framework) = state.framework_mut(id) {
-        framework.described += 1;
+        framework.description_version += 1;
         let mut rest = OrdMap::new();
         for (agent, filters) in &framework.filters {
             let filters: Vec<_> = filters

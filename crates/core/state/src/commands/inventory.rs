@@ -34,14 +34,14 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
         Err(refusal) => return refusal.into(),
     };
     let mut effects = Vec::new();
-    if agent.inventory_due {
+    if agent.awaits_inventory {
         // Omitted tasks end first, to free their resources for the tasks launched after them.
         let listed = command.tasks.iter().map(|task| &task.report);
         mark_unlisted_tasks_lost(state, &agent, listed, &mut effects);
         if let Some(agent) = state.agent_mut(&command.agent) {
-            agent.inventory_due = command.more;
+            agent.awaits_inventory = command.continues_in_next_entry;
             agent.suspect_since = None;
-            if !command.more {
+            if !command.continues_in_next_entry {
                 agent.report_seq = agent.report_seq.max(command.report_seq);
             }
         }
@@ -62,7 +62,7 @@ fn adopt_listed_tasks(state: &mut State, command: &TakeInventory, effects: &mut 
     for task in &command.tasks {
         let framework = &task.report.task.framework;
         if state.frameworks.contains_key(framework) {
-            let is_described_later = command.more && task.spec.is_none();
+            let is_described_later = command.continues_in_next_entry && task.spec.is_none();
             if is_described_later && !is_known_on_agent(state, &command.agent, task) {
                 continue;
             }
@@ -157,7 +157,9 @@ fn reject_task(state: &mut State, agent: &AgentId, report: &TaskReport, effects:
 fn is_known_on_agent(state: &State, agent: &AgentId, task: &InventoryTask) -> bool {
     let report = &task.report;
     let known = state.tasks.get(&report.task);
-    known.is_some_and(|t| t.generation == report.generation && &t.agent == agent && !t.lost)
+    known.is_some_and(|t| {
+        t.generation == report.generation && &t.agent == agent && !t.is_lost_by_agent
+    })
 }
 
 /// Adds a task that the former cluster launched, unless its id is taken, it cannot be decoded, it does not fit, or its
@@ -214,11 +216,11 @@ fn try_add_task(state: &mut State, agent: &AgentId, task: &InventoryTask) -> boo
         launch_seq,
         state: TaskState::Staging,
         state_before_unreachable: None,
-        unreachable: None,
+        unreachable_since: None,
         status: Bytes::new(),
         task_seq: 0,
         unacked: None,
-        lost: false,
+        is_lost_by_agent: false,
         kill: None,
         statuses: vec![StatusRecord {
             state: TaskState::Staging,
@@ -292,7 +294,7 @@ mod tests {
             epoch: AgentEpoch(1),
             report_seq: 50,
             tasks,
-            more: false,
+            continues_in_next_entry: false,
         }));
         effects
     }
@@ -311,7 +313,7 @@ mod tests {
         let record = given.state.agent(&agent).expect("kept");
         assert_eq!(record.allocated, resources("cpus:1"));
         assert_eq!(record.report_seq, 50);
-        assert!(!record.inventory_due && record.outbox.is_empty());
+        assert!(!record.awaits_inventory && record.outbox.is_empty());
         // A second inventory, from a repeated call, changes nothing.
         take(&mut given, &agent, Vec::new());
         assert_eq!(given.task_state(&new), Some(TaskState::Running));

@@ -38,7 +38,10 @@ impl State {
         }
         let is_due = |id: &&FrameworkId| {
             let subscribed = self.frameworks.get(*id).is_some_and(|f| f.is_subscribed());
-            let has_valid_answer = agent.answers.get(*id).is_some_and(|a| a.until > now);
+            let has_valid_answer = agent
+                .inverse_offer_answers
+                .get(*id)
+                .is_some_and(|a| a.until > now);
             subscribed && !has_valid_answer
         };
         frameworks.into_iter().filter(is_due).cloned().collect()
@@ -70,7 +73,7 @@ pub(crate) fn issue(state: &mut State, command: &IssueInverseOffers) -> ApplyRes
             agent: agent.clone(),
             unavailability,
             deadline: command.timeout.map(|t| state.now + t),
-            made: state.wall,
+            created_at: state.wall,
         });
         issued.push(id);
         by_framework.entry(framework.clone()).or_default().push(id);
@@ -98,7 +101,7 @@ pub(crate) fn answer(state: &mut State, command: &AnswerInverseOffers) -> ApplyR
     let answer = InverseAnswer {
         accepted: command.accepted,
         wall: state.wall,
-        until: state.now + command.refuse.min(bounds::REFUSE_MAX),
+        until: state.now + command.refuse_for.min(bounds::REFUSE_MAX),
     };
     let mut n = 0;
     for id in &command.offers {
@@ -109,11 +112,13 @@ pub(crate) fn answer(state: &mut State, command: &AnswerInverseOffers) -> ApplyR
         if let Some(offer) = state.remove_inverse_offer(*id)
             && let Some(agent) = state.agent_mut(&offer.agent)
         {
-            agent.answers.insert(command.framework.clone(), answer);
+            agent
+                .inverse_offer_answers
+                .insert(command.framework.clone(), answer);
             n += 1;
         }
     }
-    ApplyResult::ok(Outcome::Removed { n }, Vec::new())
+    ApplyResult::ok(Outcome::Affected { n }, Vec::new())
 }
 
 /// Rescinds an unanswered inverse offer and notifies its framework.
@@ -137,7 +142,7 @@ pub(crate) fn forget_framework(state: &mut State, framework: &FrameworkId) {
     remove_all_of(state, framework);
     for agent in agents_with_answers(state, framework) {
         if let Some(agent) = state.agent_mut(&agent) {
-            agent.answers.remove(framework);
+            agent.inverse_offer_answers.remove(framework);
         }
     }
 }
@@ -148,7 +153,7 @@ pub(crate) fn expire_answers(state: &mut State, framework: &FrameworkId) {
     let now = state.now;
     for agent in agents_with_answers(state, framework) {
         if let Some(agent) = state.agent_mut(&agent)
-            && let Some(answer) = agent.answers.get_mut(framework)
+            && let Some(answer) = agent.inverse_offer_answers.get_mut(framework)
         {
             answer.until = answer.until.min(now);
         }
@@ -172,7 +177,7 @@ fn agents_with_answers(state: &State, framework: &FrameworkId) -> Vec<AgentId> {
     }
     let agents = state.agents.values();
     agents
-        .filter(|agent| agent.answers.contains_key(framework))
+        .filter(|agent| agent.inverse_offer_answers.contains_key(framework))
         .map(|agent| agent.id.clone())
         .collect()
 }

@@ -122,7 +122,7 @@ fn replace_schedule(
         rescind_offers_on_agent(state, id, effects);
         if let Some(agent) = state.agent_mut(id) {
             // The frameworks' answers to inverse offers were about the former unavailability.
-            agent.answers = OrdMap::new();
+            agent.inverse_offer_answers = OrdMap::new();
         }
     }
     effects.push(Effect::WakeAllocator);
@@ -144,7 +144,7 @@ pub(crate) fn start(state: &mut State, command: &StartMaintenance) -> ApplyResul
         .values()
         .filter(|agent| agent.is_registered())
         .filter(|agent| {
-            let machine = state.machine_of(&agent.spec);
+            let machine = state.scheduled_machine_of(&agent.spec);
             machine.is_some_and(|(_, machine)| machine.down)
         })
         .map(|agent| agent.id.clone())

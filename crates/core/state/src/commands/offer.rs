@@ -25,7 +25,7 @@ pub(crate) fn issue(state: &mut State, command: &IssueOffers) -> ApplyResult {
     let mut by_framework: BTreeMap<FrameworkId, Vec<OfferId>> = BTreeMap::new();
     let roles = command.plans.iter().map(|plan| plan.role.as_str());
     let mut limits = RemainingLimits::for_roles(state, roles);
-    let claimed = state.claimed();
+    let claimed = state.unoffered_claims_by_agent();
     for plan in &command.plans {
         if !is_still_valid(state, plan, claimed.get(&plan.agent)) {
             continue;
@@ -43,7 +43,7 @@ pub(crate) fn issue(state: &mut State, command: &IssueOffers) -> ApplyResult {
             agent: plan.agent.clone(),
             resources: plan.resources.clone(),
             deadline: command.timeout.map(|t| state.now + t),
-            made: state.wall,
+            created_at: state.wall,
         });
         issued.push(id);
         by_framework
@@ -69,13 +69,13 @@ pub(crate) fn issue(state: &mut State, command: &IssueOffers) -> ApplyResult {
 fn is_still_valid(state: &State, plan: &OfferPlan, claimed: Option<&Resources>) -> bool {
     let framework_wants_offer = state.frameworks.get(&plan.framework).is_some_and(|f| {
         f.is_subscribed()
-            && f.described == plan.described
+            && f.description_version == plan.description_version
             && f.spec.roles.contains(&plan.role)
             && !f.suppressed.contains(&plan.role)
     });
     let agent_has_resources = state.agents.get(&plan.agent).is_some_and(|a| {
         let unclaimed = match claimed {
-            Some(claimed) => a.available().less(claimed),
+            Some(claimed) => a.available().saturating_sub(claimed),
             None => a.available(),
         };
         a.is_active() && unclaimed.contains(&plan.resources)
@@ -116,7 +116,7 @@ pub(crate) fn decline(state: &mut State, command: &DeclineOffers) -> ApplyResult
         }
         // Only a repeated ACCEPT is recognized by its digest, so a DECLINE stores 0.
         let consumption = Consumption::Call {
-            content: 0,
+            content_digest: 0,
             verdict: Ok(Outcome::Done),
         };
         if let Some(offer) = state.consume_offer(*id, consumption) {
@@ -129,13 +129,13 @@ pub(crate) fn decline(state: &mut State, command: &DeclineOffers) -> ApplyResult
                 agent,
                 role,
                 resources,
-                command.refuse,
+                command.refuse_for,
             );
             declined.push(offer);
         }
     }
     let n = declined.len() as u64;
-    ApplyResult::ok(Outcome::Removed { n }, reoffer_effects(declined))
+    ApplyResult::ok(Outcome::Affected { n }, reoffer_effects(declined))
 }
 
 /// Returns the effects of a framework declining these offers.
@@ -188,7 +188,7 @@ fn rescind_selected(
     let n = effects.len() as u64;
     let free = agents.into_iter();
     effects.extend(free.map(|agent| Effect::ReofferAgent { agent }));
-    ApplyResult::ok(Outcome::Removed { n }, effects)
+    ApplyResult::ok(Outcome::Affected { n }, effects)
 }
 
 /// Rescinds an offer, if it is outstanding, and notifies its framework.

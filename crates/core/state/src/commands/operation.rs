@@ -282,7 +282,7 @@ pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) ->
     if !agent.is_registered() {
         return Refusal::AgentUnknown(command.agent.clone()).into();
     }
-    if agent.inventory_due && state.feature_level() >= FEATURE_LEVEL_ORPHANS {
+    if agent.awaits_inventory && state.feature_level() >= FEATURE_LEVEL_ORPHANS {
         // After a restore, the agent has yet to send its inventory, the list of what it really has. From this feature
         // level on, that list replaces its reservations and volumes, which would undo the operation.
         let message = format!(

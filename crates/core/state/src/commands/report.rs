@@ -40,7 +40,7 @@ pub(crate) fn apply_reports(state: &mut State, command: &ApplyReports) -> ApplyR
         let Some(agent) = state.agent_mut(&command.agent) else {
             break;
         };
-        if agent.inventory_due {
+        if agent.awaits_inventory {
             // The pending inventory covers these reports, and also the tasks that are unknown here.
             break;
         }
@@ -61,7 +61,7 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    if agent.inventory_due {
+    if agent.awaits_inventory {
         return ApplyResult::ok(
             Outcome::ReportsApplied {
                 report_seq: agent.report_seq,
@@ -119,7 +119,7 @@ pub(crate) fn apply_task_report(
 ) {
     let current = state.tasks.get(&report.task).filter(|t| {
         let is_same_launch = t.generation == report.generation;
-        is_same_launch && &t.agent == agent && !t.lost
+        is_same_launch && &t.agent == agent && !t.is_lost_by_agent
     });
     let Some(task) = current.cloned() else {
         acknowledge_without_forwarding(state, agent, report, effects);

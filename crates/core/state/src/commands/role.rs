@@ -22,7 +22,7 @@ use crate::effect::Effect;
 use crate::model::{InvalidRoleConfig, Offer, Quota, RoleConfig, check_weight};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
-use crate::state::role::charged;
+use crate::state::role::quota_amounts;
 
 impl From<InvalidRoleConfig> for Refusal {
     fn from(error: InvalidRoleConfig) -> Self {
@@ -101,13 +101,13 @@ pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> Appl
             return Refusal::from(error).into();
         }
     }
-    if command.initial
+    if command.only_if_none_set
         && state
             .role_configs
             .values()
             .any(|config| config.weight.is_some())
     {
-        return ApplyResult::ok(Outcome::Removed { n: 0 }, Vec::new());
+        return ApplyResult::ok(Outcome::Affected { n: 0 }, Vec::new());
     }
     let named = command.weights.iter().map(|(role, _)| role.as_str());
     if let Err(refusal) = check_configured_roles_limit(state, named) {
@@ -137,7 +137,7 @@ pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> Appl
     if !changed.is_empty() {
         effects.push(Effect::WakeAllocator);
     }
-    ApplyResult::ok(Outcome::Removed { n }, effects)
+    ApplyResult::ok(Outcome::Affected { n }, effects)
 }
 
 /// Validates each quota configuration on its own.
@@ -251,7 +251,7 @@ pub(super) fn store_quotas(state: &mut State, configs: &[QuotaConfig]) -> ApplyR
     rescind_for_guarantees(state, configs, &mut effects);
     let n = effects.len() as u64;
     effects.push(Effect::WakeAllocator);
-    ApplyResult::ok(Outcome::Removed { n }, effects)
+    ApplyResult::ok(Outcome::Affected { n }, effects)
 }
 
 /// Changes a role's configuration, and removes it if it becomes empty.
@@ -283,8 +283,8 @@ fn rescind_above_limits(state: &mut State, config: &QuotaConfig, effects: &mut V
         .cloned()
         .collect();
     for offer in offers {
-        let promised = consumption.promised();
-        let amounts = charged(&offer.resources);
+        let promised = consumption.including_offers();
+        let amounts = quota_amounts(&offer.resources);
         if exceeded_limits(&config.quota, &promised).any(|name| amounts.has(name)) {
             rescind_offer(state, offer.id, effects);
             consumption.offered = consumption.offered.less(&amounts);
@@ -311,7 +311,7 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
     let mut promised: BTreeMap<&str, Quantities> = state
         .consumed_quotas(&roles)
         .into_iter()
-        .map(|(role, consumption)| (role, consumption.promised()))
+        .map(|(role, consumption)| (role, consumption.including_offers()))
         .collect();
     let mut shortfall = Quantities::new();
     for (role, guarantee) in &guarantees {
@@ -319,11 +319,11 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
     }
     let mut free = Quantities::new();
     for agent in state.agents.values().filter(|a| a.is_registered()) {
-        free.add_all(&charged(&agent.unused_and_unoffered()));
+        free.add_all(&quota_amounts(&agent.unused_and_unoffered()));
     }
     let offers: Vec<Arc<Offer>> = state.offers.values().rev().cloned().collect();
     for offer in offers {
-        let amounts = charged(&offer.resources);
+        let amounts = quota_amounts(&offer.resources);
         let is_wanted = |(name, _): (&str, Milli)| free.get(name) < shortfall.get(name);
         if !amounts.iter().any(is_wanted) {
             continue;

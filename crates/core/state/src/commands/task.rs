@@ -140,7 +140,7 @@ pub(crate) fn acknowledge(state: &mut State, command: &AcknowledgeUpdate) -> App
                 agent: task.agent.clone(),
             });
             // The agent sends no further update for a lost task.
-            if unacked.state.is_terminal() || task.lost {
+            if unacked.state.is_terminal() || task.is_lost_by_agent {
                 state.complete_task(&command.task);
             }
         }

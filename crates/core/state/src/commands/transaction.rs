@@ -115,7 +115,7 @@ mod tests {
         Transaction {
             writes: vec![DocumentWrite {
                 key: "run".to_owned(),
-                expected: None,
+                expected_version: None,
                 value: Some(Bytes::from_static(b"started")),
                 principal: None,
             }],
@@ -164,7 +164,7 @@ mod tests {
                 .state
                 .framework(&framework)
                 .expect("it is subscribed")
-                .retained
+                .statuses_to_resend
                 .is_empty()
         );
     }
@@ -174,7 +174,7 @@ mod tests {
         let (mut given, agent, framework) = TestCluster::with_framework();
         let offer = given.offer(&framework, &agent, "cpus:1");
         let mut transaction = launch(&framework, &agent, offer, &["a"]);
-        transaction.writes[0].expected = Some(7);
+        transaction.writes[0].expected_version = Some(7);
         let refusal = given.refused(Command::Transaction(transaction));
         assert_eq!(refusal, Refusal::DocumentChanged("run".to_owned()));
     }

@@ -95,7 +95,7 @@ pub struct Agent {
     pub suspect_since: Option<ClusterTime>,
     /// Whether the agent has yet to send its inventory, the list of all that it runs, since the cluster id changed (as
     /// in a restore). Until it does, its resources are not offered and its reports wait.
-    pub inventory_due: bool,
+    pub awaits_inventory: bool,
     /// Whether an operator took it out of use: nothing is offered on it.
     pub deactivated: bool,
     /// Set while it is draining or drained. Such an agent is also deactivated.
@@ -103,7 +103,7 @@ pub struct Agent {
     /// Set while it is evacuated, and after that until it is put to use again. Never together with `drain`.
     pub evacuation: Option<Evacuation>,
     /// The frameworks' answers to inverse offers for the agent since its unavailability last changed.
-    pub answers: OrdMap<FrameworkId, InverseAnswer>,
+    pub inverse_offer_answers: OrdMap<FrameworkId, InverseAnswer>,
     /// The time of registration, for display.
     pub registered: WallTime,
     /// The time of the last re-registration, for display.
@@ -156,11 +156,11 @@ impl Agent {
             spec,
             phase: AgentPhase::Registered,
             suspect_since: None,
-            inventory_due: false,
+            awaits_inventory: false,
             deactivated: false,
             drain: None,
             evacuation: None,
-            answers: OrdMap::new(),
+            inverse_offer_answers: OrdMap::new(),
             registered: WallTime::default(),
             reregistered: None,
             report_seq: 0,
@@ -201,7 +201,7 @@ impl Agent {
     /// invariants).
     #[must_use]
     pub fn available(&self) -> Resources {
-        if self.inventory_due {
+        if self.awaits_inventory {
             return Resources::default();
         }
         self.unused_and_unoffered()

@@ -53,7 +53,7 @@ pub enum AgentCommand {
         /// The longest grace between the polite and the final signal; absent: the task's own.
         max_grace: Option<DurationMs>,
         /// Whether the task's terminal state is reported as TASK_GONE_BY_OPERATOR.
-        gone: bool,
+        report_as_gone: bool,
     },
     /// The framework acknowledged this update: send the next one.
     Acknowledge {

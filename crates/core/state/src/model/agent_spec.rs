@@ -83,7 +83,7 @@ impl AgentSpec {
 
     /// The names under which its machine may be in a maintenance schedule, the closest one first.
     #[must_use]
-    pub fn machines(&self) -> [MachineId; 3] {
+    pub fn machine_ids(&self) -> [MachineId; 3] {
         let hostname = Some(self.hostname.to_lowercase());
         let host = self.address.rsplit_once(':').map(|(host, _)| host);
         let ip = host.map(|host| host.trim_matches(['[', ']']).to_owned());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use regency_resources::{Quantities, Resources};
 use regency_types::{AgentId, ClusterTime, FrameworkId, OfferId};
 
-use crate::state::role::charged;
+use crate::state::role::quota_amounts;
 
 /// Resources on named agents that are offered to nobody else as they become free. They count against the limits of
 /// the role. Its framework and agents may have been removed since.
@@ -41,7 +41,7 @@ impl Claim {
     pub fn charged(&self) -> Quantities {
         let mut sum = Quantities::new();
         for part in self.parts.values() {
-            sum.add_all(&charged(&part.resources));
+            sum.add_all(&quota_amounts(&part.resources));
         }
         sum
     }

@@ -46,7 +46,7 @@ pub struct Executor {
     /// Number of its launch in the agent's command stream.
     pub launch_seq: u64,
     /// Whether its framework asked to shut it down.
-    pub shutdown: bool,
+    pub is_shutdown_requested: bool,
     /// The launch time, in cluster time.
     pub launched: ClusterTime,
 }

@@ -101,12 +101,12 @@ pub struct Framework {
     pub suppressed: BTreeSet<String>,
     /// The number of times that the framework has updated its description. Offers planned for an earlier description
     /// are not made.
-    pub described: u64,
+    pub description_version: u64,
     /// Whether the framework is subscribed or disconnected.
     pub phase: FrameworkPhase,
     /// Whether the framework has shown that it knows its id, by any call after its first SUBSCRIBED. Otherwise it may
     /// never have received that event, and may have subscribed again under another id.
-    pub confirmed: bool,
+    pub has_used_its_id: bool,
     /// The term of its last subscription; 0 before the first.
     pub subscribed_term: Term,
     /// The time of the first subscription, for display.
@@ -127,7 +127,7 @@ pub struct Framework {
     pub completed_tasks: Vector<Arc<Task>>,
     /// Statuses of refused launches and lost tasks, sent again at a subscription since they cannot be
     /// acknowledged; bounded in number and age.
-    pub retained: Vector<(ClusterTime, MasterStatus)>,
+    pub statuses_to_resend: Vector<(ClusterTime, MasterStatus)>,
     /// Operations that were not carried out, sent again at a subscription like `retained`; bounded
     /// in number and age.
     pub refused_operations: Vector<(ClusterTime, RefusedOperation)>,

@@ -68,7 +68,7 @@ pub struct InverseOffer {
     /// The expiry time; `None` means never.
     pub deadline: Option<ClusterTime>,
     /// The creation time, for display.
-    pub made: WallTime,
+    pub created_at: WallTime,
 }
 
 /// A framework's latest answer to the inverse offers for an agent.

@@ -21,7 +21,7 @@ pub struct Offer {
     /// The expiry time; `None` means never.
     pub deadline: Option<ClusterTime>,
     /// The creation time, for display.
-    pub made: WallTime,
+    pub created_at: WallTime,
 }
 
 /// The way in which an offer ended.
@@ -30,7 +30,7 @@ pub enum Consumption {
     /// Used by a call; a repetition with the same content gets the same verdict.
     Call {
         /// Digest of the call's content as the edge computed it.
-        content: u64,
+        content_digest: u64,
         /// The verdict of the first call.
         verdict: Verdict,
     },

@@ -73,7 +73,7 @@ pub struct Task {
     /// comes back; `None` unless `state` is `Unreachable`.
     pub state_before_unreachable: Option<TaskState>,
     /// The time at which the agent was marked unreachable, for the statuses; `None` unless it is unreachable.
-    pub unreachable: Option<WallTime>,
+    pub unreachable_since: Option<WallTime>,
     /// The newest status an agent sent, encoded; empty before the first.
     pub status: Bytes,
     /// Number of the newest update seen within the task's own stream.
@@ -81,7 +81,7 @@ pub struct Task {
     /// The oldest update that the framework has not acknowledged. Later ones wait at the agent.
     pub unacked: Option<UnackedUpdate>,
     /// Whether its agent has lost the task, so that no update follows `unacked`.
-    pub lost: bool,
+    pub is_lost_by_agent: bool,
     /// The kill that is under way.
     pub kill: Option<PendingKill>,
     /// The states it went through, oldest first, bounded.
@@ -163,5 +163,5 @@ pub struct MasterStatus {
     /// For people.
     pub message: String,
     /// The time at which the agent became unreachable, for UNREACHABLE.
-    pub unreachable: Option<WallTime>,
+    pub unreachable_since: Option<WallTime>,
 }

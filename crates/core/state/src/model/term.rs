@@ -16,7 +16,7 @@ pub struct MasterInfo {
     /// Advertised `host:port` for clients, the host as an IP address where the master knows its own.
     pub http: String,
     /// Advertised `host:port` for agents.
-    pub agent: String,
+    pub address_for_agents: String,
     /// Version of its program.
     pub version: String,
 }

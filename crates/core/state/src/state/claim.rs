@@ -34,7 +34,7 @@ impl State {
 
     /// The sum of the claims on each agent that are not offered yet. No other offer may take from it.
     #[must_use]
-    pub fn claimed(&self) -> BTreeMap<AgentId, Resources> {
+    pub fn unoffered_claims_by_agent(&self) -> BTreeMap<AgentId, Resources> {
         let mut sums: BTreeMap<AgentId, Resources> = BTreeMap::new();
         for (agent, part) in self.claims().flat_map(|claim| self.unoffered_parts(claim)) {
             *sums.entry(agent.clone()).or_default() += &part.resources;

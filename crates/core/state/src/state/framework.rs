@@ -37,7 +37,7 @@ impl State {
         // A REVIVE also expires answers to inverse offers, which exist only while maintenance is scheduled.
         self.scheduled_machines.is_empty()
             && self.frameworks.get(id).is_some_and(|framework| {
-                framework.confirmed
+                framework.has_used_its_id
                     && framework.suppressed.is_empty()
                     && framework.filters.is_empty()
             })
@@ -45,7 +45,7 @@ impl State {
 
     /// Whether this cluster issued a framework id and its framework has been permanently removed.
     #[must_use]
-    pub fn is_removed(&self, id: &FrameworkId) -> bool {
+    pub fn is_framework_removed(&self, id: &FrameworkId) -> bool {
         if self.frameworks.contains_key(id) || self.resumable_completed_framework(id).is_some() {
             return false;
         }
@@ -75,7 +75,7 @@ impl State {
             .iter()
             .map(|completed| &completed.framework);
         completed.find(|framework| {
-            let unused = !framework.confirmed && framework.completed_tasks.is_empty();
+            let unused = !framework.has_used_its_id && framework.completed_tasks.is_empty();
             &framework.id == id && unused
         })
     }
@@ -91,10 +91,10 @@ impl State {
 
     /// Records that a framework used its id.
     pub(crate) fn confirm_framework(&mut self, id: &FrameworkId) {
-        if self.frameworks.get(id).is_some_and(|f| !f.confirmed)
+        if self.frameworks.get(id).is_some_and(|f| !f.has_used_its_id)
             && let Some(framework) = self.framework_mut(id)
         {
-            framework.confirmed = true;
+            framework.has_used_its_id = true;
         }
     }
 
@@ -108,7 +108,7 @@ impl State {
         let Some(framework) = self.framework_mut(framework) else {
             return;
         };
-        push_bounded(&mut framework.retained, now, status);
+        push_bounded(&mut framework.statuses_to_resend, now, status);
     }
 
     /// Retains the refusal of an operation, to resend it at the framework's next subscription.

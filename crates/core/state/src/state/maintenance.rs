@@ -20,11 +20,14 @@ impl State {
     /// entries match, one that is down wins. After that, a match by host name and IP precedes one by host name, and
     /// then by IP.
     #[must_use]
-    pub fn machine_of(&self, spec: &AgentSpec) -> Option<(&MachineId, &ScheduledMachine)> {
+    pub fn scheduled_machine_of(
+        &self,
+        spec: &AgentSpec,
+    ) -> Option<(&MachineId, &ScheduledMachine)> {
         if self.scheduled_machines.is_empty() {
             return None;
         }
-        let names = spec.machines();
+        let names = spec.machine_ids();
         let matching: Vec<_> = names
             .iter()
             .filter_map(|name| self.scheduled_machines.get_key_value(name))
@@ -36,7 +39,7 @@ impl State {
     /// Returns the scheduled unavailability, if any, of the machine of an agent with this description.
     #[must_use]
     pub fn unavailability_of(&self, spec: &AgentSpec) -> Option<Unavailability> {
-        let (_, machine) = self.machine_of(spec)?;
+        let (_, machine) = self.scheduled_machine_of(spec)?;
         Some(machine.unavailability)
     }
 

@@ -23,7 +23,7 @@ impl State {
 
     /// Returns how an offer ended, if that is still retained.
     #[must_use]
-    pub fn consumed(&self, id: OfferId) -> Option<&ConsumedOffer> {
+    pub fn consumed_offer(&self, id: OfferId) -> Option<&ConsumedOffer> {
         self.consumed_offers.get(&id)
     }
 

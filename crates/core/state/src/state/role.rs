@@ -35,7 +35,7 @@ impl ConsumedQuota {
 
     /// The role's consumption including its offers, which it may accept at any moment.
     #[must_use]
-    pub fn promised(&self) -> Quantities {
+    pub fn including_offers(&self) -> Quantities {
         let mut sum = self.without_offers();
         sum.add_all(&self.offered);
         sum
@@ -50,7 +50,7 @@ pub fn is_charged(entry: &Resource) -> bool {
 
 /// Returns the part of `resources` that counts against the quota of the role that is offered or uses them.
 #[must_use]
-pub fn charged(resources: &Resources) -> Quantities {
+pub fn quota_amounts(resources: &Resources) -> Quantities {
     Quantities::from(&resources.filter(is_charged))
 }
 
@@ -81,12 +81,12 @@ impl State {
 
     /// The amounts that count against the limits of a top-level role: its consumption, its offers and its claims.
     #[must_use]
-    pub fn committed_quota(&self, role: &str) -> Quantities {
-        let mut sum = self.consumed_quota(role).promised();
+    pub fn quota_usage_with_offers_and_claims(&self, role: &str) -> Quantities {
+        let mut sum = self.consumed_quota(role).including_offers();
         let claims = self.claims().filter(|claim| role::top(&claim.role) == role);
         // The offered parts of claims are in `sum` already.
         for (_, part) in claims.flat_map(|claim| self.unoffered_parts(claim)) {
-            sum.add_all(&charged(&part.resources));
+            sum.add_all(&quota_amounts(&part.resources));
         }
         sum
     }
@@ -138,7 +138,7 @@ impl RemainingLimits {
             })
             .collect();
         let left = limited.into_iter().map(|role| {
-            let committed = state.committed_quota(role);
+            let committed = state.quota_usage_with_offers_and_claims(role);
             let limits = &state.role_configs[role].quota.limits;
             let left = limits
                 .iter()
@@ -154,7 +154,7 @@ impl RemainingLimits {
         let Some(left) = self.0.get_mut(role::top(role)) else {
             return true;
         };
-        let charged = charged(resources);
+        let charged = quota_amounts(resources);
         let enough = charged
             .iter()
             .all(|(name, amount)| left.get(name).is_none_or(|left| amount <= *left));

@@ -87,7 +87,7 @@ impl State {
             _ => {}
         }
         task.state_before_unreachable = None;
-        task.unreachable = None;
+        task.unreachable_since = None;
         if task.statuses.len() == bounds::STATUS_HISTORY_MAX {
             task.statuses.remove(0);
         }

@@ -33,7 +33,7 @@ impl<'a> ConstraintCounts<'a> {
     }
 
     /// The index of the first constraint that one more instance on `host` would violate.
-    pub fn violated(&self, host: &Host, wanted: usize) -> Option<usize> {
+    pub fn first_violated_index(&self, host: &Host, wanted: usize) -> Option<usize> {
         self.0.iter().position(|(constraint, placed)| {
             !constraint.admits(host.value(&constraint.field), placed, wanted)
         })
@@ -115,7 +115,7 @@ mod tests {
         let placed: Vec<Host> = placed.iter().map(host).collect();
         let counts = ConstraintCounts::new(&constraints, placed.iter());
         let mut racks = vec!["a", "b", "ab", "2", "-"];
-        racks.retain(|rack| counts.violated(&host(rack), 7).is_none());
+        racks.retain(|rack| counts.first_violated_index(&host(rack), 7).is_none());
         racks.join(" ")
     }
 

@@ -173,12 +173,12 @@ impl Constraint {
     /// instead of waiting for them: unlike a rack, a host cannot gain room from a new machine.
     #[must_use]
     pub fn is_spread_over_hosts(&self) -> bool {
-        self.is_open_group_by() && matches!(&*self.field, "hostname" | "@hostname")
+        self.is_group_by_without_count() && matches!(&*self.field, "hostname" | "@hostname")
     }
 
     /// Whether it is a GROUP_BY without a number, which any number of values satisfies.
     #[must_use]
-    pub fn is_open_group_by(&self) -> bool {
+    pub fn is_group_by_without_count(&self) -> bool {
         matches!(self.operator, Operator::GroupBy(None))
     }
 }

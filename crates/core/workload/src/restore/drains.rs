@@ -72,7 +72,7 @@ impl HeldDrain {
         let is_down = matches!(agent_record.phase, AgentPhase::Down { .. });
         let agent = self.agent.clone();
         // `inventory_due`: the agent has not yet reported its tasks to the restored cluster.
-        let can_be_reactivated = !is_down || agent_record.inventory_due;
+        let can_be_reactivated = !is_down || agent_record.awaits_inventory;
         if mode == DrainRelease::Discard && can_be_reactivated {
             return Some(Command::ReactivateAgent(ReactivateAgent { agent }));
         }
@@ -87,7 +87,7 @@ impl HeldDrain {
             });
             return Some(Command::SetEvacuation(SetEvacuation { agent, evacuation }));
         }
-        let is_scheduled_for_maintenance = state.machine_of(&agent_record.spec).is_some();
+        let is_scheduled_for_maintenance = state.scheduled_machine_of(&agent_record.spec).is_some();
         if is_scheduled_for_maintenance {
             return None;
         }

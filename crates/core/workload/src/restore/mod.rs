@@ -24,7 +24,7 @@ use regency_state::FEATURE_LEVEL_ORPHANS;
 
 pub use self::drains::DrainRelease;
 pub use self::problems::{RestoreProblem, problems};
-pub use self::record::{awaits_agents, is_idle, restored_at};
+pub use self::record::{awaits_agents, awaits_first_agent, restored_at};
 pub use self::steps::{
     HoldRelease, abandon_preparation, needs_preparation, next_step, preparation, release,
     write_batches,

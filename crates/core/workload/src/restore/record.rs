@@ -96,7 +96,7 @@ pub(super) fn phase(state: &State) -> RestorePhase {
 
 /// Whether any agent has sent its inventory.
 pub(super) fn has_any_agent_reported(state: &State) -> bool {
-    state.agents().any(|agent| !agent.inventory_due)
+    state.agents().any(|agent| !agent.awaits_inventory)
 }
 
 /// The agents of the backup that have not reported and are not unreachable.
@@ -104,7 +104,7 @@ pub(super) fn awaited_agents(state: &State) -> impl Iterator<Item = &Agent> {
     // The id of an agent begins with that of the cluster in which it registered.
     let cluster = cluster_id(state);
     state.agents().map(|agent| &**agent).filter(move |agent| {
-        agent.inventory_due && agent.is_registered() && !agent.id.as_str().starts_with(&cluster)
+        agent.awaits_inventory && agent.is_registered() && !agent.id.as_str().starts_with(&cluster)
     })
 }
 
@@ -116,7 +116,7 @@ pub fn awaits_agents(state: &State) -> bool {
 
 /// Whether no agent has found a restored cluster yet, so that it may be a copy for inspection.
 #[must_use]
-pub fn is_idle(state: &State) -> bool {
+pub fn awaits_first_agent(state: &State) -> bool {
     matches!(phase(state), RestorePhase::Unprepared | RestorePhase::Idle)
         && !has_any_agent_reported(state)
 }

@@ -119,7 +119,7 @@ fn next_phase(state: &State, current: RestorePhase, now: ClusterTime) -> Option<
 fn have_all_agents_reported(state: &State) -> bool {
     !state
         .agents()
-        .any(|agent| agent.inventory_due && agent.is_registered())
+        .any(|agent| agent.awaits_inventory && agent.is_registered())
 }
 
 /// One log entry of a release.

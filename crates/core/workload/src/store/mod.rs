@@ -103,9 +103,10 @@ impl Store {
 
     /// Its part of the state's limit: the largest size, plus a quarter as its reserve and a quarter for removals.
     #[must_use]
-    pub const fn share(self) -> StoreSize {
+    pub const fn size_max_with_reserves(self) -> StoreSize {
         // `StoreSize::share` multiplies by a fraction, here 6/4.
-        self.size_max().share(RESERVE_DIVISOR + 2, RESERVE_DIVISOR)
+        self.size_max()
+            .fraction(RESERVE_DIVISOR + 2, RESERVE_DIVISOR)
     }
 
     /// The limits of the store. A size that an operator has set overrides `size_from_flags`.
@@ -115,8 +116,8 @@ impl Store {
             let size = self.setting(state).unwrap_or(size_from_flags);
             return Capacity {
                 size,
-                reserve: size.share(1, RESERVE_DIVISOR),
-                removal_limit: self.share(),
+                reserve: size.fraction(1, RESERVE_DIVISOR),
+                removal_limit: self.size_max_with_reserves(),
             };
         }
         // Below that level services and jobs get half of one total each. Services get all of it
@@ -126,7 +127,7 @@ impl Store {
         let limit = if has_whole_total {
             LEGACY_TOTAL_LIMIT
         } else {
-            LEGACY_TOTAL_LIMIT.share(1, 2)
+            LEGACY_TOTAL_LIMIT.fraction(1, 2)
         };
         let size = StoreSize::new(
             size_from_flags.documents.min(limit.documents),
@@ -136,7 +137,7 @@ impl Store {
             size,
             reserve: StoreSize::default(),
             // Ordinary requests for apps stop at 30/32 of the size, so removals still find room.
-            removal_limit: size.share(31, 32),
+            removal_limit: size.fraction(31, 32),
         }
     }
 

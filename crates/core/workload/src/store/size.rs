@@ -32,7 +32,7 @@ impl StoreSize {
 
     /// A fraction of this amount.
     #[must_use]
-    pub const fn share(self, numerator: usize, denominator: usize) -> Self {
+    pub const fn fraction(self, numerator: usize, denominator: usize) -> Self {
         Self {
             documents: self.documents * numerator / denominator,
             bytes: self.bytes * numerator / denominator,

@@ -128,7 +128,7 @@ impl StoreUsage {
     /// Whether more than 3/4 of the size is used, so that history is pruned.
     #[must_use]
     pub fn is_tight(&self, capacity: Capacity) -> bool {
-        self.total.exceeds(capacity.size.share(3, 4))
+        self.total.exceeds(capacity.size.fraction(3, 4))
     }
 
     /// Whether an owner's history is pruned. An owner within an equal share of 3/4 of the size is spared
@@ -139,11 +139,11 @@ impl StoreUsage {
             return false;
         }
         let n_owners = self.by_owner.len().max(1);
-        let equal_share = capacity.size.share(3, 4 * n_owners);
+        let equal_share = capacity.size.fraction(3, 4 * n_owners);
         if self.used_by(owner).exceeds(equal_share) {
             return true;
         }
-        let nearly_full = capacity.size.share(7, 8) + capacity.reserve.share(3, 4);
+        let nearly_full = capacity.size.fraction(7, 8) + capacity.reserve.fraction(3, 4);
         self.total.exceeds(nearly_full)
     }
 

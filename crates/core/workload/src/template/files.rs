@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use regency_wire::abilities::has_image;
-use regency_wire::config_files::{self, FILES_MAX, SANDBOX_VARIABLE, overlap};
+use regency_wire::config_files::{self, FILES_MAX, SANDBOX_VARIABLE, paths_overlap};
 use regency_wire::members::SHARED_VARIABLE;
 use regency_wire::v1::{TaskExtension, TaskInfo, task_extension};
 use schemars::JsonSchema;
@@ -97,7 +97,7 @@ impl FileRules<'_> {
             match config_files::parse_path(&file.path, has_image) {
                 Err(error) => add(error.to_string()),
                 Ok(path) => {
-                    if let Some(other) = paths.iter().find(|it| overlap(it, &path)) {
+                    if let Some(other) = paths.iter().find(|it| paths_overlap(it, &path)) {
                         add(format!("clashes with the file '{}'", other.display()));
                     }
                     if let Some(volume) = self.volumes.iter().find(|it| clashes(&path, it)) {
@@ -166,5 +166,5 @@ fn clashes(file: &Path, volume: &VolumePath<'_>) -> bool {
     let path_in_sandbox = path
         .strip_prefix(config_files::IMAGE_SANDBOX)
         .unwrap_or(&path);
-    overlap(file, path_in_sandbox)
+    paths_overlap(file, path_in_sandbox)
 }

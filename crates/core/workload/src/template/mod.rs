@@ -68,7 +68,7 @@ pub fn validate_task(task: &TaskInfo) -> Result<(), Error> {
         *secret = v1::Secret::from_value(Default::default());
     }
     if let Some(command) = &resolved.command {
-        validate::task::command_in(command, task.container.as_ref())
+        validate::task::command_in_container(command, task.container.as_ref())
             .map_err(|why| Error::invalid("/", why))?;
     }
     match task.encoded_len() {

@@ -55,7 +55,7 @@ fn plain_launch() -> Launch {
         container: ContainerId(0x1234),
         task_info: Bytes::from_static(b"task info"),
         kill_grace: DurationMs(3_000),
-        killing_state: false,
+        framework_accepts_task_killing: false,
         executor: None,
         group: None,
         parent: None,
@@ -70,7 +70,7 @@ fn group_launch() -> Launch {
     Launch {
         id: id("grouped", 14),
         container: ContainerId(u128::MAX),
-        killing_state: true,
+        framework_accepts_task_killing: true,
         executor: Some(executor_id()),
         group: Some(Generation(13)),
         parent: Some(ContainerId(5)),
@@ -95,8 +95,8 @@ fn executor() -> Executor {
         ending: false,
         cause: None,
         limitation: None,
-        used: false,
-        silent: false,
+        was_handed_a_task: false,
+        is_framework_gone: false,
         report_seq: 0,
     }
 }
@@ -139,10 +139,10 @@ fn task(name: &str, phase: TaskPhase) -> Task {
         },
         phase,
         executor_pid: None,
-        kill: None,
+        ordered_kill_grace: None,
         kill_cause: KillCause::Requested,
         limitation: None,
-        silent: false,
+        is_framework_gone: false,
         latest_state: TaskState::Staging,
         started: None,
         healthy: None,
@@ -151,7 +151,7 @@ fn task(name: &str, phase: TaskPhase) -> Task {
         check_status: None,
         description: Bytes::new(),
         updates: VecDeque::new(),
-        seen: VecDeque::new(),
+        seen_executor_updates: VecDeque::new(),
         n_updates: 0,
         report_seq: 0,
     }
@@ -162,10 +162,10 @@ fn snapshot() -> DurableState {
         launch: group_launch(),
         phase: TaskPhase::Started(PROCESS),
         executor_pid: Some(4711),
-        kill: Some(DurationMs(9)),
+        ordered_kill_grace: Some(DurationMs(9)),
         kill_cause: KillCause::Draining { gone: true },
         limitation: None,
-        silent: true,
+        is_framework_gone: true,
         latest_state: TaskState::Running,
         started: Some(WallTime(1_700_000_000_500)),
         healthy: Some(false),
@@ -182,7 +182,7 @@ fn snapshot() -> DurableState {
                 ..update(TaskState::Running, 2)
             },
         ]),
-        seen: VecDeque::from([UpdateUuid(1), UpdateUuid(2)]),
+        seen_executor_updates: VecDeque::from([UpdateUuid(1), UpdateUuid(2)]),
         n_updates: 2,
         report_seq: 60,
     };
@@ -199,7 +199,7 @@ fn snapshot() -> DurableState {
             Executor {
                 built_in: false,
                 phase: ExecutorPhase::Started(PROCESS),
-                used: true,
+                was_handed_a_task: true,
                 ..executor()
             },
         ),
@@ -209,7 +209,7 @@ fn snapshot() -> DurableState {
                 phase: ExecutorPhase::Ended(Exit::Signaled(9)),
                 ending: true,
                 cause: Some(Reason::ExecutorRegistrationTimeout),
-                silent: true,
+                is_framework_gone: true,
                 report_seq: 59,
                 ..executor()
             },
@@ -453,11 +453,11 @@ fn members() -> Vec<Record> {
     let progress = MemberProgress {
         members: members.collect(),
         has_run: true,
-        outcome: Some(update(TaskState::Failed, 0)),
+        pending_terminal_update: Some(update(TaskState::Failed, 0)),
     };
     let task = Task {
         progress: Some(Box::new(progress.clone())),
-        ..task("waiting", TaskPhase::Waiting)
+        ..task("waiting", TaskPhase::WaitingForMembers)
     };
     let snapshot = DurableState {
         tasks: BTreeMap::from([(task.launch.id.clone(), task)]),
@@ -465,7 +465,7 @@ fn members() -> Vec<Record> {
     };
     vec![
         Record::Progressed(id("plain", 12), progress),
-        Record::Waiting(id("plain", 12)),
+        Record::WaitingForMembers(id("plain", 12)),
         Record::Snapshot(Box::new(snapshot)),
     ]
 }

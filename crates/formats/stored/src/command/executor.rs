@@ -98,7 +98,7 @@ impl Stored<proto::ResyncExecutors> for ResyncExecutors {
             epoch: store_u128(self.epoch.0),
             command_seq: self.command_seq,
             executors: store_all(&self.executors),
-            more: self.more,
+            more: self.continues_in_next_entry,
         }
     }
 
@@ -108,7 +108,7 @@ impl Stored<proto::ResyncExecutors> for ResyncExecutors {
             epoch: AgentEpoch(load_u128(&message.epoch, "ResyncExecutors.epoch")?),
             command_seq: message.command_seq,
             executors: load_all(message.executors)?,
-            more: message.more,
+            continues_in_next_entry: message.more,
         })
     }
 }

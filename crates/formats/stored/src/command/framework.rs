@@ -21,9 +21,12 @@ impl Stored<proto::SubscribeFramework> for SubscribeFramework {
             spec: Some(self.spec.store()),
             suppressed: self.suppressed.clone(),
             stream: store_u128(self.stream.0),
-            kept: self.kept.as_ref().map(|kept| proto::FittingOffers {
-                offers: store_offer_ids(kept),
-            }),
+            kept: self
+                .offers_to_keep
+                .as_ref()
+                .map(|kept| proto::FittingOffers {
+                    offers: store_offer_ids(kept),
+                }),
         }
     }
 
@@ -33,7 +36,7 @@ impl Stored<proto::SubscribeFramework> for SubscribeFramework {
             spec: FrameworkSpec::load(required(message.spec, "SubscribeFramework.spec")?)?,
             suppressed: message.suppressed,
             stream: StreamId(load_u128(&message.stream, "SubscribeFramework.stream")?),
-            kept: message.kept.map(|kept| load_offer_ids(kept.offers)),
+            offers_to_keep: message.kept.map(|kept| load_offer_ids(kept.offers)),
         })
     }
 }
@@ -44,7 +47,7 @@ impl Stored<proto::UpdateFramework> for UpdateFramework {
             framework: self.framework.as_str().to_owned(),
             spec: Some(self.spec.store()),
             suppressed: self.suppressed.clone(),
-            kept: store_offer_ids(&self.kept),
+            kept: store_offer_ids(&self.offers_to_keep),
         }
     }
 
@@ -53,7 +56,7 @@ impl Stored<proto::UpdateFramework> for UpdateFramework {
             framework: load_id(message.framework, "UpdateFramework.framework")?,
             spec: FrameworkSpec::load(required(message.spec, "UpdateFramework.spec")?)?,
             suppressed: message.suppressed,
-            kept: load_offer_ids(message.kept),
+            offers_to_keep: load_offer_ids(message.kept),
         })
     }
 }

@@ -23,7 +23,7 @@ impl Stored<proto::TakeInventory> for TakeInventory {
             epoch: store_u128(self.epoch.0),
             report_seq: self.report_seq,
             tasks: store_all(&self.tasks),
-            more: self.more,
+            more: self.continues_in_next_entry,
         }
     }
 
@@ -33,7 +33,7 @@ impl Stored<proto::TakeInventory> for TakeInventory {
             epoch: AgentEpoch(load_u128(&message.epoch, "TakeInventory.epoch")?),
             report_seq: message.report_seq,
             tasks: load_all(message.tasks)?,
-            more: message.more,
+            continues_in_next_entry: message.more,
         })
     }
 }
@@ -72,9 +72,9 @@ impl Stored<proto::PrepareInventory> for PrepareInventory {
             command_seq: self.command_seq,
             tasks: store_all(&self.tasks),
             executors: store_all(&self.executors),
-            frameworks: store_all(&self.frameworks),
+            frameworks: store_all(&self.unknown_frameworks),
             checkpointed: self.checkpointed.as_ref().map(Stored::store),
-            of_ended_tasks: store_all(&self.of_ended_tasks),
+            of_ended_tasks: store_all(&self.reservations_of_ended_tasks),
         }
     }
 
@@ -85,9 +85,9 @@ impl Stored<proto::PrepareInventory> for PrepareInventory {
             command_seq: message.command_seq,
             tasks: load_all(message.tasks)?,
             executors: load_all(message.executors)?,
-            frameworks: load_all(message.frameworks)?,
+            unknown_frameworks: load_all(message.frameworks)?,
             checkpointed: message.checkpointed.map(Resources::load).transpose()?,
-            of_ended_tasks: load_all(message.of_ended_tasks)?,
+            reservations_of_ended_tasks: load_all(message.of_ended_tasks)?,
         })
     }
 }
@@ -97,7 +97,7 @@ impl Stored<proto::RecoveredFramework> for RecoveredFramework {
         proto::RecoveredFramework {
             id: self.id.as_str().to_owned(),
             spec: Some(self.spec.store()),
-            timeout_ms: self.timeout.0,
+            timeout_ms: self.subscribe_timeout.0,
         }
     }
 
@@ -105,7 +105,7 @@ impl Stored<proto::RecoveredFramework> for RecoveredFramework {
         Ok(Self {
             id: load_id(message.id, "RecoveredFramework.id")?,
             spec: FrameworkSpec::load(required(message.spec, "RecoveredFramework.spec")?)?,
-            timeout: DurationMs(message.timeout_ms),
+            subscribe_timeout: DurationMs(message.timeout_ms),
         })
     }
 }

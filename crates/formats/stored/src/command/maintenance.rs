@@ -86,7 +86,7 @@ impl Stored<proto::AnswerInverseOffers> for AnswerInverseOffers {
             framework: self.framework.as_str().to_owned(),
             offers: store_offer_ids(&self.offers),
             accepted: self.accepted,
-            refuse_ms: self.refuse.0,
+            refuse_ms: self.refuse_for.0,
         }
     }
 
@@ -95,7 +95,7 @@ impl Stored<proto::AnswerInverseOffers> for AnswerInverseOffers {
             framework: load_id(message.framework, "AnswerInverseOffers.framework")?,
             offers: load_offer_ids(message.offers),
             accepted: message.accepted,
-            refuse: DurationMs(message.refuse_ms),
+            refuse_for: DurationMs(message.refuse_ms),
         })
     }
 }

@@ -59,7 +59,7 @@ impl Stored<proto::IssueOffers> for IssueOffers {
                 role: roles.intern(&plan.role),
                 agent: agents.intern(plan.agent.as_str()),
                 resources: Some(plan.resources.store()),
-                described: plan.described,
+                described: plan.description_version,
             })
             .collect();
         proto::IssueOffers {
@@ -92,7 +92,7 @@ impl Stored<proto::IssueOffers> for IssueOffers {
                     role: lookup(&message.roles, plan.role, "IssueOffers.Plan.role")?,
                     agent: lookup(&agents, plan.agent, "IssueOffers.Plan.agent")?,
                     resources: Resources::load(resources)?,
-                    described: plan.described,
+                    description_version: plan.described,
                 })
             })
             .collect::<Result<_, StoredError>>()?;
@@ -117,8 +117,8 @@ impl Stored<proto::AcceptOffers> for AcceptOffers {
                 })
                 .collect(),
             operations,
-            refuse_ms: self.refuse.0,
-            content: self.content,
+            refuse_ms: self.refuse_for.0,
+            content: self.content_digest,
             executors,
         }
     }
@@ -137,8 +137,8 @@ impl Stored<proto::AcceptOffers> for AcceptOffers {
                 .map(|named| named.offer.map(OfferId))
                 .collect(),
             operations: load_all(message.operations)?,
-            refuse: DurationMs(message.refuse_ms),
-            content: message.content,
+            refuse_for: DurationMs(message.refuse_ms),
+            content_digest: message.content,
         })
     }
 }
@@ -284,7 +284,7 @@ impl Stored<proto::DeclineOffers> for DeclineOffers {
         proto::DeclineOffers {
             framework: self.framework.as_str().to_owned(),
             offers: store_offer_ids(&self.offers),
-            refuse_ms: self.refuse.0,
+            refuse_ms: self.refuse_for.0,
         }
     }
 
@@ -292,7 +292,7 @@ impl Stored<proto::DeclineOffers> for DeclineOffers {
         Ok(Self {
             framework: load_id(message.framework, "DeclineOffers.framework")?,
             offers: load_offer_ids(message.offers),
-            refuse: DurationMs(message.refuse_ms),
+            refuse_for: DurationMs(message.refuse_ms),
         })
     }
 }

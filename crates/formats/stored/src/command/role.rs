@@ -84,7 +84,7 @@ impl Stored<proto::UpdateWeights> for UpdateWeights {
                     weight: weight.0,
                 })
                 .collect(),
-            initial: self.initial,
+            initial: self.only_if_none_set,
         }
     }
 
@@ -92,7 +92,7 @@ impl Stored<proto::UpdateWeights> for UpdateWeights {
         let weights = message.weights.into_iter();
         Ok(Self {
             weights: weights.map(|w| (w.role, Milli(w.weight))).collect(),
-            initial: message.initial,
+            only_if_none_set: message.initial,
         })
     }
 }

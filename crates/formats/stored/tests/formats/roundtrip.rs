@@ -73,7 +73,7 @@ fn a_round_of_offers_is_compact() {
             role: "*".to_owned(),
             agent: cluster.agent_id(n / 2),
             resources: resources.clone(),
-            described: 0,
+            description_version: 0,
         })
         .collect();
     let proposal = Proposal {
@@ -123,8 +123,8 @@ fn an_executor_that_many_tasks_share_is_written_once() {
                 Operation::Launch(tasks[..60].to_vec()),
                 Operation::LaunchGroup(tasks[60..].to_vec()),
             ],
-            refuse: DurationMs(0),
-            content: 1,
+            refuse_for: DurationMs(0),
+            content_digest: 1,
         }),
     };
     let bytes = encode_proposal(&proposal);

@@ -19,7 +19,7 @@ pub(super) fn commands() -> [Command; 4] {
     };
     let write = |key: &str, expected, value| DocumentWrite {
         key: key.into(),
-        expected,
+        expected_version: expected,
         value,
         principal: Some("ops".into()),
     };
@@ -32,8 +32,8 @@ pub(super) fn commands() -> [Command; 4] {
                 framework: framework.clone(),
                 offers: vec![Some(OfferId(1))],
                 operations: vec![Operation::Launch(vec![refused])],
-                refuse: DurationMs(5),
-                content: 6,
+                refuse_for: DurationMs(5),
+                content_digest: 6,
             }))),
         }),
         Command::SetOwner(SetOwner {
@@ -63,7 +63,7 @@ pub(crate) fn state_with_audit_trail() -> State {
     for (_, status) in parts
         .frameworks
         .iter_mut()
-        .flat_map(|f| f.retained.iter_mut())
+        .flat_map(|f| f.statuses_to_resend.iter_mut())
     {
         status.reason = StatusReason::TaskUnauthorized;
     }

@@ -26,13 +26,13 @@ pub(super) fn commands() -> [Command; 2] {
                 spec: None,
                 role: None,
             }],
-            frameworks: vec![RecoveredFramework {
+            unknown_frameworks: vec![RecoveredFramework {
                 id: CLUSTER.framework_id(1),
                 spec: framework_spec(),
-                timeout: DurationMs(9000),
+                subscribe_timeout: DurationMs(9000),
             }],
             checkpointed: Some(volume(64)),
-            of_ended_tasks: vec![reserved("cpus:1")],
+            reservations_of_ended_tasks: vec![reserved("cpus:1")],
         }),
     ]
 }

@@ -39,7 +39,7 @@ fn master() -> MasterInfo {
         process: 32,
         hostname: "m3.example".into(),
         http: "m3.example:5050".into(),
-        agent: "m3.example:5061".into(),
+        address_for_agents: "m3.example:5061".into(),
         version: "0.1.0".into(),
     }
 }
@@ -180,7 +180,7 @@ pub(crate) fn commands() -> Vec<Command> {
             spec: framework_spec(),
             suppressed: vec!["eng".into()],
             stream: StreamId(201),
-            kept: None,
+            offers_to_keep: None,
         }),
         Command::FrameworkDisconnected(FrameworkDisconnected {
             framework: framework.clone(),
@@ -199,14 +199,14 @@ pub(crate) fn commands() -> Vec<Command> {
                     role: "eng".into(),
                     agent: agent.clone(),
                     resources: resources("cpus:1.5;mem:64"),
-                    described: 0,
+                    description_version: 0,
                 },
                 OfferPlan {
                     framework: framework.clone(),
                     role: "eng/web".into(),
                     agent: CLUSTER.agent_id(1),
                     resources: resources("cpus:2;gpus:1;ports:[1-5]"),
-                    described: 0,
+                    description_version: 0,
                 },
             ],
             timeout: Some(DurationMs(60_000)),
@@ -229,13 +229,13 @@ pub(crate) fn commands() -> Vec<Command> {
                     message: "'a/b' contains invalid characters".into(),
                 },
             ])],
-            refuse: DurationMs(5000),
-            content: 0xfeed_face_cafe_beef,
+            refuse_for: DurationMs(5000),
+            content_digest: 0xfeed_face_cafe_beef,
         }),
         Command::DeclineOffers(DeclineOffers {
             framework: framework.clone(),
             offers: vec![OfferId(6), OfferId(7)],
-            refuse: DurationMs(1_000),
+            refuse_for: DurationMs(1_000),
         }),
         Command::RescindOffers(RescindOffers {
             offers: vec![OfferId(8)],
@@ -294,7 +294,7 @@ pub(crate) fn commands() -> Vec<Command> {
                     last_status: None,
                 })
                 .collect(),
-            more: false,
+            continues_in_next_entry: false,
         }),
         Command::RaiseFeatureLevel(RaiseFeatureLevel { level: 7 }),
         Command::ApplyOperation(ApplyOperation {
@@ -343,7 +343,7 @@ pub(crate) fn commands() -> Vec<Command> {
                     role: None,
                 },
             ],
-            more: false,
+            continues_in_next_entry: false,
         }),
         Command::ShutdownExecutor(ShutdownExecutor {
             executor: executor_key(1),
@@ -370,13 +370,13 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::RemoveQuota(RemoveQuota { role: "eng".into() }),
         Command::UpdateWeights(UpdateWeights {
             weights: vec![("eng".into(), Milli(1500)), ("eng/web".into(), Milli(500))],
-            initial: true,
+            only_if_none_set: true,
         }),
         Command::UpdateFramework(UpdateFramework {
             framework,
             spec: constrained_spec(),
             suppressed: vec!["eng".into()],
-            kept: vec![OfferId(3), OfferId(4)],
+            offers_to_keep: vec![OfferId(3), OfferId(4)],
         }),
         Command::UpdateMaintenance(UpdateMaintenance { windows: windows() }),
         Command::StartMaintenance(StartMaintenance {
@@ -393,7 +393,7 @@ pub(crate) fn commands() -> Vec<Command> {
             framework: CLUSTER.framework_id(1),
             offers: vec![OfferId(8), OfferId(300)],
             accepted: true,
-            refuse: DurationMs(5_000),
+            refuse_for: DurationMs(5_000),
         }),
         Command::DrainAgent(DrainAgent {
             agent: CLUSTER.agent_id(0),
@@ -472,7 +472,7 @@ fn resubscribe() -> Command {
         spec: constrained_spec(),
         suppressed: Vec::new(),
         stream: StreamId(202),
-        kept: Some(vec![OfferId(3)]),
+        offers_to_keep: Some(vec![OfferId(3)]),
     })
 }
 
@@ -481,11 +481,17 @@ pub(crate) fn multipart_commands() -> [(&'static str, Command); 2] {
     let mut parts = commands().into_iter().filter_map(|command| match command {
         Command::TakeInventory(c) => Some((
             "command-take_inventory-more.bin",
-            Command::TakeInventory(TakeInventory { more: true, ..c }),
+            Command::TakeInventory(TakeInventory {
+                continues_in_next_entry: true,
+                ..c
+            }),
         )),
         Command::ResyncExecutors(c) => Some((
             "command-resync_executors-more.bin",
-            Command::ResyncExecutors(ResyncExecutors { more: true, ..c }),
+            Command::ResyncExecutors(ResyncExecutors {
+                continues_in_next_entry: true,
+                ..c
+            }),
         )),
         _ => None,
     });
@@ -500,7 +506,7 @@ fn offers_for_updated_framework() -> Command {
             role: "eng".into(),
             agent: CLUSTER.agent_id(0),
             resources: resources("cpus:1"),
-            described: 2,
+            description_version: 2,
         }],
         timeout: None,
     })
@@ -510,7 +516,7 @@ fn offers_for_updated_framework() -> Command {
 pub(crate) fn state_with_updated_framework() -> State {
     let mut parts = state_with_raised_level().to_parts();
     parts.frameworks[0].spec = constrained_spec();
-    parts.frameworks[0].described = 2;
+    parts.frameworks[0].description_version = 2;
     State::from_parts(parts).expect("the sample's records fit together")
 }
 
@@ -587,8 +593,8 @@ pub(crate) fn conversions() -> Command {
         framework: CLUSTER.framework_id(1),
         offers: vec![Some(OfferId(0))],
         operations,
-        refuse: DurationMs(0),
-        content: 1,
+        refuse_for: DurationMs(0),
+        content_digest: 1,
     })
 }
 
@@ -621,8 +627,8 @@ fn accept_with_executor() -> Command {
         framework: CLUSTER.framework_id(1),
         offers: vec![Some(OfferId(1))],
         operations: vec![Operation::Launch(vec![LaunchSpec::Valid(task)])],
-        refuse: DurationMs(5000),
-        content: 3,
+        refuse_for: DurationMs(5000),
+        content_digest: 3,
     })
 }
 
@@ -668,11 +674,11 @@ fn task(key: TaskKey, generation: u64, state: TaskState) -> Task {
         launch_seq: generation,
         state,
         state_before_unreachable: None,
-        unreachable: None,
+        unreachable_since: None,
         status: Bytes::from_static(b"status"),
         task_seq: 2,
         unacked: None,
-        lost: state == TaskState::Failed,
+        is_lost_by_agent: state == TaskState::Failed,
         kill: None,
         statuses: vec![
             StatusRecord {
@@ -723,12 +729,12 @@ fn agent(n: u64) -> Agent {
         total: Resources::new(),
         phase: AgentPhase::Registered,
         suspect_since: Some(ClusterTime(77)),
-        inventory_due: false,
+        awaits_inventory: false,
         // As in `under_maintenance`, from here on.
         deactivated: false,
         evacuation: None,
         drain: None,
-        answers: OrdMap::new(),
+        inverse_offer_answers: OrdMap::new(),
         registered: WallTime(3),
         reregistered: Some(WallTime(4)),
         report_seq: 42,
@@ -751,7 +757,7 @@ fn framework(n: u64) -> Framework {
         state: TaskState::Error,
         reason: StatusReason::TaskInvalid,
         message: "'a/b' contains invalid characters".into(),
-        unreachable: Some(WallTime(9)),
+        unreachable_since: Some(WallTime(9)),
     };
     let filter = Filter {
         role: "eng".into(),
@@ -765,7 +771,7 @@ fn framework(n: u64) -> Framework {
         phase: FrameworkPhase::Subscribed {
             stream: StreamId(202),
         },
-        confirmed: true,
+        has_used_its_id: true,
         subscribed_term: Term(12),
         registered: WallTime(6),
         reregistered: Some(WallTime(7)),
@@ -775,10 +781,10 @@ fn framework(n: u64) -> Framework {
         filters: OrdMap::unit(CLUSTER.agent_id(0), vec![filter]),
         n_unacked: 0,
         completed_tasks: Vector::unit(Arc::new(task(key(n, "t-0"), 1, TaskState::Failed))),
-        retained: Vector::unit((ClusterTime(8), status)),
+        statuses_to_resend: Vector::unit((ClusterTime(8), status)),
         // There were none when the fixture was made; `state_with_operations` has some.
         refused_operations: Vector::new(),
-        described: 0,
+        description_version: 0,
     }
 }
 
@@ -811,8 +817,11 @@ pub(crate) fn state() -> State {
     let mut lost = task(key(2, "t-3"), 6, TaskState::Unreachable);
     lost.agent = away.id.clone();
     lost.state_before_unreachable = Some(TaskState::Running);
-    lost.unreachable = Some(WallTime(71));
-    let call = |content, verdict| Consumption::Call { content, verdict };
+    lost.unreachable_since = Some(WallTime(71));
+    let call = |content, verdict| Consumption::Call {
+        content_digest: content,
+        verdict,
+    };
     let consumed = [
         Consumption::Rescinded,
         call(
@@ -858,7 +867,7 @@ pub(crate) fn state() -> State {
             agent: CLUSTER.agent_id(0),
             resources: resources("cpus:1;mem:1.001;ports:[31000-31002]"),
             deadline: Some(ClusterTime(200)),
-            made: WallTime(99),
+            created_at: WallTime(99),
         }],
         consumed: (1..)
             .map(OfferId)
@@ -920,7 +929,7 @@ pub(crate) fn state_with_ancestor() -> State {
         n_frameworks: 3,
         allows_holds: false,
     }];
-    parts.agents[0].inventory_due = true;
+    parts.agents[0].awaits_inventory = true;
     State::from_parts(parts).expect("the sample's records fit together")
 }
 
@@ -1021,7 +1030,7 @@ pub(crate) fn state_with_executor() -> State {
             info: Bytes::from_static(b"executor info"),
             resources: resources("cpus:0.1;mem:32"),
             launch_seq: 13,
-            shutdown: true,
+            is_shutdown_requested: true,
             launched: ClusterTime(5),
         }),
     );
@@ -1095,7 +1104,7 @@ pub(crate) fn state_with_task_groups() -> State {
         agent.command_seq += 1;
         agent.outbox.insert(agent.command_seq, command);
     }
-    for (_, status) in &mut parts.frameworks[0].retained {
+    for (_, status) in &mut parts.frameworks[0].statuses_to_resend {
         status.reason = StatusReason::TaskGroupInvalid;
     }
     State::from_parts(parts).expect("the sample's records fit together")
@@ -1144,9 +1153,9 @@ pub(crate) fn under_maintenance() -> State {
         agent: CLUSTER.agent_id(0),
         unavailability: parts.windows[0].unavailability,
         deadline: Some(ClusterTime(150)),
-        made: WallTime(98),
+        created_at: WallTime(98),
     }];
-    parts.agents[0].answers = OrdMap::unit(
+    parts.agents[0].inverse_offer_answers = OrdMap::unit(
         CLUSTER.framework_id(2),
         InverseAnswer {
             accepted: true,
@@ -1167,7 +1176,7 @@ pub(crate) fn under_maintenance() -> State {
         task: key(2, "t-3"),
         generation: Generation(6),
         max_grace: Some(DurationMs(2_000)),
-        gone: true,
+        report_as_gone: true,
     };
     draining.outbox.insert(draining.command_seq, kill);
     let mut down = agent(2);

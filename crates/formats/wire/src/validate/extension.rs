@@ -47,7 +47,7 @@ pub enum ExtensionError {
 ///
 /// # Errors
 /// The first defect.
-pub fn extension(task: &TaskInfo, is_in_group: bool) -> Result<(), ExtensionError> {
+pub fn validate_extension(task: &TaskInfo, is_in_group: bool) -> Result<(), ExtensionError> {
     let Some(extension) = &task.regency else {
         return Ok(());
     };

@@ -17,7 +17,7 @@ use crate::v1::{
 ///
 /// # Errors
 /// The reason, for the message of a TASK_ERROR.
-pub fn command_in(
+pub fn command_in_container(
     command: &CommandInfo,
     container: Option<&ContainerInfo>,
 ) -> Result<(), InvalidTask> {

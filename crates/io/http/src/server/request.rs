@@ -75,7 +75,7 @@ pub struct InputStream(Arc<AtomicBool>);
 
 impl InputStream {
     /// Lets the body stream indefinitely, and be silent for as long as an idle connection. For authorized callers.
-    pub fn accept(&self) {
+    pub fn allow_endless_streaming(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 

@@ -104,7 +104,7 @@ fn entries_go_on_from_segment_to_segment() {
     crash(engine);
     let (engine, recovered) = opened(dir.path());
     assert_eq!(recovered.last, Some(at(1, 99)));
-    assert_eq!(recovered.unfinished, None);
+    assert_eq!(recovered.torn_entry_index, None);
     assert_eq!(indexes(&engine), (0..100).collect::<Vec<_>>());
 }
 
@@ -158,12 +158,12 @@ fn a_torn_last_entry_is_truncated_and_reported() {
     let (path, offset) = offset_of(dir.path(), 2);
     change(&path, |bytes| bytes[offset + 70..].fill(0));
     let (mut engine, recovered) = opened(dir.path());
-    assert_eq!(recovered.unfinished, Some(2));
+    assert_eq!(recovered.torn_entry_index, Some(2));
     assert_eq!(recovered.last, Some(at(1, 1)));
     append(&mut engine, 2, 2..5);
     crash(engine);
     let (engine, recovered) = opened(dir.path());
-    assert_eq!(recovered.unfinished, None);
+    assert_eq!(recovered.torn_entry_index, None);
     assert_eq!(indexes(&engine), [0, 1, 2, 3, 4]);
 }
 
@@ -176,7 +176,7 @@ fn a_group_of_which_a_crash_kept_only_a_later_part_is_cut_off() {
     let (path, offset) = offset_of(dir.path(), 3);
     change(&path, |bytes| bytes[offset..offset + 20].fill(0));
     let (engine, recovered) = opened(dir.path());
-    assert_eq!(recovered.unfinished, Some(3));
+    assert_eq!(recovered.torn_entry_index, Some(3));
     assert_eq!(indexes(&engine), [0, 1, 2]);
 }
 

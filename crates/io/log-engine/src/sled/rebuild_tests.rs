@@ -50,7 +50,7 @@ fn expected(last: u64, vote: u64) -> RecoveredLog {
         last: Some(at(last)),
         vote: Some(Vote::new(vote, 2)),
         committed: Some(at(490)),
-        unfinished: None,
+        torn_entry_index: None,
     }
 }
 

@@ -83,7 +83,7 @@ impl SledEngine {
             last,
             vote,
             committed,
-            unfinished,
+            torn_entry_index: unfinished,
         })
     }
 }

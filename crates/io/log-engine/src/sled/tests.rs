@@ -212,7 +212,7 @@ fn an_entry_that_a_crash_cut_short_is_removed_when_it_is_the_last() {
     engine.db.flush().expect("flushed");
     drop(engine);
     let (engine, recovered) = open(dir.path());
-    assert_eq!(recovered.unfinished, Some(3));
+    assert_eq!(recovered.torn_entry_index, Some(3));
     assert_eq!(recovered.last, Some(Position { term: 1, index: 2 }));
     assert_eq!(indexes(&engine, 0..10), [0, 1, 2]);
 }

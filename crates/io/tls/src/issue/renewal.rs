@@ -36,7 +36,7 @@ pub enum RenewalReason {
 impl RenewalReason {
     /// Whether masters may refuse the certificate as authentication for its renewal.
     #[must_use]
-    pub fn is_invalid(&self) -> bool {
+    pub fn is_untrusted_or_expired(&self) -> bool {
         matches!(self, Self::Untrusted(_) | Self::Expired)
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{FaultEffect, FaultInjector};
 use crate::driver::{ANY_MASTER, Driver, Kind, Member};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::history::SampleContent;
 use crate::links::LinkRule;
 
@@ -43,7 +43,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             return Ok(FaultEffect::none("the agents were not marked unreachable"));
         }
         let have_returned = self.wait_until_all_connected().await?.is_some();
-        expect(have_returned, || {
+        ensure_or_finding(have_returned, || {
             "agents did not return after a partition".to_owned()
         })?;
         Ok(FaultEffect {

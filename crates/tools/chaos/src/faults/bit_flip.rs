@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{FaultEffect, FaultInjector};
 use crate::driver::{Driver, Kind, Member, ProcessExit, ProcessState};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::history::{Corruption, CorruptionReaction};
 
 /// Timeout for a corrupted master to report the corruption or become a follower.
@@ -83,7 +83,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             if let (Some(leader), Some(victim_status)) = (leader, victim_status) {
                 if victim_status.halted.is_some() {
                     let is_gone = self.wait_for_state(victim, ProcessState::Gone).await?;
-                    expect(is_gone, || format!("{victim} halted, but did not exit"))?;
+                    ensure_or_finding(is_gone, || format!("{victim} halted, but did not exit"))?;
                     return self.reaction_from_exit(victim);
                 }
                 let newer_than = *newer_than.get_or_insert(leader.applied_index);

@@ -32,7 +32,7 @@ use regency_client::Http;
 use tokio::time::{Instant, sleep};
 
 use crate::driver::{Driver, Kind, Member, ProcessState};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::recorder::Recorder;
 use crate::report::InjectedFault;
 use crate::scenario::Nemesis;
@@ -253,7 +253,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         }
         self.driver.start(member).await?;
         let runs = self.wait_for_state(member, ProcessState::Runs).await?;
-        expect(runs, || format!("{member} was started, but does not run"))
+        ensure_or_finding(runs, || format!("{member} was started, but does not run"))
     }
 }
 

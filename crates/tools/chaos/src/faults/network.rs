@@ -54,7 +54,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             description,
         } = choose_fault(step, &ids, &shuffled, leader);
 
-        let before = links.struck.values();
+        let before = links.counters.values();
         if rule == LinkRule::Reset {
             let until = Instant::now() + duration;
             while Instant::now() < until {
@@ -68,7 +68,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             sleep(duration).await;
             links.set_rules([]);
         }
-        let after = links.struck.values();
+        let after = links.counters.values();
         let [lost, delayed, resets, blocked] =
             std::array::from_fn(|i| after[i].saturating_sub(before[i]));
         let had_effect = match rule {

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{FaultEffect, FaultInjector};
 use crate::driver::{Driver, Member, ProcessState};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::process::sched_stats;
 
 /// Time that a master runs between two exits of a restart loop.
@@ -64,7 +64,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         sleep(duration).await;
         self.driver.thaw(member).await?;
         let runs = self.wait_for_state(member, ProcessState::Runs).await?;
-        expect(runs, || format!("{member} did not resume after SIGCONT"))?;
+        ensure_or_finding(runs, || format!("{member} did not resume after SIGCONT"))?;
         Ok(FaultEffect {
             targets: vec![member.to_string()],
             n_observed_effects: u64::from(frozen),

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{FaultEffect, FaultInjector};
 use crate::driver::{Driver, Kind};
-use crate::history::{Outcome, SampleContent};
+use crate::history::{OperationOutcome, SampleContent};
 use crate::recorder::Recorder;
 use crate::schedule::Step;
 use crate::stateful_ledger::StatefulLedger;
@@ -165,7 +165,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             };
             let (outcome, _master) =
                 operator::write(&self.http, &self.record, leader.node_id, &call).await;
-            if outcome == Outcome::Written {
+            if outcome == OperationOutcome::Written {
                 return Ok(());
             }
         }

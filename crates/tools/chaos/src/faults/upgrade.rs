@@ -2,7 +2,7 @@
 
 use super::{FaultEffect, FaultInjector};
 use crate::driver::{Driver, Kind, Member, ProcessState};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 
 /// The last old master is upgraded only once in so many times; otherwise another one returns to the old
 /// program. After the last upgrade the feature level rises, and no master can go back.
@@ -32,7 +32,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         self.record.set_old_program(member, to_old);
         let runs = self.wait_for_state(member, ProcessState::Runs).await?;
         let program = if to_old { "old" } else { "new" };
-        expect(runs, || {
+        ensure_or_finding(runs, || {
             format!("{member} was started with the {program} program, but does not run")
         })?;
         Ok(FaultEffect {

@@ -228,7 +228,7 @@ mod tests {
     use crate::invariants::{check_all, fixtures};
     use crate::report::{InjectedFault, VERSION, buckets};
     use crate::scenario::{Nemesis, Scenario};
-    use crate::schedule::draw;
+    use crate::schedule::random_schedule;
 
     #[test]
     fn the_page_is_self_contained_and_lists_violations() {
@@ -263,7 +263,7 @@ mod tests {
             masters: 3,
             master_flags: Vec::new(),
             old: None,
-            schedule: draw(&scenario, 7, Duration::from_secs(9)),
+            schedule: random_schedule(&scenario, 7, Duration::from_secs(9)),
             scenario,
             strikes: vec![InjectedFault {
                 step: 0,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::Verdict;
-use crate::history::{History, Operation, Outcome, RegisterCall};
+use crate::history::{History, Operation, OperationOutcome, RegisterCall};
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
@@ -59,7 +59,7 @@ fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
             continue;
         };
         match operation.outcome {
-            Outcome::Written => {
+            OperationOutcome::Written => {
                 acknowledged.push(AcknowledgedWrite {
                     value,
                     from_us: operation.from_us,
@@ -67,7 +67,7 @@ fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
                 });
                 end_by_value.insert(value, operation.to_us);
             }
-            Outcome::Failed => {}
+            OperationOutcome::Failed => {}
             _ => {
                 end_by_value.insert(value, u64::MAX);
             }
@@ -75,7 +75,8 @@ fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
     }
     let timeline = newest_writes(acknowledged);
     for read in operations {
-        let (RegisterCall::Read, Outcome::Read { value, .. }) = (read.call, read.outcome) else {
+        let (RegisterCall::Read, OperationOutcome::Read { value, .. }) = (read.call, read.outcome)
+        else {
             continue;
         };
         verdict.count_check();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Verdict;
-use crate::history::{History, Operation, Outcome, RegisterCall};
+use crate::history::{History, Operation, OperationOutcome, RegisterCall};
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
@@ -17,7 +17,7 @@ pub(super) fn check(history: &History) -> Verdict {
     // Reads with their indexes, by master and number of its restarts: after a restart it may be behind.
     let mut reads_by_process: BTreeMap<(u64, u32), Vec<(&Operation, u64)>> = BTreeMap::new();
     for operation in &history.operations {
-        let Outcome::Read {
+        let OperationOutcome::Read {
             index,
             digest,
             start: n_restarts,

@@ -131,7 +131,7 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
 #[cfg(test)]
 pub(crate) mod fixtures {
     use crate::history::{
-        FrameworkEvent, FrameworkEventKind, History, Operation, Outcome, RegisterCall,
+        FrameworkEvent, FrameworkEventKind, History, Operation, OperationOutcome, RegisterCall,
         SampleContent, StateSample,
     };
 
@@ -139,7 +139,7 @@ pub(crate) mod fixtures {
         from_us: u64,
         to_us: u64,
         call: RegisterCall,
-        outcome: Outcome,
+        outcome: OperationOutcome,
     ) -> Operation {
         Operation {
             client: 0,
@@ -153,15 +153,25 @@ pub(crate) mod fixtures {
     }
 
     pub(crate) fn write(from_us: u64, to_us: u64, value: u64) -> Operation {
-        operation(from_us, to_us, RegisterCall::Write(value), Outcome::Written)
+        operation(
+            from_us,
+            to_us,
+            RegisterCall::Write(value),
+            OperationOutcome::Written,
+        )
     }
 
     pub(crate) fn unknown(from_us: u64, to_us: u64, value: u64) -> Operation {
-        operation(from_us, to_us, RegisterCall::Write(value), Outcome::Unknown)
+        operation(
+            from_us,
+            to_us,
+            RegisterCall::Write(value),
+            OperationOutcome::Unknown,
+        )
     }
 
-    pub(crate) fn read_outcome(value: Option<u64>, index: u64) -> Outcome {
-        Outcome::Read {
+    pub(crate) fn read_outcome(value: Option<u64>, index: u64) -> OperationOutcome {
+        OperationOutcome::Read {
             value,
             index,
             digest: value.unwrap_or_default(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, interval, sleep, sleep_until};
 
-use super::Plan;
+use super::RunPlan;
 use crate::disk::DiskFault;
 use crate::driver::{Driver, Kind};
 use crate::faults::FaultInjector;
@@ -23,7 +23,7 @@ const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(30);
 
 /// Runs the schedule. Each fault is added to `injected` and `coverage`, which stay valid after an error.
 pub(super) async fn inject_faults<D: Driver>(
-    plan: &Plan,
+    plan: &RunPlan,
     injector: &mut FaultInjector<'_, D>,
     progress: &mut ProgressDisplay,
     injected: &mut Vec<InjectedFault>,
@@ -151,7 +151,7 @@ async fn show_progress_until(
 
 /// The coverage of the scenario's faults before any is injected.
 pub(super) fn empty_coverage<D: Driver>(
-    plan: &Plan,
+    plan: &RunPlan,
     driver: &D,
 ) -> BTreeMap<Nemesis, FaultCoverage> {
     let mut coverage: BTreeMap<Nemesis, FaultCoverage> = BTreeMap::new();

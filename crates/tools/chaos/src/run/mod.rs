@@ -36,7 +36,7 @@ pub const SIMULATED: &str = "simulated";
 
 /// The parameters of a run.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct RunPlan {
     /// The scenario.
     pub scenario: Scenario,
     /// The seed of all random choices.
@@ -60,7 +60,7 @@ pub struct Plan {
 }
 
 /// Runs a plan. Errors are in the report.
-pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
+pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     let record = Arc::new(new_recorder(plan, driver));
     let n_masters = record.masters().len() as u64;
     let ledger_dir = driver.ledger_dir();
@@ -169,7 +169,7 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
 }
 
 /// A recorder that knows the masters, and the limits against which the history will be checked.
-fn new_recorder<D: Driver>(plan: &Plan, driver: &D) -> Recorder {
+fn new_recorder<D: Driver>(plan: &RunPlan, driver: &D) -> Recorder {
     let masters = driver
         .members()
         .into_iter()
@@ -191,7 +191,7 @@ fn new_recorder<D: Driver>(plan: &Plan, driver: &D) -> Recorder {
 
 /// Copies the ledgers, the files in which tasks note that they ran, into the history.
 fn record_ledgers<D: Driver>(
-    plan: &Plan,
+    plan: &RunPlan,
     driver: &D,
     record: &Recorder,
     dir: &Path,

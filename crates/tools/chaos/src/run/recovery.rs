@@ -7,7 +7,7 @@ use regency_api::status::Status;
 use regency_client::Http;
 use tokio::time::{Instant, sleep};
 
-use super::Plan;
+use super::RunPlan;
 use crate::driver::{Driver, Kind, ProcessState};
 use crate::progress::ProgressDisplay;
 use crate::recorder::Recorder;
@@ -17,7 +17,7 @@ use crate::workload::Clients;
 
 /// Waits until the cluster has recovered, at most as long as the scenario allows.
 pub(super) async fn wait_for_recovery<D: Driver>(
-    plan: &Plan,
+    plan: &RunPlan,
     driver: &mut D,
     record: &Arc<Recorder>,
     clients: &Clients,
@@ -80,7 +80,7 @@ async fn unrecovered_parts<D: Driver>(
     if clients.has_unstarted_job_tasks() {
         problems.push("a run of a job has not started".to_owned());
     }
-    let open = clients.open.borrow().clone();
+    let open = clients.unfinished_tasks.borrow().clone();
     if !open.is_empty() {
         problems.push(format!("no terminal update for {}", open.join(", ")));
     }

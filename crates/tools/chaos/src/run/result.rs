@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{LOCAL, Plan};
+use super::{LOCAL, RunPlan};
 use crate::history::LeaderObservation;
 use crate::invariants::Verdict;
 use crate::report::{FaultCoverage, RunResult, terms_led};
@@ -33,7 +33,7 @@ const NEED_VISITORS: [&str; 1] = ["I15"];
 /// The result of the run, and its reasons. A violated invariant takes precedence over harness errors, except for a
 /// missed time limit, which a harness error may have caused.
 pub(crate) fn decide_result(
-    plan: &Plan,
+    plan: &RunPlan,
     verdicts: &[Verdict],
     coverage: &BTreeMap<Nemesis, FaultCoverage>,
     leaders: &[LeaderObservation],
@@ -76,7 +76,7 @@ pub(crate) fn decide_result(
 
 /// Describes everything that the run should have tested, and did not.
 fn coverage_gaps(
-    plan: &Plan,
+    plan: &RunPlan,
     verdicts: &[Verdict],
     coverage: &BTreeMap<Nemesis, FaultCoverage>,
     leaders: &[LeaderObservation],
@@ -117,7 +117,7 @@ fn coverage_gaps(
 }
 
 /// Whether the plan has the driver and the clients that test an invariant.
-fn must_be_tested(plan: &Plan, id: &str) -> bool {
+fn must_be_tested(plan: &RunPlan, id: &str) -> bool {
     let workload = &plan.scenario.workload;
     match id {
         _ if LOCAL_INVARIANTS.contains(&id) => plan.driver == LOCAL,
@@ -147,8 +147,8 @@ mod tests {
     use crate::report::OldRelease;
     use crate::scenario::Scenario;
 
-    fn plan() -> Plan {
-        Plan {
+    fn plan() -> RunPlan {
+        RunPlan {
             scenario: Scenario::find("leader-kill").expect("a scenario"),
             seed: 1,
             run_for: Duration::from_secs(1),
@@ -219,7 +219,7 @@ mod tests {
         let resources = offered.iter_mut().find(|verdict| verdict.id == "I3");
         resources.expect("a promise").checked = 0;
         let of_plan =
-            |plan: &Plan| decide_result(plan, &offered, &coverage_with(1), &[], 3, Vec::new()).0;
+            |plan: &RunPlan| decide_result(plan, &offered, &coverage_with(1), &[], 3, Vec::new()).0;
         assert_eq!(of_plan(&plan()), RunResult::Inconclusive);
         assert_eq!(
             of_plan(&quiet),

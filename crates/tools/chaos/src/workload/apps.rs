@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::Phase;
 use super::requests::{PAUSE, RetryingClient};
 use crate::app_history::{App, AppRead, Deployment};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::recorder::Recorder;
 
 /// The size of an app, and the limits of its upgrade strategy.
@@ -177,7 +177,7 @@ impl Deployer {
     /// attempt.
     async fn change(&mut self, method: Method, body: String) -> anyhow::Result<()> {
         let answer = self.request(method.clone(), body).await;
-        expect(answer.status.is_success(), || {
+        ensure_or_finding(answer.status.is_success(), || {
             format!(
                 "{method} of app {}: {} {}",
                 self.id,

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::Phase;
 use super::requests::{PAUSE, RetryingClient};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::job_history::{CHILD, CLEANUP, LedgerLine, NEVER_RUN, ROOT, SLOW};
 use crate::recorder::Recorder;
 use crate::stateful_ledger::complete_lines;
@@ -152,7 +152,7 @@ impl JobClient {
     ) -> anyhow::Result<Answer> {
         let path = format!("/regency/jobs{subpath}");
         let answer = self.client.request(method.clone(), &path, body).await;
-        expect(answer.status.is_success(), || {
+        ensure_or_finding(answer.status.is_success(), || {
             format!("{method} {path}: {} {}", answer.status, answer.text())
         })?;
         Ok(answer)

@@ -56,7 +56,7 @@ pub struct Clients {
     jobs: Option<JoinHandle<anyhow::Result<()>>>,
     framework: Option<JoinHandle<anyhow::Result<()>>>,
     /// Tasks without a terminal state.
-    pub open: watch::Receiver<Vec<String>>,
+    pub unfinished_tasks: watch::Receiver<Vec<String>>,
     /// Readers of the operator event stream.
     event_watchers: Vec<JoinHandle<()>>,
 }
@@ -164,7 +164,7 @@ impl Clients {
             deployers,
             jobs,
             framework,
-            open,
+            unfinished_tasks: open,
             event_watchers,
         }
     }

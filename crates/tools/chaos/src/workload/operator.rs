@@ -5,7 +5,7 @@ use std::time::Duration;
 use regency_client::Http;
 use regency_operator::{WriteOutcome, write_once};
 
-use crate::history::Outcome;
+use crate::history::OperationOutcome;
 use crate::recorder::Recorder;
 
 /// Timeout of a request. Short, because clients that wait for a frozen leader would look like a write outage.
@@ -18,9 +18,9 @@ pub(crate) async fn write(
     record: &Recorder,
     first: u64,
     call: &serde_json::Value,
-) -> (Outcome, u64) {
+) -> (OperationOutcome, u64) {
     let Some(first_master) = record.masters().remove(&first) else {
-        return (Outcome::Failed, first);
+        return (OperationOutcome::Failed, first);
     };
     let mut last_master = first;
     // Only a redirect to a known master is followed.
@@ -30,9 +30,9 @@ pub(crate) async fn write(
         target.is_some()
     };
     let outcome = match write_once(http, &first_master.http, call, TIMEOUT, follow_redirect).await {
-        WriteOutcome::Committed => Outcome::Written,
-        WriteOutcome::NotApplied => Outcome::Failed,
-        WriteOutcome::Unknown => Outcome::Unknown,
+        WriteOutcome::Committed => OperationOutcome::Written,
+        WriteOutcome::NotApplied => OperationOutcome::Failed,
+        WriteOutcome::Unknown => OperationOutcome::Unknown,
     };
     (outcome, last_master)
 }

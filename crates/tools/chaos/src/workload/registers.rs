@@ -12,7 +12,7 @@ use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::operator::{self, TIMEOUT};
-use crate::history::{Operation, Outcome, RegisterCall};
+use crate::history::{Operation, OperationOutcome, RegisterCall};
 use crate::recorder::Recorder;
 
 /// Interval at which new registers are used, so that writes with an unknown outcome do not accumulate.
@@ -50,7 +50,7 @@ impl<'a> PendingOperation<'a> {
         }
     }
 
-    fn finish(mut self, master: u64, outcome: Outcome) {
+    fn finish(mut self, master: u64, outcome: OperationOutcome) {
         if let Some(operation) = &mut self.operation {
             operation.master = master;
             operation.outcome = outcome;
@@ -97,7 +97,7 @@ impl RegisterClient {
                     master,
                     from_us,
                     to_us: from_us,
-                    outcome: Outcome::Unknown,
+                    outcome: OperationOutcome::Unknown,
                 },
                 &record,
             );
@@ -118,12 +118,12 @@ impl RegisterClient {
             let mut pause = self.pause;
             match outcome {
                 // Writers stay at the master they were redirected to; readers use all masters.
-                Outcome::Written => master = last_master,
-                Outcome::Read { index, .. } => {
+                OperationOutcome::Written => master = last_master,
+                OperationOutcome::Read { index, .. } => {
                     self.highest_index_read = self.highest_index_read.max(index);
                     master = self.random_master();
                 }
-                Outcome::Failed | Outcome::Unknown => {
+                OperationOutcome::Failed | OperationOutcome::Unknown => {
                     master = self.random_master();
                     pause = pause.max(BACKOFF);
                 }
@@ -163,7 +163,13 @@ impl RegisterClient {
     }
 
     /// Writes a register, beginning at the master `first`. Also returns the master to which redirects led.
-    async fn write(&self, http: &Http, first: u64, key: &str, value: u64) -> (Outcome, u64) {
+    async fn write(
+        &self,
+        http: &Http,
+        first: u64,
+        key: &str,
+        value: u64,
+    ) -> (OperationOutcome, u64) {
         let body = serde_json::json!({
             "type": "UPDATE_WEIGHTS",
             "update_weights": {"weight_infos": [{"role": key, "weight": value}]},
@@ -180,9 +186,9 @@ impl RegisterClient {
         key: &str,
         min_index: Option<u64>,
         restarts_before: Option<u32>,
-    ) -> Outcome {
+    ) -> OperationOutcome {
         let Some(address) = self.address(master) else {
-            return Outcome::Failed;
+            return OperationOutcome::Failed;
         };
         let text = min_index.unwrap_or_default().to_string();
         let (path, headers) = match min_index {
@@ -192,10 +198,10 @@ impl RegisterClient {
         };
         let answer = http.get_with(&address, path, &headers, TIMEOUT).await;
         let Ok(answer) = answer else {
-            return Outcome::Failed;
+            return OperationOutcome::Failed;
         };
         if !answer.status.is_success() {
-            return Outcome::Failed;
+            return OperationOutcome::Failed;
         }
         let index = answer.headers.get("x-regency-index");
         let index = index.and_then(|value| value.to_str().ok()?.parse().ok());
@@ -203,7 +209,7 @@ impl RegisterClient {
         let (Some(index), Ok(weights)) = (index, weights) else {
             // An unreadable response, or one without an index, is recorded with index 0, which the check of stale reads
             // (invariant I11) reports.
-            return Outcome::Read {
+            return OperationOutcome::Read {
                 value: None,
                 index: 0,
                 digest: xxh3_64(&answer.body),
@@ -216,7 +222,7 @@ impl RegisterClient {
             .collect();
         let is_same_process =
             restarts_before.is_some() && self.restart_count(master) == restarts_before;
-        Outcome::Read {
+        OperationOutcome::Read {
             value: weight_by_role.get(key).map(|weight| *weight as u64),
             index,
             digest: xxh3_64(&answer.body),
@@ -239,16 +245,19 @@ mod tests {
             master: 1,
             from_us: 0,
             to_us: 0,
-            outcome: Outcome::Unknown,
+            outcome: OperationOutcome::Unknown,
         };
-        PendingOperation::new(write(1), &record).finish(2, Outcome::Written);
+        PendingOperation::new(write(1), &record).finish(2, OperationOutcome::Written);
         drop(PendingOperation::new(write(2), &record));
         let history = record.history();
-        let outcomes: Vec<Outcome> = history
+        let outcomes: Vec<OperationOutcome> = history
             .operations
             .iter()
             .map(|entry| entry.outcome)
             .collect();
-        assert_eq!(outcomes, [Outcome::Written, Outcome::Unknown]);
+        assert_eq!(
+            outcomes,
+            [OperationOutcome::Written, OperationOutcome::Unknown]
+        );
     }
 }

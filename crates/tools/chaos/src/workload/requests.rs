@@ -8,7 +8,7 @@ use regency_client::{Answer, Http};
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::recorder::Recorder;
 
 /// Masters hold a request for 5 s during an election.
@@ -46,7 +46,7 @@ impl RetryingClient {
     pub(super) async fn set_pool(&mut self, pool: &str, settings: &Value) -> anyhow::Result<()> {
         let path = format!("/regency/pools/{pool}?force=true");
         let answer = self.request(Method::PUT, &path, settings.to_string()).await;
-        expect(answer.status.is_success(), || {
+        ensure_or_finding(answer.status.is_success(), || {
             format!("PUT {path}: {} {}", answer.status, answer.text())
         })
     }

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use serde_json::json;
 
 use super::operator;
-use crate::history::{Outcome, SettingChange};
+use crate::history::{OperationOutcome, SettingChange};
 use crate::recorder::Recorder;
 
 /// The machine of the schedule. No agent is on it.
@@ -49,17 +49,19 @@ pub(super) async fn change_settings(record: Arc<Recorder>, run: String, mut rng:
         let first = masters[rng.random_range(0..masters.len())];
         let outcome = operator::write(&http, &record, first, &call).await.0;
         match outcome {
-            Outcome::Written => {
+            OperationOutcome::Written => {
                 let now_us = record.now_us();
                 record.history().settings[change_index].to_us = Some(now_us);
                 tokio::time::sleep(PAUSE).await;
             }
             // The change had no effect, so its record is removed. It is the last: no other client adds any.
-            Outcome::Failed => {
+            OperationOutcome::Failed => {
                 record.history().settings.truncate(change_index);
                 tokio::time::sleep(BACKOFF).await;
             }
-            Outcome::Unknown | Outcome::Read { .. } => tokio::time::sleep(BACKOFF).await,
+            OperationOutcome::Unknown | OperationOutcome::Read { .. } => {
+                tokio::time::sleep(BACKOFF).await
+            }
         }
     }
 }

@@ -18,9 +18,9 @@ use tokio::time::sleep;
 
 use super::Phase;
 use super::requests::{PAUSE, RetryingClient};
-use crate::finding::expect;
+use crate::finding::ensure_or_finding;
 use crate::recorder::Recorder;
-use crate::stateful_history::{AppKind, AppOrder, AppState};
+use crate::stateful_history::{AppKind, AppState, DesiredApp};
 use crate::stateful_ledger::{APP_POOL, StatefulLedger};
 
 /// The pool of the jobs that run beside the apps.
@@ -117,14 +117,14 @@ impl StatefulClient {
     }
 
     /// Applies whole definitions, and waits until all apps are at rest.
-    async fn deploy(&mut self, orders: &[AppOrder]) -> anyhow::Result<()> {
+    async fn deploy(&mut self, orders: &[DesiredApp]) -> anyhow::Result<()> {
         for order in orders {
             self.apply(order).await?;
         }
         self.wait_for_rest().await
     }
 
-    async fn apply(&mut self, order: &AppOrder) -> anyhow::Result<()> {
+    async fn apply(&mut self, order: &DesiredApp) -> anyhow::Result<()> {
         let definition = self.ledger.note_order(order)?;
         let path = format!("/v2/apps/{}?partialUpdate=false", order.app);
         self.request(Method::PUT, &path, definition.to_string())
@@ -171,7 +171,7 @@ impl StatefulClient {
 
     async fn request(&mut self, method: Method, path: &str, body: String) -> anyhow::Result<Value> {
         let answer = self.client.request(method.clone(), path, body).await;
-        expect(answer.status.is_success(), || {
+        ensure_or_finding(answer.status.is_success(), || {
             format!("{method} {path}: {} {}", answer.status, answer.text())
         })?;
         serde_json::from_slice(&answer.body)
@@ -188,8 +188,8 @@ fn instance_cycle(kind: AppKind) -> &'static [usize] {
     }
 }
 
-fn first_order(kind: AppKind, number: usize) -> AppOrder {
-    AppOrder {
+fn first_order(kind: AppKind, number: usize) -> DesiredApp {
+    DesiredApp {
         app: format!("chaos-{}-{number}", kind.name()),
         kind,
         revision: 0,
@@ -197,10 +197,10 @@ fn first_order(kind: AppKind, number: usize) -> AppOrder {
     }
 }
 
-fn next_order(app: &AppState) -> AppOrder {
+fn next_order(app: &AppState) -> DesiredApp {
     let cycle = instance_cycle(app.order.kind);
     let instances = cycle[(app.n_changes + 1) % cycle.len()];
-    AppOrder {
+    DesiredApp {
         revision: app.order.revision + usize::from(instances == app.order.instances),
         instances,
         ..app.order.clone()

@@ -98,7 +98,9 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
     };
     let requests = masters.iter().map(async |master| {
         let pinned = operator.pinned_to(master);
-        let log = operator.unless_silent(master, pinned.audit(&query)).await;
+        let log = operator
+            .cancel_if_master_silent(master, pinned.audit(&query))
+            .await;
         log.unwrap_or_else(|_silent| {
             Err(CallError::NoResponse {
                 masters: master.clone(),

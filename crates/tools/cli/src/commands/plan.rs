@@ -4,7 +4,7 @@
 
 use anyhow::ensure;
 use regency_api::plan::{ChangePlan, FieldChange, VersionList};
-use regency_jobs::federation::UNTRIED_WARNING;
+use regency_jobs::federation::ROOM_UNCHECKED_WARNING;
 use regency_telemetry::printable;
 use regency_workload::preview::text_diff;
 use serde_json::{Value, json};
@@ -58,7 +58,7 @@ fn describe(plan: &ChangePlan) -> String {
     }
     // The masters check no room for a removal, nor for a job that names a peer cluster, which has this warning.
     let was_room_checked =
-        plan.action != "remove" && !plan.warnings.iter().any(|it| it == UNTRIED_WARNING);
+        plan.action != "remove" && !plan.warnings.iter().any(|it| it == ROOM_UNCHECKED_WARNING);
     if let Some(obstacle) = &plan.obstacle {
         effects.push(format!(
             "DOES NOT FIT: {}",

@@ -87,7 +87,7 @@ pub(crate) fn run(command: RaftCommand) -> anyhow::Result<ExitCode> {
             let data = DataDir::open(&flags.data_dir)?;
             let snapshots = data.snapshots()?;
             let members = data.members(&snapshots)?;
-            let mut object = state_json(data.facts());
+            let mut object = state_json(data.summary());
             object["membership"] = members.as_ref().map(membership_json).into();
             object["snapshots"] = snapshots.iter().map(snapshot_json).collect();
             writeln!(out, "{object}")

@@ -77,9 +77,12 @@ impl RecordStream {
                     master = hedged.master;
                     hedged.result
                 }
-                RequestKind::Write => client.unless_replaced(send(master.clone())).await.context(
-                    "outcome unknown; check whether the command ran before you repeat it",
-                )?,
+                RequestKind::Write => client
+                    .cancel_if_leader_replaced(send(master.clone()))
+                    .await
+                    .context(
+                        "outcome unknown; check whether the command ran before you repeat it",
+                    )?,
             };
             match result {
                 Err(error) => connection_error = Some(error.into()),

@@ -100,7 +100,7 @@ fn recover_as_only_member(flags: &Flags) -> anyhow::Result<CommandOutput> {
         }
         other => other?,
     };
-    let plan = recovery.facts().clone();
+    let plan = recovery.recovery_plan().clone();
     let object = plan_json(&plan);
     if flags.drop.is_empty() {
         return Ok(CommandOutput {
@@ -262,7 +262,7 @@ fn skip_json(plan: &SkipPlan, is_done: bool) -> Value {
         "command": plan.command,
         "payload": hex(&plan.payload),
         "committed": plan.committed,
-        "skipped": plan.already || is_done,
+        "skipped": plan.is_already_skipped || is_done,
     })
 }
 
@@ -275,7 +275,7 @@ fn skip_text(dir: &Path, plan: &SkipPlan) -> String {
             truncated(&hex(&plan.payload))
         ),
     };
-    let state = match (plan.already, plan.committed) {
+    let state = match (plan.is_already_skipped, plan.committed) {
         (true, _) => "already skipped",
         (false, true) => "committed",
         (false, false) => "not known to be committed; the other masters may discard it anyway",
@@ -370,7 +370,7 @@ mod tests {
             command: None,
             payload: vec![0xff; 1000],
             digest: 0xabcd_ef01 << 96,
-            already: false,
+            is_already_skipped: false,
             committed: true,
         };
         let text = skip_text(Path::new("/d"), &plan);

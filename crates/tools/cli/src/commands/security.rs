@@ -41,7 +41,9 @@ pub(super) async fn collect(operator: &OperatorClient, members: &[Member]) -> Se
             ..MasterSecurity::default()
         };
         let request = fetch_security(operator.http(), &member.http);
-        let result = operator.unless_silent(&member.http, request).await;
+        let result = operator
+            .cancel_if_master_silent(&member.http, request)
+            .await;
         let result = result.unwrap_or_else(|silent| Err(silent.into()));
         (member.id, result.unwrap_or_else(unknown))
     });

@@ -76,6 +76,6 @@ pub(crate) fn spawn(sockets: Vec<DnsSockets>, state: Arc<State>, tasks: &mut Tas
     let handler = Arc::new(Handler::new(state));
     for DnsSockets { udp, tcp } in sockets {
         tasks.spawn("dns-udp", udp::serve(Arc::new(udp), Arc::clone(&handler)));
-        tasks.spawn_endless("dns-tcp", tcp::serve(tcp, Arc::clone(&handler)));
+        tasks.spawn_infallible("dns-tcp", tcp::serve(tcp, Arc::clone(&handler)));
     }
 }

@@ -27,7 +27,7 @@ const TIMEOUTS: ConnectionTimeouts = ConnectionTimeouts {
     request: Duration::from_secs(10),
     idle: Duration::from_secs(120),
     unread: Duration::from_secs(10),
-    closed: HTTP_CLOSED,
+    closed_counter_name: HTTP_CLOSED,
 };
 const NOT_FOUND: &str = "No such route. There are /health, /metrics, /traefik, /v1/hosts/NAME, /v1/services/NAME, \
     /v1/enumerate, /v1/axfr, /v1/config and /v1/version\n";

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use regency_api::endpoints::HostKind;
-use regency_routing::mangle;
+use regency_routing::to_dns_label;
 use serde::Serialize;
 
 use super::records::{Records, TaskName};
@@ -138,10 +138,10 @@ fn port_labels(task: &Task) -> BTreeSet<PortLabels> {
         let port_name = spec
             .name
             .as_deref()
-            .map(mangle)
+            .map(to_dns_label)
             .filter(|name| !name.is_empty());
         let protocols = ["tcp", "udp"].into_iter().chain(spec.protocol.as_deref());
-        for protocol in protocols.map(mangle) {
+        for protocol in protocols.map(to_dns_label) {
             labels.insert(PortLabels {
                 port_name: None,
                 protocol: protocol.clone(),

@@ -3,7 +3,7 @@
 //! `_web._tcp.marathon.mesos` has a record for each TCP port of each serving task named `web`, and
 //! `_http._web._tcp.marathon.mesos` only for the ports named `http`. The target of a record is the name of a single task.
 
-use regency_routing::mangle;
+use regency_routing::to_dns_label;
 
 use super::records::{Records, SrvRecord, SrvTarget, TaskName};
 use super::tasks::{Frameworks, first_agent_only_endpoint, is_at_container};
@@ -76,12 +76,12 @@ impl<'a> Zone<'a> {
         match domain {
             TaskDomain::Mesos if task.spec.has_discovery_info => {
                 let has_protocol = match &endpoint.spec.protocol {
-                    Some(protocol) => mangle(protocol) == filter.protocol,
+                    Some(protocol) => to_dns_label(protocol) == filter.protocol,
                     None => is_default_protocol,
                 };
                 let has_name = match (filter.port_name, &endpoint.spec.name) {
                     (None, _) => true,
-                    (Some(requested), Some(name)) => mangle(name) == requested,
+                    (Some(requested), Some(name)) => to_dns_label(name) == requested,
                     (Some(_), None) => false,
                 };
                 if !has_protocol || !has_name {

@@ -192,7 +192,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
                 // `follows` means that no entry was skipped since the last one received. The first entry lacks that
                 // mark even if it continues the state that was read above, so the index is compared too.
                 if entry.follows || entry.index == last_index + 1 {
-                    if cx.leading().is_some() {
+                    if cx.leader_for_reads().is_some() {
                         state_changes::log(&previous_state, &entry.state);
                     }
                     hub.apply(entry.index, entry.state);

@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Response};
 use axum::routing::any;
 use regency_auth::Action;
-use regency_wire::legacy::whole_characters;
+use regency_wire::legacy::decode_whole_characters;
 use regency_wire::v1::master::call::{ListFiles, ReadFile};
 use regency_wire::v1::master::{Response as Answer, response};
 use regency_wire::{ContentType, encode};
@@ -126,7 +126,7 @@ async fn read<C: OperatorContext>(
                 with_files_blocking(cx, move |files| files.read(&path, offset, length)).await?;
             ReadResponse {
                 offset,
-                data: whole_characters(&read.data),
+                data: decode_whole_characters(&read.data),
             }
         }
     };

@@ -22,7 +22,7 @@ impl Cluster {
             && !restore::awaits_agents(state)
             && registered().all(|it| {
                 world.masters.leader.attached.contains(&it.id)
-                    && !it.inventory_due
+                    && !it.awaits_inventory
                     && (it.deactivated || it.evacuation.is_none())
             })
             && attached().all(|(_, it)| world.task(it).is_some_and(|it| it.is_charged()))
@@ -55,7 +55,7 @@ impl Cluster {
         });
         let offers = state
             .offers()
-            .filter(|it| !framework::is_reserved(it.framework.as_str()))
+            .filter(|it| !framework::is_builtin_id(it.framework.as_str()))
             .filter_map(|it| allocation(&it.agent, &it.role, unreserved_cpus(&it.resources)));
         Some(Self {
             agents: registered()

@@ -110,7 +110,7 @@ fn health_is_reported_when_it_begins_and_each_failure_that_counts() {
         ("TASK_RUNNING", Some(true), None),
     ];
     assert_eq!(bench.check_updates(&id), expect);
-    assert_eq!(bench.core.durable().tasks[&id].kill, None);
+    assert_eq!(bench.core.durable().tasks[&id].ordered_kill_grace, None);
 }
 
 #[test]
@@ -128,7 +128,10 @@ fn two_failures_in_a_row_kill_and_the_terminal_update_is_unhealthy() {
     bench.health(&id, true);
     bench.status(&id, 200);
     bench.wait(2_000);
-    assert_eq!(bench.take_local_actions(), [Action::Destroy(id.clone())]);
+    assert_eq!(
+        bench.take_local_actions(),
+        [Action::SendSigkill(id.clone())]
+    );
     bench.input(Input::Ended(id.clone(), Exit::Signaled(9), None));
     let updates = bench.check_updates(&id);
     let end = [
@@ -239,11 +242,14 @@ fn what_runs_too_long_is_killed_at_once_and_has_failed() {
             .is_some_and(|at| at <= bench.now_ms + 500)
     );
     bench.wait(499);
-    assert_eq!(bench.core.durable().tasks[&id].kill, None);
+    assert_eq!(bench.core.durable().tasks[&id].ordered_kill_grace, None);
     bench.take_local_actions();
     bench.wait(1);
     // SIGKILL follows immediately.
-    let expect = [Action::Terminate(id.clone()), Action::Destroy(id.clone())];
+    let expect = [
+        Action::Terminate(id.clone()),
+        Action::SendSigkill(id.clone()),
+    ];
     assert_eq!(bench.take_local_actions(), expect);
     bench.input(Input::Ended(id.clone(), Exit::Signaled(9), None));
     assert_eq!(bench.states(&id).last(), Some(&"TASK_FAILED"));
@@ -275,7 +281,7 @@ fn a_limit_counts_from_the_start_of_the_command_also_after_a_restart() {
     let mut cx = Cx {
         now_ms: 7,
         wall: WallTime(bench.now_ms + 400),
-        mint: &mut bench.mint,
+        id_source: &mut bench.mint,
         step: &mut step,
     };
     let facts = [(id.clone(), RecoveredProcess::Alive)].into();

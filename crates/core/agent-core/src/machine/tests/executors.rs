@@ -275,7 +275,7 @@ fn an_executor_whose_first_task_was_killed_before_it_came_is_shut_down() {
     let expected = [ExecutorEvent::Subscribed, ExecutorEvent::Shutdown];
     assert_eq!(bench.take_executor_events(&instance), expected);
     bench.wait(1_000);
-    assert_eq!(bench.take_local_actions(), [Action::Destroy(instance)]);
+    assert_eq!(bench.take_local_actions(), [Action::SendSigkill(instance)]);
 }
 
 #[test]
@@ -293,7 +293,10 @@ fn an_executor_that_ends_takes_its_tasks_with_it_and_is_forgotten_once_the_maste
     else {
         panic!("{sent:?}");
     };
-    let head = reports[0].head.as_ref().expect("an update");
+    let head = reports[0]
+        .oldest_unacknowledged_update
+        .as_ref()
+        .expect("an update");
     assert_eq!(head.state, TaskState::Failed);
     assert_eq!(
         head.message.as_deref(),
@@ -310,7 +313,9 @@ fn an_executor_that_ends_takes_its_tasks_with_it_and_is_forgotten_once_the_maste
     let commit = MasterMessage::ReportsCommitted(*report_seq);
     bench.receive(FENCE, commit);
     assert!(bench.core.durable().executors.is_empty());
-    assert!(matches!(&bench.take_local_actions()[..], [Action::Forget(id, _)] if *id == instance));
+    assert!(
+        matches!(&bench.take_local_actions()[..], [Action::RemoveLaunchFiles(id, _)] if *id == instance)
+    );
 }
 
 #[test]
@@ -337,7 +342,7 @@ fn an_executor_that_does_not_subscribe_in_time_is_killed() {
     assert!(
         bench
             .take_local_actions()
-            .contains(&Action::Destroy(instance.clone()))
+            .contains(&Action::SendSigkill(instance.clone()))
     );
     bench.input(Input::Ended(instance, Exit::Signaled(9), None));
     let update = bench.core.durable().tasks[&task].updates[0].clone();
@@ -360,7 +365,7 @@ fn an_executor_that_does_not_come_back_in_time_is_killed() {
     bench.wait(1);
     assert_eq!(
         bench.take_local_actions(),
-        [Action::Destroy(instance.clone())]
+        [Action::SendSigkill(instance.clone())]
     );
     bench.input(Input::Ended(instance, Exit::Signaled(9), None));
     let update = bench.core.durable().tasks[&task].updates[0].clone();

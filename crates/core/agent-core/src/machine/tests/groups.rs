@@ -149,7 +149,7 @@ fn one_that_fails_takes_the_others_with_it_and_the_executor_ends_last() {
     assert_eq!(bench.take_local_actions(), [Action::Terminate(b.clone())]);
     assert_eq!(bench.reasons(&a), (TaskState::Failed, None));
     bench.wait(2_000);
-    assert_eq!(bench.take_local_actions(), [Action::Destroy(b.clone())]);
+    assert_eq!(bench.take_local_actions(), [Action::SendSigkill(b.clone())]);
     assert_eq!(bench.end_of(&pod), None);
     bench.input(Input::Ended(b.clone(), Exit::Signaled(9), None));
     assert_eq!(bench.reasons(&b), (TaskState::Killed, None));
@@ -347,7 +347,10 @@ fn a_shutdown_kills_all_within_the_grace_of_the_executor() {
     let both = [Action::Terminate(a.clone()), Action::Terminate(b.clone())];
     assert_eq!(bench.take_local_actions(), both);
     bench.wait(1_000);
-    let both = [Action::Destroy(a.clone()), Action::Destroy(b.clone())];
+    let both = [
+        Action::SendSigkill(a.clone()),
+        Action::SendSigkill(b.clone()),
+    ];
     assert_eq!(bench.take_local_actions(), both);
     for id in [a, b] {
         bench.input(Input::Ended(id.clone(), Exit::Signaled(9), None));

@@ -26,12 +26,15 @@ fn a_kill_is_sigterm_then_sigkill_after_the_tasks_own_grace_and_again_until_it_i
     assert_eq!(bench.take_local_actions(), []);
     assert_eq!(bench.core.next_tick_ms(), Some(bench.now_ms + 1));
     bench.wait(1);
-    assert_eq!(bench.take_local_actions(), [Action::Destroy(id.clone())]);
+    assert_eq!(
+        bench.take_local_actions(),
+        [Action::SendSigkill(id.clone())]
+    );
     bench.wait(5_000);
     assert!(
         bench
             .take_local_actions()
-            .contains(&Action::Destroy(id.clone()))
+            .contains(&Action::SendSigkill(id.clone()))
     );
     bench.input(Input::Ended(id.clone(), Exit::Signaled(9), None));
     let states = [
@@ -42,7 +45,11 @@ fn a_kill_is_sigterm_then_sigkill_after_the_tasks_own_grace_and_again_until_it_i
     ];
     assert_eq!(bench.states(&id), states);
     bench.wait(60_000);
-    assert!(!bench.take_local_actions().contains(&Action::Destroy(id)));
+    assert!(
+        !bench
+            .take_local_actions()
+            .contains(&Action::SendSigkill(id))
+    );
 }
 
 #[test]
@@ -53,7 +60,10 @@ fn a_second_kill_can_only_shorten_the_wait_and_task_killing_is_sent_once() {
     bench.command(kill(&id, Some(5_000)));
     bench.take_local_actions();
     bench.wait(1_000);
-    assert_eq!(bench.take_local_actions(), [Action::Destroy(id.clone())]);
+    assert_eq!(
+        bench.take_local_actions(),
+        [Action::SendSigkill(id.clone())]
+    );
     let other = bench.running("u");
     bench.command(kill(&other, Some(5_000)));
     bench.wait(700);
@@ -70,7 +80,7 @@ fn a_second_kill_can_only_shorten_the_wait_and_task_killing_is_sent_once() {
     let why = "it counts from the first kill";
     assert_eq!(
         bench.take_local_actions(),
-        [Action::Destroy(other.clone())],
+        [Action::SendSigkill(other.clone())],
         "{why}"
     );
     assert_eq!(
@@ -126,7 +136,7 @@ fn tasks_of_a_removed_framework_are_killed_without_updates() {
     bench.wait(2_000);
     assert_eq!(
         bench.take_local_actions(),
-        [Action::Destroy(running.clone())]
+        [Action::SendSigkill(running.clone())]
     );
     bench.input(Input::Ended(running, Exit::Signaled(9), None));
     assert_eq!(bench.take_sent(), []);
@@ -157,7 +167,7 @@ fn tasks_that_end_with_their_framework_or_agent_have_the_grace_of_their_own_poli
                 assert!(bench.take_local_actions().contains(&terminate));
                 assert_eq!(bench.core.next_tick_ms(), Some(bench.now_ms + wait));
                 bench.wait(wait);
-                let killed = Action::Destroy(id.clone());
+                let killed = Action::SendSigkill(id.clone());
                 assert!(bench.take_local_actions().contains(&killed), "{own:?}");
             }
         }
@@ -253,7 +263,10 @@ fn a_drain_kills_with_the_shorter_grace_and_sets_the_reason() {
         bench.wait(wait - 1);
         assert_eq!(bench.take_local_actions(), []);
         bench.wait(1);
-        assert_eq!(bench.take_local_actions(), [Action::Destroy(id.clone())]);
+        assert_eq!(
+            bench.take_local_actions(),
+            [Action::SendSigkill(id.clone())]
+        );
         bench.input(Input::Ended(id.clone(), Exit::Signaled(9), None));
         let states = bench.states(&id);
         assert_eq!(states[2..], ["TASK_KILLING", "TASK_KILLED"]);
@@ -292,7 +305,10 @@ fn a_drain_of_a_task_that_is_killed_already_shortens_its_wait() {
     bench.command(drain(&id, Some(100), false));
     bench.take_local_actions();
     bench.wait(100);
-    assert_eq!(bench.take_local_actions(), [Action::Destroy(id.clone())]);
+    assert_eq!(
+        bench.take_local_actions(),
+        [Action::SendSigkill(id.clone())]
+    );
     // A task that exits on its own before the drain is not reported as killed.
     let other = bench.running("u");
     bench.input(Input::Ended(other.clone(), Exit::Exited(0), None));

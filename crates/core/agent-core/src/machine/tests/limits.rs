@@ -73,7 +73,10 @@ fn what_the_agent_finds_over_a_limit_is_killed_at_once_and_the_first_limit_count
         bench.input(Input::LimitExceeded(id.clone(), limitation(kind)));
     }
     bench.wait(0);
-    assert_eq!(bench.take_local_actions(), [Action::Destroy(id.clone())]);
+    assert_eq!(
+        bench.take_local_actions(),
+        [Action::SendSigkill(id.clone())]
+    );
     // The reason outlives the agent.
     bench.core = Core::new(bench.disk.clone(), Timing::STANDARD);
     let killed = RecoveredProcess::Ended(Exit::Signaled(9), None, None);
@@ -109,7 +112,7 @@ fn the_tasks_of_an_executor_fail_with_its_limitation() {
                 bench.wait(0);
                 assert_eq!(
                     bench.take_local_actions(),
-                    [Action::Destroy(instance.clone())]
+                    [Action::SendSigkill(instance.clone())]
                 );
                 None
             }

@@ -93,7 +93,7 @@ impl Fixture {
         let mut cx = Cx {
             now_ms: self.now_ms,
             wall: WallTime(self.now_ms),
-            mint: &mut self.mint,
+            id_source: &mut self.mint,
             step: &mut step,
         };
         decide(&mut self.core, &mut cx);

@@ -35,9 +35,10 @@ impl Fixture {
                         self.core.durable().tasks.len(),
                         "an omitted task counts as lost"
                     );
-                    let updated = tasks
-                        .into_iter()
-                        .filter(|it| it.head.is_some() || it.latest_state != TaskState::Staging);
+                    let updated = tasks.into_iter().filter(|it| {
+                        it.oldest_unacknowledged_update.is_some()
+                            || it.latest_state != TaskState::Staging
+                    });
                     states.extend(updated.map(|it| (it.id, it.latest_state)));
                 }
                 other => panic!("sent without a checkpoint: {other:?}"),
@@ -66,7 +67,10 @@ fn a_task_is_killed_without_a_checkpoint_and_each_leader_learns_of_its_end() {
     );
     assert_eq!(agent.take_reported_states(), []);
     agent.wait(2_000);
-    assert_eq!(agent.take_local_actions(), [Action::Destroy(id.clone())]);
+    assert_eq!(
+        agent.take_local_actions(),
+        [Action::SendSigkill(id.clone())]
+    );
 
     agent.input(Input::Ended(id.clone(), Exit::Signaled(9), None));
     agent.wait(1);

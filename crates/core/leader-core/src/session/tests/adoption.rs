@@ -106,12 +106,12 @@ fn adopt(restored: &mut State, lost: &State, agent: &Agent, is_old: bool) -> boo
         RecoveredFramework {
             id: framework.id.clone(),
             spec,
-            timeout: TIMEOUT,
+            subscribe_timeout: TIMEOUT,
         }
     });
     let tasks = lost
         .tasks()
-        .filter(|task| task.agent == agent.id && !task.lost);
+        .filter(|task| task.agent == agent.id && !task.is_lost_by_agent);
     let message = InboundMessage::Resync {
         report_seq: agent.report_seq,
         command_seq: restored
@@ -216,7 +216,7 @@ fn a_framework_that_the_backup_lacks_has_time_to_subscribe() {
             spec: framework.spec.clone(),
             suppressed: Vec::new(),
             stream: StreamId(1),
-            kept: None,
+            offers_to_keep: None,
         };
         let mut subscribed = state.clone();
         ok(&mut subscribed, Command::SubscribeFramework(call.clone()));
@@ -268,7 +268,7 @@ fn an_agent_returns_from_a_relative_only_by_order() {
     assert!(
         state
             .agent(&adopted.agent)
-            .is_some_and(|it| it.inventory_due)
+            .is_some_and(|it| it.awaits_inventory)
     );
     assert!(
         actions.contains(&Action::Send(OutboundMessage::ResyncRequest {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use regency_resources::{Quantities, Resources};
-use regency_state::{ClaimChange, ClaimRequest, State, charged};
+use regency_state::{ClaimChange, ClaimRequest, State, quota_amounts};
 use regency_types::AgentId;
 
 use super::Decisions;
@@ -54,7 +54,7 @@ impl OfferedClaims {
         for (agent, resources) in parts {
             *self.by_agent.entry(agent.clone()).or_default() += resources;
             let sum = self.by_pool.entry(pool.to_owned()).or_default();
-            sum.add_all(&charged(resources));
+            sum.add_all(&quota_amounts(resources));
         }
     }
 
@@ -66,13 +66,13 @@ impl OfferedClaims {
         for (agent_id, resources) in &claim.resources {
             let unused = state
                 .agent(agent_id)
-                .map(|agent| agent.total.less(&agent.allocated));
+                .map(|agent| agent.total.saturating_sub(&agent.allocated));
             let offered = self.by_agent.get(agent_id).cloned().unwrap_or_default();
-            let free = unused.unwrap_or_default().less(&offered);
+            let free = unused.unwrap_or_default().saturating_sub(&offered);
             if !free.contains(resources) {
                 return false;
             }
-            amounts.add_all(&charged(resources));
+            amounts.add_all(&quota_amounts(resources));
         }
         let mut used = state.consumed_quota(pool).without_offers();
         if let Some(offered) = self.by_pool.get(pool) {

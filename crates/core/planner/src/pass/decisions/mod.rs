@@ -19,9 +19,9 @@ use regency_types::AgentId;
 pub(super) use self::owned_room::OwnedRoom;
 pub(super) use self::plan::PassResult;
 pub use self::plan::{Award, Plan};
-use crate::assignments::Stop;
+use crate::assignments::StopPermission;
 use crate::cluster::{Cluster, NodeIndex, PoolName, RoomByNode};
-use crate::demand::{Demand, Tender};
+use crate::demand::{Demand, EffectiveBid};
 use crate::owner::Owner;
 use crate::preemption::{Kills, Preemption};
 
@@ -60,7 +60,7 @@ pub(super) struct Decisions<'a> {
     /// The instances that this room is for, counted against `KEPT_INSTANCES_MAX`.
     n_kept_instances: usize,
     /// The instances that may stop, because their successors have room.
-    stops: BTreeMap<Owner, Stop>,
+    stops: BTreeMap<Owner, StopPermission>,
     /// The stored assured claims of runs that stay.
     retained_run_claims: Vec<&'a Claim>,
     /// The owners of stored claims that are neither renewed nor released.
@@ -90,7 +90,7 @@ struct NewRunClaim<'a> {
     owner: Owner,
     room: OwnedRoom<'a>,
     /// The run's bid, if the pool has a price.
-    bid: Option<Tender>,
+    bid: Option<EffectiveBid>,
 }
 
 /// Where the room of a new assured claim comes from.
@@ -176,7 +176,7 @@ impl<'a> Decisions<'a> {
             || self.untouched_claims.contains(owner.as_str())
     }
 
-    pub(super) fn allow_instance_stop(&mut self, owner: &Owner, stop: Stop) {
+    pub(super) fn allow_instance_stop(&mut self, owner: &Owner, stop: StopPermission) {
         self.stops.insert(owner.clone(), stop);
     }
 
@@ -238,7 +238,7 @@ impl<'a> Decisions<'a> {
         demand: &Demand<'_>,
         role: &'a str,
         parts: RoomByNode,
-        bid: Option<Tender>,
+        bid: Option<EffectiveBid>,
         source: RoomSource,
     ) {
         self.losing_bids.remove(&demand.owner);
@@ -269,7 +269,12 @@ impl<'a> Decisions<'a> {
             .push((owner.clone(), OwnedRoom::new(role, parts)));
     }
 
-    pub(super) fn record_losing_bid(&mut self, pool: PoolName<'a>, owner: &Owner, bid: Tender) {
+    pub(super) fn record_losing_bid(
+        &mut self,
+        pool: PoolName<'a>,
+        owner: &Owner,
+        bid: EffectiveBid,
+    ) {
         let bids = self.losing_bids.entry(owner.clone()).or_default();
         bids.insert(pool, bid.rate);
     }

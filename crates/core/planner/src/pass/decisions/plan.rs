@@ -10,7 +10,7 @@ use regency_state::ClaimChange;
 use regency_types::{AgentId, ClusterTime, DurationMs};
 
 use super::{Decisions, NewRunClaim};
-use crate::assignments::{Assignment, Stop};
+use crate::assignments::{Assignment, StopPermission};
 use crate::cluster::{Cluster, PoolName};
 use crate::owner::Owner;
 use crate::pass::LAUNCHES_MAX;
@@ -33,7 +33,7 @@ pub struct Plan {
     /// The time after which the next pass is due if nothing changes; `None` for never.
     pub pause: Option<DurationMs>,
     /// Whether it launches as many tasks as one pass may, so that more may have room.
-    pub is_full: bool,
+    pub is_at_launch_limit: bool,
 }
 
 impl Plan {
@@ -58,7 +58,7 @@ pub(crate) struct PassResult {
     /// The offers to engines that committing the plan will make, each with its owner.
     pub(crate) planned_offers: Vec<(OfferPlan, Assignment)>,
     /// The instances that may stop, because their successors have room.
-    pub(crate) stops: BTreeMap<Owner, Stop>,
+    pub(crate) stops: BTreeMap<Owner, StopPermission>,
     /// The agents on which work waits for the offers of outside frameworks to return.
     pub(crate) awaited_agents: BTreeSet<AgentId>,
 }
@@ -83,7 +83,7 @@ impl Decisions<'_> {
                 .map(|claim| (claim.owner.clone(), self.award(cluster, claim)))
                 .collect(),
             preemptions: self.preemptions,
-            is_full: self.n_launches >= LAUNCHES_MAX,
+            is_at_launch_limit: self.n_launches >= LAUNCHES_MAX,
             ..Plan::default()
         };
         for (owner, room) in &self.launches {

@@ -62,7 +62,7 @@ impl<'a> Pass<'_, 'a> {
                 .set_aside(consumer, node_index, &task.resources);
             *self.decisions.unseen_ends.entry(node_index).or_default() += &task.resources;
             self.allocator
-                .withhold(&task.role, &task.agent, &task.resources);
+                .withhold_from_offers(&task.role, &task.agent, &task.resources);
         }
     }
 }

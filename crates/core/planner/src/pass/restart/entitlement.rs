@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use regency_resources::{Quantities, Resources};
-use regency_state::charged;
 use regency_state::model::Task;
+use regency_state::quota_amounts;
 
 use crate::cluster::{NodeIndex, PoolName, RoomByNode};
 use crate::pass::Pass;
@@ -23,7 +23,7 @@ pub(super) struct Entitlement {
 impl Entitlement {
     pub(super) fn add_room(&mut self, node_index: NodeIndex, resources: &Resources) {
         self.nodes.insert(node_index);
-        self.previous_amounts.add_all(&charged(resources));
+        self.previous_amounts.add_all(&quota_amounts(resources));
     }
 
     pub(super) fn add_claimed_room(&mut self, room: &RoomByNode) {
@@ -37,7 +37,8 @@ impl Entitlement {
     pub(super) fn add_task(&mut self, node_index: NodeIndex, task: &Task, pool: PoolName<'_>) {
         self.nodes.insert(node_index);
         if PoolName::from_role(&task.role) == pool {
-            self.previous_amounts.add_all(&charged(&task.resources));
+            self.previous_amounts
+                .add_all(&quota_amounts(&task.resources));
         }
     }
 }
@@ -79,7 +80,7 @@ impl<'a> Pass<'_, 'a> {
 pub(super) fn charged_sum(placement: &Placement) -> Quantities {
     let mut sum = Quantities::new();
     for (_, resources) in placement {
-        sum.add_all(&charged(resources));
+        sum.add_all(&quota_amounts(resources));
     }
     sum
 }

@@ -102,8 +102,8 @@ impl<'a> Pass<'_, 'a> {
                             .fit(*node_index, &shape, remainder, request.seed)
                 {
                     let node = &self.cluster.nodes[*node_index];
-                    shape.placed(node.agent, node.host, &resources);
-                    *remainder = remainder.less(&resources);
+                    shape.record_placed_task(node.agent, node.host, &resources);
+                    *remainder = remainder.saturating_sub(&resources);
                     tasks.push((*node_index, resources));
                 }
             }

@@ -6,7 +6,7 @@
 use regency_state::model::Task;
 
 use super::entitlement::Entitlement;
-use crate::assignments::Stop;
+use crate::assignments::StopPermission;
 use crate::cluster::{RoomByNode, sum_by_node};
 use crate::pass::Pass;
 use crate::pass::decisions::OwnedRoom;
@@ -83,7 +83,7 @@ impl<'a> Pass<'_, 'a> {
 
         let claim =
             OwnedRoom::new(role, sum_by_node(&placement)).assured_claim(&self.cluster, owner);
-        let stop = Stop {
+        let stop = StopPermission {
             task: task.key.task.clone(),
             digest: lane.digest,
             claim: self.supports_claims.then_some(claim),

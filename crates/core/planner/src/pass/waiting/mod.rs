@@ -19,7 +19,7 @@ use super::memory::continue_timer;
 use super::queue::LaneIndex;
 use super::{Pass, UnservedDemand};
 use crate::cluster::{Horizon, PoolName, RoomByNode, WaitingClaim};
-use crate::demand::Terms;
+use crate::demand::BidStatus;
 use crate::owner::Owner;
 use crate::remaining_quota::{RemainingQuota, Shortage};
 use crate::room_rules::{AvoidedClaims, RoomRules};
@@ -56,7 +56,7 @@ impl<'a> Pass<'_, 'a> {
         };
         // A waiting claim covers only the fewest tasks with which the demand can start.
         let wants_more = request.wanted > request.required || lane.has_further_demands();
-        if let Terms::Priced(bid) = lane.bid_in(role)
+        if let BidStatus::Priced(bid) = lane.bid_in(role)
             && let Some(demand) = &lane.current_demand
         {
             self.decisions.record_losing_bid(pool, &demand.owner, bid);

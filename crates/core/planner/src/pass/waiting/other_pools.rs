@@ -4,10 +4,10 @@
 //! *Outside* frameworks are those that are not built in.
 
 use regency_resources::Quantities;
-use regency_state::charged;
+use regency_state::quota_amounts;
 
 use crate::cluster::{Horizon, NodeIndex, PoolName, WaitingClaim};
-use crate::loans::wanted_pools;
+use crate::loans::pools_wanted_by_frameworks;
 use crate::pass::{Pass, UnservedDemand};
 
 impl<'a> Pass<'_, 'a> {
@@ -16,7 +16,7 @@ impl<'a> Pass<'_, 'a> {
     pub(super) fn spares_guarantees(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
         let cluster = &self.cluster;
         let mut owed = Quantities::new();
-        let wanted = wanted_pools(cluster.state)
+        let wanted = pools_wanted_by_frameworks(cluster.state)
             .into_iter()
             .map(PoolName::from_role);
         for other in wanted.filter(|other| *other != pool) {
@@ -44,7 +44,7 @@ impl<'a> Pass<'_, 'a> {
         let mut sum = Quantities::new();
         for (node_index, part) in &claim.parts {
             let free = self.cluster.nodes[*node_index].unclaimed_room(Horizon::Soon);
-            sum.add_all(&charged(part).least(&charged(&free)));
+            sum.add_all(&quota_amounts(part).least(&quota_amounts(&free)));
         }
         sum
     }

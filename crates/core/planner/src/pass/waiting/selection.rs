@@ -4,7 +4,7 @@
 //! each node. The app or run is the current demand of a *lane*, an entry in the queue of the pass.
 
 use regency_resources::{Quantities, Resources};
-use regency_state::charged;
+use regency_state::quota_amounts;
 use regency_types::DurationMs;
 
 use super::readiness::NodeOrder;
@@ -150,7 +150,8 @@ impl<'a> Pass<'_, 'a> {
                 return false;
             };
             // The part must be no larger than the task needs.
-            charged(&task_resources.less(&freed_by_predecessor)).contains(&charged(part))
+            quota_amounts(&task_resources.saturating_sub(&freed_by_predecessor))
+                .contains(&quota_amounts(part))
         })
     }
 }

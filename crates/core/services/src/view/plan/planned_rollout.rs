@@ -10,7 +10,7 @@ use regency_planner::{PendingTasks, Rival, Shape, Trial};
 use regency_workload::Denial;
 use regency_workload::fit::Requirements;
 
-use super::Surroundings;
+use super::PlacementContext;
 use crate::before_deploy::task_demand;
 use crate::instance::instance_id_of_task;
 use crate::progress::BeforeDeployPhase;
@@ -24,7 +24,7 @@ pub(super) struct PlannedRollout<'a> {
     /// The catalog after the request.
     catalog: &'a Catalog,
     service: &'a Service,
-    surroundings: Surroundings<'a>,
+    surroundings: PlacementContext<'a>,
     /// The number of instances that the app should have afterwards.
     n_wanted: usize,
     /// The active instances that go on running.
@@ -37,7 +37,7 @@ impl<'a> PlannedRollout<'a> {
     pub(super) fn new(
         catalog: &'a Catalog,
         service: &'a Service,
-        surroundings: Surroundings<'a>,
+        surroundings: PlacementContext<'a>,
     ) -> Self {
         let new = service.definition();
         let active = service.instances().filter(|it| it.is_active());
@@ -81,23 +81,23 @@ impl<'a> PlannedRollout<'a> {
         // Three things must fit while the old instances still run. `probe` tries tasks without leaving them in the
         // trial.
         let first_instance_obstacle = if self.must_start_before_stopping(new) {
-            trial.probe(&pending(1), may_see)
+            trial.preview_and_roll_back(&pending(1), may_see)
         } else {
             None
         };
         let before_deploy_obstacle = before_deploy_task(self.catalog, new, self.surroundings)
-            .and_then(|tasks| trial.probe(&tasks, may_see))
+            .and_then(|tasks| trial.preview_and_roll_back(&tasks, may_see))
             .map(|cause| format!("its beforeDeploy has no room: {cause}"));
         let n_new_canaries = (new.app.n_canaries() as usize).saturating_sub(self.kept.len());
         let canary_obstacle = new
             .progress
             .canary
-            .and_then(|_| trial.probe(&pending(n_new_canaries), may_see))
+            .and_then(|_| trial.preview_and_roll_back(&pending(n_new_canaries), may_see))
             .map(|cause| format!("the canaries do not fit beside the old instances: {cause}"));
 
         // All new instances must be allowed, and must fit once the old ones have stopped.
         self.vacate_stopped(trial);
-        if let Some(reason) = new.app.unsupported() {
+        if let Some(reason) = new.app.unsupported_reason() {
             return Some(reason.to_owned());
         }
         if self.n_starts() > 0
@@ -166,7 +166,7 @@ impl<'a> PlannedRollout<'a> {
 fn before_deploy_task<'a>(
     catalog: &'a Catalog,
     definition: &'a Definition,
-    surroundings: Surroundings<'a>,
+    surroundings: PlacementContext<'a>,
 ) -> Option<PendingTasks<'a>> {
     let app = &definition.app;
     let is_due = matches!(

@@ -105,7 +105,7 @@ impl VolumeLedger {
         let reachable = instance_ids(users, |user| user.task.state != TaskState::Unreachable);
         // An instance first seen after its end, as after a restore, does not show whether its volume was used last.
         let never_seen_running = instance_ids(users, |user| {
-            user.task.is_terminal() && user.reached(TaskState::Running).is_none()
+            user.task.is_terminal() && user.time_of_state(TaskState::Running).is_none()
         });
         let mut spares = self.volumes.iter().skip(n_wanted.max(reachable.len()));
         self.is_order_guessed |= spares.any(|it| never_seen_running.contains(it.instance.as_str()));
@@ -131,7 +131,7 @@ fn uses_its_volume(instance: &Instance) -> bool {
     let is_killed =
         task.kill.is_some() || matches!(task.state, TaskState::Killing | TaskState::Killed);
     let ended_unreachable =
-        || task.is_terminal() && instance.reached(TaskState::Unreachable).is_some();
+        || task.is_terminal() && instance.time_of_state(TaskState::Unreachable).is_some();
     !is_killed && !ended_unreachable()
 }
 

@@ -150,7 +150,7 @@ fn refuse_group(
                 StatusReason::TaskGroupInvalid
             },
             message: message.to_owned(),
-            unreachable: None,
+            unreachable_since: None,
         };
         launch::report_refusal(state, framework, status, &mut cx.effects);
     }

@@ -42,7 +42,7 @@ pub(crate) fn launch_or_refuse(
             StatusReason::TaskInvalid
         },
         message,
-        unreachable: None,
+        unreachable_since: None,
     };
     report_refusal(state, framework, status, &mut cx.effects);
 }
@@ -142,11 +142,11 @@ pub(crate) fn new_task(
         launch_seq: 0,
         state: TaskState::Staging,
         state_before_unreachable: None,
-        unreachable: None,
+        unreachable_since: None,
         status: bytes::Bytes::new(),
         task_seq: 0,
         unacked: None,
-        lost: false,
+        is_lost_by_agent: false,
         kill: None,
         statuses: vec![StatusRecord {
             state: TaskState::Staging,
@@ -171,10 +171,10 @@ fn forget_refusals(state: &mut State, framework: &FrameworkId, cx: &mut AcceptCx
         !matches!(effect, Effect::SendStatus { status, .. } if status.task_id == task.as_str())
     });
     if let Some(framework) = state.framework_mut(framework)
-        && !framework.retained.is_empty()
+        && !framework.statuses_to_resend.is_empty()
     {
         framework
-            .retained
+            .statuses_to_resend
             .retain(|(_, status)| status.task_id != task.as_str());
     }
 }

@@ -87,11 +87,11 @@ fn a_used_offer_cannot_be_used_by_another_call() {
         framework: framework.clone(),
         offers: vec![Some(offer)],
         operations: Vec::new(),
-        refuse: DurationMs(0),
-        content: 1,
+        refuse_for: DurationMs(0),
+        content_digest: 1,
     };
     given.ok(Command::AcceptOffers(call.clone()));
-    call.content = 2;
+    call.content_digest = 2;
     call.operations = vec![Operation::Launch(vec![TestCluster::task(
         "t", &agent, "cpus:1",
     )])];
@@ -108,7 +108,7 @@ fn a_rescinded_offer_drops_the_tasks_and_gives_the_other_offers_up() {
     let (outcome, effects) = given.ok(Command::RescindOffers(RescindOffers {
         offers: vec![taken, OfferId(99)],
     }));
-    assert_eq!(outcome, Outcome::Removed { n: 1 });
+    assert_eq!(outcome, Outcome::Affected { n: 1 });
     let rescind = Effect::SendRescind {
         framework: framework.clone(),
         offer: taken,
@@ -129,8 +129,8 @@ fn a_rescinded_offer_drops_the_tasks_and_gives_the_other_offers_up() {
                 message: "bad".into(),
             },
         ])],
-        refuse: DurationMs(60_000),
-        content: 1,
+        refuse_for: DurationMs(60_000),
+        content_digest: 1,
     });
     let (_, effects) = given.invalid(call);
     assert_eq!(
@@ -144,8 +144,12 @@ fn a_rescinded_offer_drops_the_tasks_and_gives_the_other_offers_up() {
     assert!(given.state.offer(good).is_none());
     let framework = given.state.framework(&framework).expect("it is there");
     assert!(framework.filters.is_empty());
-    assert_eq!(framework.retained.len(), 2, "told again at a subscription");
-    let reason = &framework.retained[0].1.reason;
+    assert_eq!(
+        framework.statuses_to_resend.len(),
+        2,
+        "told again at a subscription"
+    );
+    let reason = &framework.statuses_to_resend[0].1.reason;
     assert_eq!(*reason, StatusReason::InvalidOffers);
 }
 
@@ -179,8 +183,8 @@ fn offers_that_do_not_belong_together_are_refused() {
             operations: vec![Operation::Launch(vec![TestCluster::task(
                 "t", &agent, "cpus:1",
             )])],
-            refuse: DurationMs(0),
-            content: 1,
+            refuse_for: DurationMs(0),
+            content_digest: 1,
         });
         let (message, effects) = given.invalid(call);
         assert_eq!(message, reason, "{case}");
@@ -212,7 +216,7 @@ fn offers_for_different_roles_are_refused() {
         spec,
         suppressed: Vec::new(),
         stream: StreamId(1),
-        kept: None,
+        offers_to_keep: None,
     }));
     let Outcome::Subscribed { framework } = outcome else {
         panic!("{outcome:?}");
@@ -252,7 +256,7 @@ fn a_refused_launch_of_a_live_task_is_answered_with_its_state_from_level_3_on() 
     assert_eq!(given.task_state(&key), Some(TaskState::Staging));
     // The answer is not retained: resent after this task ends, it would seem to refer to a later one.
     let record = given.state.framework(&framework).expect("it is there");
-    assert!(record.retained.is_empty());
+    assert!(record.statuses_to_resend.is_empty());
 }
 
 #[test]
@@ -275,7 +279,7 @@ fn a_refusal_is_not_sent_once_a_task_of_that_id_is_live() {
     assert_eq!(outcome, accepted(1, 1));
     assert_eq!(statuses(&effects), []);
     let framework = given.state.framework(&framework).expect("it is there");
-    assert!(framework.retained.is_empty());
+    assert!(framework.statuses_to_resend.is_empty());
 }
 
 #[test]
@@ -311,7 +315,7 @@ fn tasks_that_cannot_be_launched_get_an_error_and_the_others_run() {
         .state
         .framework(&framework)
         .expect("it is there")
-        .retained
+        .statuses_to_resend
         .iter()
         .map(|(_, s)| s.message.clone())
         .collect();
@@ -352,7 +356,7 @@ fn retained_refusals_are_bounded_in_number_and_age() {
     };
     let retained = |given: &TestCluster| {
         let framework = given.state.framework(&framework).expect("it is there");
-        framework.retained.len()
+        framework.statuses_to_resend.len()
     };
     for n in 0..bounds::RETAINED_STATUSES_MAX + 3 {
         refuse(&mut given, format!("t{n}"));

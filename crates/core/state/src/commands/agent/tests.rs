@@ -61,7 +61,11 @@ fn a_new_epoch_on_a_known_address_takes_the_place_of_the_agent_there() {
     assert!(given.state.task(&key).is_none());
     assert_eq!(given.completed_as(&framework), Some(TaskState::Gone));
     let framework = given.state.framework(&framework).expect("it is there");
-    assert_eq!(framework.retained.len(), 1, "told again at a subscription");
+    assert_eq!(
+        framework.statuses_to_resend.len(),
+        1,
+        "told again at a subscription"
+    );
 }
 
 #[test]
@@ -199,7 +203,7 @@ fn an_agent_with_a_new_description_is_offered_again_to_frameworks_that_declined_
     given.ok(Command::DeclineOffers(DeclineOffers {
         framework: framework.clone(),
         offers: vec![offer],
-        refuse: regency_types::DurationMs::from_secs(3600),
+        refuse_for: regency_types::DurationMs::from_secs(3600),
     }));
     let n_filters = |given: &TestCluster| {
         let framework = given.state.framework(&framework);
@@ -238,12 +242,12 @@ fn silence_counts_from_its_beginning_and_never_from_the_future() {
     given.ok(suspect(500));
     assert_eq!(since(&given), Some(ClusterTime(100)));
     given.advance_time(100);
-    assert_eq!(given.ok(suspect(150)).0, Outcome::Removed { n: 0 });
+    assert_eq!(given.ok(suspect(150)).0, Outcome::Affected { n: 0 });
     assert_eq!(since(&given), Some(ClusterTime(100)));
     let (outcome, _) = given.ok(Command::ClearSuspicion(ClearSuspicion {
         agents: vec![agent.clone()],
     }));
-    assert_eq!(outcome, Outcome::Removed { n: 1 });
+    assert_eq!(outcome, Outcome::Affected { n: 1 });
     assert_eq!(since(&given), None);
     given.ok(suspect(150));
     given.confirm_all(&agent);
@@ -283,7 +287,7 @@ fn marking_an_agent_unreachable_reports_its_tasks_and_withdraws_unconfirmed_laun
     let task = given.state.task(&key).expect("it is there").clone();
     assert_eq!(task.state, TaskState::Unreachable);
     assert_eq!(task.state_before_unreachable, Some(TaskState::Staging));
-    assert_eq!(task.unreachable, Some(given.state.wall()));
+    assert_eq!(task.unreachable_since, Some(given.state.wall()));
     assert_eq!(
         given.outbox(&agent),
         [AgentCommand::DropLaunch {
@@ -315,7 +319,7 @@ fn an_agent_that_is_back_has_its_tasks_as_they_were() {
     let task = given.state.task(&key).expect("it is there");
     assert_eq!(task.state, TaskState::Running);
     assert_eq!(task.state_before_unreachable, None);
-    assert_eq!(task.unreachable, None);
+    assert_eq!(task.unreachable_since, None);
     let agent = given.state.agent(&agent).expect("it is there");
     assert!(agent.is_registered());
     assert_eq!(agent.suspect_since, None);

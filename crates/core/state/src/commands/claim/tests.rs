@@ -53,7 +53,7 @@ fn is_offered(given: &mut TestCluster, framework: &FrameworkId, agent: &AgentId)
         role: "*".to_owned(),
         agent: agent.clone(),
         resources: resources("cpus:1"),
-        described: 0,
+        description_version: 0,
     };
     let (outcome, _) = given.ok(Command::IssueOffers(IssueOffers {
         plans: vec![plan],

@@ -52,7 +52,7 @@ fn order(key: &TaskKey, max_grace: Option<u64>, gone: bool) -> AgentCommand {
         task: key.clone(),
         generation: regency_types::Generation(1),
         max_grace: max_grace.map(DurationMs),
-        gone,
+        report_as_gone: gone,
     }
 }
 
@@ -82,7 +82,7 @@ fn a_draining_agent_loses_its_offers_and_its_tasks_are_killed() {
         role: "*".into(),
         agent: agent.clone(),
         resources: crate::commands::fixture::resources("cpus:1"),
-        described: 0,
+        description_version: 0,
     };
     let issue = Command::IssueOffers(crate::command::IssueOffers {
         plans: vec![plan],
@@ -300,7 +300,7 @@ fn an_unreachable_agent_is_given_up_for_good_and_a_gone_one_is_forgotten() {
     given.ok(mark_gone(&other));
     given.mark_unreachable(&agent);
     let (outcome, effects) = given.ok(forget(&[&other, &agent, &unknown_agent()]));
-    assert_eq!(outcome, Outcome::Removed { n: 2 });
+    assert_eq!(outcome, Outcome::Affected { n: 2 });
     assert_eq!(statuses(&effects), [("t", TaskState::Gone)]);
     assert_eq!(given.completed_as(&framework), Some(TaskState::Gone));
     assert!(given.state.task(&key).is_none());
@@ -317,7 +317,7 @@ fn an_unreachable_agent_is_given_up_for_good_and_a_gone_one_is_forgotten() {
 fn an_agent_that_is_back_is_not_forgotten() {
     let (mut given, agent, _, key) = TestCluster::with_task();
     let (outcome, effects) = given.ok(forget(&[&agent]));
-    assert_eq!((outcome, effects), (Outcome::Removed { n: 0 }, vec![]));
+    assert_eq!((outcome, effects), (Outcome::Affected { n: 0 }, vec![]));
     assert_eq!(given.task_state(&key), Some(TaskState::Staging));
     assert!(given.state.agent(&agent).is_some());
 }

@@ -227,7 +227,7 @@ fn resync_executors(
         epoch: AgentEpoch(1),
         command_seq: noted,
         executors,
-        more: false,
+        continues_in_next_entry: false,
     }));
     effects
 }

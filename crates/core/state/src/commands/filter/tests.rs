@@ -18,8 +18,8 @@ fn what_an_accept_leaves_is_not_offered_again_for_a_while() {
         operations: vec![Operation::Launch(vec![TestCluster::task(
             "t", &agent, "cpus:4",
         )])],
-        refuse: DurationMs(5_000),
-        content: 1,
+        refuse_for: DurationMs(5_000),
+        content_digest: 1,
     }));
     let framework = given.state.framework(&framework).expect("it is there");
     assert_eq!(
@@ -64,7 +64,7 @@ fn filters_are_bounded_and_end() {
     );
     given.advance_time(1_003);
     let (outcome, effects) = given.ok(Command::ExpireFilters(ExpireFilters));
-    assert_eq!(outcome, Outcome::Removed { n: 3 });
+    assert_eq!(outcome, Outcome::Affected { n: 3 });
     assert_eq!(effects, [], "they ended by themselves in the allocator");
     assert_eq!(filters(&given)[0].until, ClusterTime(1_004));
     given.advance_time(1_000);

@@ -11,7 +11,7 @@ fn subscribe(id: Option<&FrameworkId>, stream: u128, spec: FrameworkSpec) -> Com
         spec,
         suppressed: Vec::new(),
         stream: StreamId(stream),
-        kept: None,
+        offers_to_keep: None,
     })
 }
 
@@ -34,7 +34,7 @@ fn offer_to(
             role: role.to_owned(),
             agent: agent.clone(),
             resources: resources("cpus:1"),
-            described: 0,
+            description_version: 0,
         }],
         timeout: None,
     }));
@@ -67,7 +67,7 @@ fn decline(given: &mut TestCluster, framework: &FrameworkId, offer: OfferId, ref
     given.ok(Command::DeclineOffers(DeclineOffers {
         framework: framework.clone(),
         offers: vec![offer],
-        refuse,
+        refuse_for: refuse,
     }));
 }
 
@@ -160,7 +160,7 @@ fn a_subscription_takes_back_offers_of_roles_that_are_dropped_or_suppressed() {
         spec: spec_of(&["b", "c"]),
         suppressed: vec!["c".to_owned()],
         stream: StreamId(2),
-        kept: None,
+        offers_to_keep: None,
     }));
     assert!(given.state.offer(a).is_none(), "its role was dropped");
     assert!(given.state.offer(b).is_some());
@@ -207,7 +207,7 @@ fn only_roles_of_the_framework_can_be_suppressed_or_revived() {
             spec: TestCluster::framework_spec(),
             suppressed: with_unknown_role(),
             stream: StreamId(2),
-            kept: None,
+            offers_to_keep: None,
         }),
         Command::SuppressOffers(SuppressOffers {
             framework: id.clone(),
@@ -315,7 +315,7 @@ fn a_framework_expires_at_its_deadline_and_not_before() {
     given.advance_time(1);
     given.ok(expire(&id));
     assert!(given.state.framework(&id).is_none());
-    assert!(given.state.is_removed(&id));
+    assert!(given.state.is_framework_removed(&id));
     assert_eq!(given.refused(expire(&id)), Refusal::FrameworkUnknown(id));
 }
 
@@ -425,7 +425,7 @@ fn completed_frameworks_are_bounded_and_still_known_as_removed() {
     let kept: Vec<_> = given.state.completed_frameworks().collect();
     assert_eq!(kept.len(), bounds::COMPLETED_FRAMEWORKS_MAX);
     assert!(kept.iter().all(|c| c.framework.id != first));
-    assert!(given.state.is_removed(&first));
+    assert!(given.state.is_framework_removed(&first));
 }
 
 #[test]
@@ -493,7 +493,7 @@ fn suppressed_roles_survive_a_change_of_leader_until_the_framework_changes_them(
         role: role.to_owned(),
         agent: agent.clone(),
         resources: resources("cpus:1"),
-        described: 0,
+        description_version: 0,
     };
     let (outcome, _) = given.ok(Command::IssueOffers(IssueOffers {
         plans: vec![plan("a"), plan("b"), plan("c")],
@@ -509,7 +509,7 @@ fn suppressed_roles_survive_a_change_of_leader_until_the_framework_changes_them(
         spec: spec_of(&["a", "b", "c"]),
         suppressed: vec!["c".to_owned()],
         stream: StreamId(2),
-        kept: None,
+        offers_to_keep: None,
     }));
     assert_eq!(suppressed(&given), ["c"]);
     let roles: Vec<&str> = given.state.offers().map(|o| o.role.as_str()).collect();

@@ -37,7 +37,7 @@ fn subscribe(
         spec,
         suppressed: Vec::new(),
         stream: StreamId(stream),
-        kept,
+        offers_to_keep: kept,
     })
 }
 
@@ -55,7 +55,7 @@ fn offers(
             role: role.to_owned(),
             agent: agent.clone(),
             resources: resources("cpus:1"),
-            described,
+            description_version: described,
         }],
         timeout: None,
     }));
@@ -70,7 +70,7 @@ fn update_to(framework: &FrameworkId, spec: FrameworkSpec, kept: &[OfferId]) -> 
         framework: framework.clone(),
         spec,
         suppressed: Vec::new(),
-        kept: kept.to_vec(),
+        offers_to_keep: kept.to_vec(),
     })
 }
 
@@ -96,7 +96,7 @@ fn an_update_rescinds_offers_that_do_not_fit_and_notifies_the_framework() {
     assert_eq!(rescinded(&effects), [b]);
     let record = given.state.framework(&framework).expect("known");
     assert_eq!(record.spec, spec(&["b", "c"]));
-    assert!(record.confirmed, "it is a call of the framework");
+    assert!(record.has_used_its_id, "it is a call of the framework");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn an_update_suppresses_roles_and_leaves_their_offers() {
         framework: framework.clone(),
         spec: spec(&["a", "b"]),
         suppressed: vec!["a".to_owned()],
-        kept: kept.to_vec(),
+        offers_to_keep: kept.to_vec(),
     }));
     assert!(kept.iter().all(|offer| given.state.offer(*offer).is_some()));
     assert_eq!(offers(&mut given, &framework, "a", &agent, 1), []);
@@ -124,7 +124,7 @@ fn what_may_not_change_is_refused_by_name() {
             framework: framework.clone(),
             spec,
             suppressed: suppressed.iter().map(|role| (*role).to_owned()).collect(),
-            kept: kept.to_vec(),
+            offers_to_keep: kept.to_vec(),
         })
     };
     let roles = ["a", "b"];
@@ -192,7 +192,7 @@ fn filters_of_a_role_that_is_left_are_forgotten() {
     given.ok(Command::DeclineOffers(DeclineOffers {
         framework: framework.clone(),
         offers: kept.to_vec(),
-        refuse: DurationMs::from_secs(60),
+        refuse_for: DurationMs::from_secs(60),
     }));
     given.ok(Command::SuppressOffers(SuppressOffers {
         framework: framework.clone(),

@@ -37,7 +37,7 @@ fn answer(framework: &FrameworkId, offer: OfferId, accepted: bool, refuse: u64) 
         framework: framework.clone(),
         offers: vec![offer, OfferId(9_999)],
         accepted,
-        refuse: DurationMs(refuse),
+        refuse_for: DurationMs(refuse),
     })
 }
 
@@ -89,9 +89,13 @@ fn a_framework_gets_one_inverse_offer_and_its_answer_is_kept() {
     assert_eq!(effects, []);
     given.advance_time(7);
     let (outcome, _) = given.ok(answer(&framework, offer, true, 100));
-    assert_eq!(outcome, Outcome::Removed { n: 1 });
+    assert_eq!(outcome, Outcome::Affected { n: 1 });
     assert!(given.state.inverse_offer(offer).is_none());
-    let kept = given.state.agent(&agent).expect("kept").answers[&framework];
+    let kept = given
+        .state
+        .agent(&agent)
+        .expect("kept")
+        .inverse_offer_answers[&framework];
     assert!(kept.accepted);
     assert_eq!(kept.wall.0, 7);
     // The framework is not asked again until its refusal time has passed.
@@ -100,7 +104,7 @@ fn a_framework_gets_one_inverse_offer_and_its_answer_is_kept() {
     assert_eq!(n_recipients(&given, &agent), 1);
     assert_eq!(given.ok(issue(&framework, &agent, None)).1.len(), 1);
     let (outcome, _) = given.ok(answer(&framework, offer, false, 100));
-    assert_eq!(outcome, Outcome::Removed { n: 0 }, "an old one");
+    assert_eq!(outcome, Outcome::Affected { n: 0 }, "an old one");
 }
 
 #[test]
@@ -127,7 +131,14 @@ fn only_frameworks_with_resources_on_the_agent_get_an_inverse_offer() {
 fn a_changed_unavailability_needs_a_new_inverse_offer() {
     let (mut given, agent, framework, first) = with_inverse_offer(None);
     given.ok(answer(&framework, first, false, 1_000_000));
-    let answers = |given: &TestCluster| given.state.agent(&agent).expect("kept").answers.len();
+    let answers = |given: &TestCluster| {
+        given
+            .state
+            .agent(&agent)
+            .expect("kept")
+            .inverse_offer_answers
+            .len()
+    };
     assert_eq!(answers(&given), 1);
     given.ok(schedule(5));
     assert_eq!(answers(&given), 1, "nothing is new");
@@ -147,7 +158,7 @@ fn an_inverse_offer_ends_with_its_time_and_with_its_agent() {
     });
     given.advance_time(99);
     let (outcome, _) = given.ok(expire.clone());
-    assert_eq!(outcome, Outcome::Removed { n: 0 });
+    assert_eq!(outcome, Outcome::Affected { n: 0 });
     given.advance_time(1);
     let (_, effects) = given.ok(expire);
     assert_eq!(effects, [rescinded(&framework, offer)]);
@@ -174,7 +185,14 @@ fn a_framework_that_leaves_or_revives_gets_a_new_inverse_offer_and_one_that_ends
     }));
     assert_eq!(given.state.inverse_offers().count(), 0);
     assert_eq!(n_recipients(&given, &agent), 0, "nobody is there");
-    let answers = |given: &TestCluster| given.state.agent(&agent).expect("kept").answers.len();
+    let answers = |given: &TestCluster| {
+        given
+            .state
+            .agent(&agent)
+            .expect("kept")
+            .inverse_offer_answers
+            .len()
+    };
     assert_eq!(answers(&given), 1, "what it said stands");
     given.subscribe(Some(framework.clone()), 2);
     assert_eq!(n_recipients(&given, &agent), 1);

@@ -17,7 +17,7 @@ fn plan(framework: &FrameworkId, role: &str, agent: &AgentId, what: &str) -> Off
         role: role.to_owned(),
         agent: agent.clone(),
         resources: resources(what),
-        described: 0,
+        description_version: 0,
     }
 }
 
@@ -84,10 +84,10 @@ fn an_offer_expires_at_its_deadline_and_not_before() {
         })
     };
     given.advance_time(99);
-    assert_eq!(given.ok(expire(&all)).0, Outcome::Removed { n: 0 });
+    assert_eq!(given.ok(expire(&all)).0, Outcome::Affected { n: 0 });
     given.advance_time(1);
     let (outcome, effects) = given.ok(expire(&all));
-    assert_eq!(outcome, Outcome::Removed { n: 1 });
+    assert_eq!(outcome, Outcome::Affected { n: 1 });
     let rescind = Effect::SendRescind {
         framework,
         offer: all[0],
@@ -119,7 +119,7 @@ fn a_decline_frees_and_filters_and_ignores_what_is_not_its_own() {
         vec![mine, foreign, mine, OfferId(99)],
         DurationMs(u64::MAX),
     ));
-    assert_eq!(outcome, Outcome::Removed { n: 1 });
+    assert_eq!(outcome, Outcome::Affected { n: 1 });
     let offers = vec![declined];
     assert_eq!(effects, [Effect::ReofferDeclined { offers }]);
     assert!(given.state.offer(mine).is_none());
@@ -155,7 +155,7 @@ fn consumed_offers_are_bounded_and_the_oldest_are_forgotten() {
         DurationMs(0),
     ));
     assert_eq!(given.state.n_consumed(), bounds::CONSUMED_OFFERS_MIN);
-    assert!(given.state.consumed(OfferId(1)).is_none());
-    assert!(given.state.consumed(OfferId(2)).is_some());
-    assert!(given.state.consumed(second).is_some());
+    assert!(given.state.consumed_offer(OfferId(1)).is_none());
+    assert!(given.state.consumed_offer(OfferId(2)).is_some());
+    assert!(given.state.consumed_offer(second).is_some());
 }

@@ -113,7 +113,7 @@ impl World {
                 spec,
                 suppressed: Vec::new(),
                 stream: StreamId(stream),
-                kept: None,
+                offers_to_keep: None,
             }));
         match outcome {
             Outcome::Subscribed { framework } => framework,
@@ -129,7 +129,7 @@ impl World {
                 role: "eng".into(),
                 agent: self.agent.clone(),
                 resources: what.clone(),
-                described: 0,
+                description_version: 0,
             }],
             timeout: None,
         }));
@@ -151,7 +151,7 @@ impl World {
             },
             suppressed: Vec::new(),
             stream: StreamId(1),
-            kept: None,
+            offers_to_keep: None,
         }));
         let Outcome::Subscribed { framework } = outcome else {
             panic!("{outcome:?}")
@@ -172,7 +172,7 @@ impl World {
                 role: "eng".into(),
                 agent: self.agent.clone(),
                 resources: available,
-                described: 0,
+                description_version: 0,
             }],
             timeout: None,
         }));
@@ -188,8 +188,8 @@ impl World {
             framework: self.framework.clone(),
             offers: vec![Some(offer)],
             operations,
-            refuse: DurationMs(5000),
-            content: offer.0,
+            refuse_for: DurationMs(5000),
+            content_digest: offer.0,
         }));
         effects
     }
@@ -553,8 +553,8 @@ fn with_offers_that_are_not_valid_operations_are_refused() {
             with_feedback("op", 7, reserve("cpus:1")),
             plain(reserve("cpus:1")),
         ],
-        refuse: DurationMs(0),
-        content: 1,
+        refuse_for: DurationMs(0),
+        content_digest: 1,
     }));
     let refused = refusals(&applied.effects);
     assert_eq!(refused.len(), 1);
@@ -569,7 +569,7 @@ fn an_operator_takes_back_just_the_offers_in_the_way() {
         role: "eng".into(),
         agent: world.agent.clone(),
         resources: resources(what),
-        described: 0,
+        description_version: 0,
     };
     let plans = vec![plan("mem:512"), plan("cpus:2"), plan("cpus:2")];
     let (outcome, _) = world.given.ok(Command::IssueOffers(IssueOffers {

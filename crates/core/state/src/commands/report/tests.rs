@@ -217,7 +217,11 @@ fn what_an_agent_noted_and_does_not_name_is_gone() {
     assert!(given.state.task(&key).is_none());
     assert_eq!(given.completed_as(&framework), Some(TaskState::Gone));
     let framework = given.state.framework(&framework).expect("it is there");
-    assert_eq!(framework.retained.len(), 1, "told again at a subscription");
+    assert_eq!(
+        framework.statuses_to_resend.len(),
+        1,
+        "told again at a subscription"
+    );
 }
 
 #[test]

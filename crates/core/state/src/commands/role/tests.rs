@@ -63,7 +63,7 @@ impl World {
                 },
                 suppressed: Vec::new(),
                 stream: StreamId(stream),
-                kept: None,
+                offers_to_keep: None,
             }));
         match outcome {
             Outcome::Subscribed { framework } => framework,
@@ -77,7 +77,7 @@ impl World {
             role: role.into(),
             agent: self.agent.clone(),
             resources: resources(what),
-            described: 0,
+            description_version: 0,
         }
     }
 
@@ -190,7 +190,7 @@ fn limits_below_what_is_used_or_reserved_need_force() {
          to bypass this check)"
     );
     let (outcome, effects) = world.given.ok(update(&[config("a", "", "cpus:3")], false));
-    assert_eq!(outcome, Outcome::Removed { n: 1 });
+    assert_eq!(outcome, Outcome::Affected { n: 1 });
     let rescind = Effect::SendRescind { framework, offer };
     assert_eq!(effects, [rescind, Effect::WakeAllocator]);
     world.given.ok(update(&[config("a", "", "cpus:1")], true));
@@ -233,7 +233,10 @@ fn no_plan_gets_a_role_above_its_limit() {
     let refused = world.plan(&first, "a/x", "cpus:0.001");
     assert_eq!(world.issue(vec![refused]), []);
     let used = world.given.state.consumed_quotas(&BTreeSet::from(["a"]));
-    assert_eq!(used["a"].promised().get("cpus"), Milli::from_units(3));
+    assert_eq!(
+        used["a"].including_offers().get("cpus"),
+        Milli::from_units(3)
+    );
 }
 
 #[test]
@@ -253,7 +256,7 @@ fn offers_of_others_make_room_for_a_guarantee_and_no_more_of_them_than_needed() 
     let (outcome, _) = world
         .given
         .ok(update(&[config("new", "cpus:3", "")], false));
-    assert_eq!(outcome, Outcome::Removed { n: 1 });
+    assert_eq!(outcome, Outcome::Affected { n: 1 });
     assert_eq!(world.offers(), [0, 2, 3, 4]);
     // The guarantee exceeds what all other roles have: no other role's guarantee is rescinded for it.
     world.given.ok(update(&[config("new", "cpus:8", "")], true));
@@ -306,7 +309,7 @@ fn a_weight_that_changes_takes_all_offers_back() {
     let weigh = |role: &str, weight, initial| {
         Command::UpdateWeights(UpdateWeights {
             weights: vec![(role.into(), Milli(weight))],
-            initial,
+            only_if_none_set: initial,
         })
     };
     for (role, weight, taken_back) in [
@@ -320,7 +323,7 @@ fn a_weight_that_changes_takes_all_offers_back() {
         let before = world.offers().len() as u64;
         let (outcome, _) = world.given.ok(weigh(role, weight, false));
         let n = before * taken_back;
-        assert_eq!(outcome, Outcome::Removed { n }, "{role}={weight}");
+        assert_eq!(outcome, Outcome::Affected { n }, "{role}={weight}");
         assert_eq!(world.given.state.weight_of(role), Milli(weight));
     }
     let refusal = world.given.refused(weigh("a", 0, false));
@@ -359,7 +362,7 @@ fn so_many_roles_are_remembered_and_no_more() {
     let weigh = |from: usize, to: usize| {
         Command::UpdateWeights(UpdateWeights {
             weights: (from..to).map(|n| (format!("r{n}"), Milli(2000))).collect(),
-            initial: false,
+            only_if_none_set: false,
         })
     };
     world.given.ok(weigh(0, bounds::ROLES_CONFIGURED_MAX));

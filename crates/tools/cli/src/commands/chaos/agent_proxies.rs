@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use regency_chaos::driver::ANY_MASTER;
 use regency_chaos::links::Links;
-use regency_chaos::run::Plan;
+use regency_chaos::run::RunPlan;
 use regency_local::Cluster;
 use tokio::net::TcpListener;
 
@@ -24,7 +24,7 @@ const PING_FLAGS: [(&str, &str); 2] = [
 pub(super) struct AgentProxies(Vec<(TcpListener, u16)>);
 
 impl AgentProxies {
-    pub(super) async fn for_plan(plan: &Plan, n_slots: u16) -> anyhow::Result<Self> {
+    pub(super) async fn for_plan(plan: &RunPlan, n_slots: u16) -> anyhow::Result<Self> {
         let mut listeners = Vec::new();
         if plan.scenario.partitions_agents() {
             for _ in 0..n_slots {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use regency_chaos::disk::FaultyDisk;
-use regency_chaos::run::Plan;
+use regency_chaos::run::RunPlan;
 use regency_local::Cluster;
 
 /// The disks of masters, if the scenario has disk faults.
@@ -20,7 +20,7 @@ pub(super) struct Disks {
 
 impl Disks {
     /// Mounts a faulty disk at the data directory of each master, before the masters start.
-    pub(super) fn mount_all(plan: &Plan, cluster: &Cluster) -> anyhow::Result<Self> {
+    pub(super) fn mount_all(plan: &RunPlan, cluster: &Cluster) -> anyhow::Result<Self> {
         let mut disks = Self::default();
         if !plan.scenario.needs_disks() {
             return Ok(disks);

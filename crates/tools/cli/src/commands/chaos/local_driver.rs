@@ -18,11 +18,11 @@ use regency_chaos::disk::{DiskFault, FaultyDisk};
 use regency_chaos::driver::{
     Driver, Kind, Member, MemberAddress, NewMaster, ProcessExit, ProcessState,
 };
-use regency_chaos::finding::expect;
+use regency_chaos::finding::ensure_or_finding;
 use regency_chaos::links::Links;
 use regency_chaos::namespaces::NetworkLink;
 use regency_chaos::process::observe;
-use regency_chaos::run::Plan;
+use regency_chaos::run::RunPlan;
 use regency_chaos::scenario::Nemesis;
 use regency_client::Http;
 use regency_local::{Cluster, Config, MASTERS_MAX, MemberExit, MemberKind};
@@ -85,7 +85,7 @@ pub(super) struct LocalDriver {
 
 impl LocalDriver {
     /// Starts the cluster, and waits until a leader serves with all agents.
-    pub(super) async fn start(plan: &Plan, logs: &LogFlags) -> anyhow::Result<Self> {
+    pub(super) async fn start(plan: &RunPlan, logs: &LogFlags) -> anyhow::Result<Self> {
         let n_masters = plan.scenario.masters;
         anyhow::ensure!(
             (1..SLOTS).contains(&n_masters),
@@ -285,7 +285,7 @@ fn process_exit(exit: &MemberExit) -> ProcessExit {
     ProcessExit {
         member: chaos_member(exit.kind, exit.id),
         code: exit.code,
-        how: format!(
+        description: format!(
             "{}; {}",
             exit.status,
             // A fatal error is the last line of the log.
@@ -362,8 +362,8 @@ impl Driver for LocalDriver {
             Nemesis::Upgrade if self.programs.old.is_none() => {
                 Some("needs --old-program".to_owned())
             }
-            _ if nemesis.on_disks() => self.disks.unavailable_reason.clone(),
-            _ if nemesis.on_packets() => self.networks.unavailable_reason.clone(),
+            _ if nemesis.needs_faulty_disks() => self.disks.unavailable_reason.clone(),
+            _ if nemesis.needs_namespaces() => self.networks.unavailable_reason.clone(),
             _ => None,
         }
     }
@@ -408,7 +408,7 @@ impl Driver for LocalDriver {
         // A process that was just started has no signal handler yet, and dies of the signal.
         let died_of_sigterm = |status: &ExitStatus| status.signal() == Some(Signal::SIGTERM as i32);
         let is_clean_exit = ended.is_none_or(|status| status.success() || died_of_sigterm(&status));
-        expect(is_clean_exit, || {
+        ensure_or_finding(is_clean_exit, || {
             format!("{member} exited with {ended:?} after SIGTERM")
         })
     }
@@ -514,7 +514,7 @@ impl Driver for LocalDriver {
         if let Some(disk) = self.disks.mounted.remove(&member.id) {
             disk.unmount()?;
         }
-        expect(ended, || {
+        ensure_or_finding(ended, || {
             format!("{member} still runs {EXIT_TIMEOUT:?} after it was removed")
         })
     }

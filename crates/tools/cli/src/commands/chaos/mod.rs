@@ -26,9 +26,9 @@ use regency_chaos::epochs;
 use regency_chaos::html_report::render_html;
 use regency_chaos::outages::summarize;
 use regency_chaos::report::{OldRelease, Report, RunResult};
-use regency_chaos::run::{self as chaos, Plan};
+use regency_chaos::run::{self as chaos, RunPlan};
 use regency_chaos::scenario::{Nemesis, Scenario};
-use regency_chaos::schedule::draw;
+use regency_chaos::schedule::random_schedule;
 use regency_local::RunDir;
 use regency_master::failpoint;
 use regency_runtime::{stop_signal, text};
@@ -178,10 +178,10 @@ pub(crate) fn run(command: ChaosCommand, logs: &LogFlags) -> anyhow::Result<Exit
                 remove_failpoint_faults(&mut scenario)?;
             }
             let seed = flags.seed.unwrap_or_else(rand::random);
-            let schedule = draw(&scenario, seed, flags.run_for);
+            let schedule = random_schedule(&scenario, seed, flags.run_for);
             let master_flags = flags.common.master_flag.clone();
             let old = flags.common.old_release(scenario.masters)?;
-            run_and_report(flags.common, logs, |program, scratch, driver| Plan {
+            run_and_report(flags.common, logs, |program, scratch, driver| RunPlan {
                 old,
                 scenario,
                 seed,
@@ -209,7 +209,7 @@ pub(crate) fn run(command: ChaosCommand, logs: &LogFlags) -> anyhow::Result<Exit
                 .common
                 .old_release(report.scenario.masters)?
                 .or(report.old);
-            run_and_report(flags.common, logs, |program, scratch, driver| Plan {
+            run_and_report(flags.common, logs, |program, scratch, driver| RunPlan {
                 old,
                 scenario: report.scenario,
                 seed: report.seed,
@@ -266,7 +266,7 @@ fn list() -> anyhow::Result<ExitCode> {
 fn run_and_report(
     flags: CommonFlags,
     logs: &LogFlags,
-    plan: impl FnOnce(PathBuf, PathBuf, &'static str) -> Plan,
+    plan: impl FnOnce(PathBuf, PathBuf, &'static str) -> RunPlan,
 ) -> anyhow::Result<ExitCode> {
     regency_telemetry::init_tracing(logs.log_format, OWN_LOG_FILTER)?;
     let program = std::env::current_exe().context("cannot find own executable")?;
@@ -296,7 +296,7 @@ fn run_and_report(
     Ok(ExitCode::from(report.result.exit_status()))
 }
 
-async fn run_plan(flags: &CommonFlags, plan: &Plan, logs: &LogFlags) -> anyhow::Result<Report> {
+async fn run_plan(flags: &CommonFlags, plan: &RunPlan, logs: &LogFlags) -> anyhow::Result<Report> {
     writeln!(
         std::io::stdout(),
         "scenario {}, seed {}, {} faults in {}",
@@ -328,7 +328,7 @@ async fn run_plan(flags: &CommonFlags, plan: &Plan, logs: &LogFlags) -> anyhow::
 }
 
 /// The report, unless the run is interrupted or panics. The caller then stops or restarts the members.
-async fn until_interrupted<D: Driver>(plan: &Plan, driver: &mut D) -> anyhow::Result<Report> {
+async fn until_interrupted<D: Driver>(plan: &RunPlan, driver: &mut D) -> anyhow::Result<Report> {
     let run = AssertUnwindSafe(epochs::run(plan, driver)).catch_unwind();
     tokio::select! {
         report = run => report.map_err(|_| anyhow::anyhow!("the run panicked, see above")),

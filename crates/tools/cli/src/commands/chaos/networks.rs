@@ -4,7 +4,7 @@
 
 use regency_chaos::links::Links;
 use regency_chaos::namespaces::Namespaces;
-use regency_chaos::run::Plan;
+use regency_chaos::run::RunPlan;
 use regency_local::{Namespace, Netns};
 use tokio::net::TcpListener;
 
@@ -19,7 +19,7 @@ pub(super) struct Networks {
 
 impl Networks {
     /// Creates the namespaces if the scenario needs them.
-    pub(super) fn for_plan(plan: &Plan, n_slots: u16) -> Self {
+    pub(super) fn for_plan(plan: &RunPlan, n_slots: u16) -> Self {
         if !plan.scenario.needs_namespaces() {
             return Self::default();
         }

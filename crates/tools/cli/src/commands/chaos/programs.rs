@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use regency_chaos::driver::{Kind, Member};
-use regency_chaos::run::Plan;
+use regency_chaos::run::RunPlan;
 use regency_local::{Cluster, MemberKind};
 
 #[derive(Debug, Clone, Copy)]
@@ -26,7 +26,7 @@ pub(super) struct Programs {
 
 impl Programs {
     /// Sets the old program for the members that start with it.
-    pub(super) fn for_plan(plan: &Plan, cluster: &mut Cluster) -> anyhow::Result<Self> {
+    pub(super) fn for_plan(plan: &RunPlan, cluster: &mut Cluster) -> anyhow::Result<Self> {
         let mut programs = Self {
             new: plan.program.clone(),
             ..Self::default()

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, ensure};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, FromArgMatches as _};
-use regency_api::clusters::{ALL, ClusterEntry, unknown_name};
+use regency_api::clusters::{ALL, ClusterEntry, unknown_name_message};
 
 use super::{fan_out, list, set_suggested_cluster};
 use crate::commands::ClusterFlags;
@@ -170,7 +170,7 @@ impl ClusterSelection {
                 .iter()
                 .find(|it| it.name == *name)
                 .cloned()
-                .with_context(|| unknown_name(name, &names))
+                .with_context(|| unknown_name_message(name, &names))
         };
         self.flags.cluster_names.iter().map(find).collect()
     }

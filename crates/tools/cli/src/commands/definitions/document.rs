@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use regency_definitions::fields::{FieldWarning, convert};
 use regency_definitions::syntax::{self, Node};
-use regency_workload::schema::Kind;
+use regency_workload::schema::FieldType;
 use serde_json::Value;
 
 use super::RequestSource;
@@ -63,7 +63,7 @@ impl DefinitionList {
     pub(crate) fn push(
         &mut self,
         document: Document,
-        kind: &Kind,
+        kind: &FieldType,
         warnings: &mut Vec<FieldWarning>,
     ) {
         self.0

@@ -144,7 +144,7 @@ pub(super) async fn follow(client: &OperatorClient, flags: &Flags) -> anyhow::Re
         let mut search = client.search(RequestKind::Read);
         while let Some(master) = search.next_master().await {
             let read = print_stream(client, &master, flags, &mut last_id, &mut refusals);
-            if let Ok(printed) = client.unless_silent(&master, read).await {
+            if let Ok(printed) = client.cancel_if_master_silent(&master, read).await {
                 printed?;
             }
         }

@@ -85,7 +85,7 @@ async fn follow(
             }
             anyhow::Ok(())
         };
-        let pause = match client.unless_silent(&source, read).await {
+        let pause = match client.cancel_if_master_silent(&source, read).await {
             Ok(printed) => printed.map(|()| RECONNECT_PAUSE)?,
             Err(_silent) => Duration::ZERO,
         };
@@ -162,7 +162,9 @@ async fn subscribe(
     )
     .await?;
     let source = records.master.clone();
-    let first = client.unless_silent(&source, records.next()).await??;
+    let first = client
+        .cancel_if_master_silent(&source, records.next())
+        .await??;
     let first: master::Event = first.context("the stream ended")?;
     let state = first.subscribed.and_then(|it| it.get_state);
     Ok((records, timeline.catch_up(state.unwrap_or_default())))

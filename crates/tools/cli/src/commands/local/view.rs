@@ -72,7 +72,7 @@ fn lines(state: &RunState, elapsed: Duration) -> Vec<String> {
     let n_failovers = state.failovers.len();
     lines.push(match state.failovers.last() {
         None => "  failovers none yet".to_owned(),
-        Some(last) => format!("  failovers {n_failovers}; last: {}", last.in_short()),
+        Some(last) => format!("  failovers {n_failovers}; last: {}", last.durations_text()),
     });
     lines.push(String::new());
     for (at_ms, text) in &state.recent {

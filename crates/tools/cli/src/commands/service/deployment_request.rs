@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use http::Method;
-use regency_services::app::KEPT_FIELDS;
+use regency_services::app::NON_MARATHON_FIELDS;
 use serde_json::Value;
 
 use super::api::is_within;
@@ -71,7 +71,7 @@ impl DeploymentRequest {
                 (Value::Object(app), DefinitionKind::App) => {
                     // A definition with `versionInfo` was copied from `/v2/apps`, which omits the kept fields.
                     let is_complete_definition = !app.contains_key("versionInfo");
-                    for field in KEPT_FIELDS {
+                    for field in NON_MARATHON_FIELDS {
                         if app.get(field).is_some_and(is_set) {
                             self.kept_fields.insert(field);
                         } else if is_complete_definition {

@@ -182,7 +182,9 @@ async fn leader_replaced(client: &OperatorClient) -> anyhow::Result<Infallible> 
     if client.status().await.is_err() {
         return std::future::pending().await;
     }
-    Ok(client.unless_replaced(std::future::pending()).await?)
+    Ok(client
+        .cancel_if_leader_replaced(std::future::pending())
+        .await?)
 }
 
 async fn copy_output(client: &OperatorClient, mut records: RecordStream) -> anyhow::Result<()> {

@@ -28,8 +28,8 @@ fn accept(framework: &FrameworkId, offer: OfferId, tasks: Vec<LaunchSpec>) -> Co
         framework: framework.clone(),
         offers: vec![Some(offer)],
         operations: vec![Operation::LaunchGroup(tasks)],
-        refuse: DurationMs(0),
-        content: 42,
+        refuse_for: DurationMs(0),
+        content_digest: 42,
     })
 }
 

@@ -30,8 +30,8 @@ fn each_operation_of_an_accept_ends_once_however_often_the_call_is_repeated() {
             plain(ResourceOperation::Unreserve(reserved("mem:1"))),
             invalid(OperationKind::CreateDisk),
         ],
-        refuse: DurationMs(0),
-        content: 1,
+        refuse_for: DurationMs(0),
+        content_digest: 1,
     });
     let applied = world.given.apply(accept.clone());
     let expected = [
@@ -52,8 +52,8 @@ fn operations_with_invalid_offers_end_refused() {
         framework: world.framework.clone(),
         offers: vec![None],
         operations: vec![plain(reserve("cpus:1"))],
-        refuse: DurationMs(0),
-        content: 1,
+        refuse_for: DurationMs(0),
+        content_digest: 1,
     }));
     assert!(applied.verdict.is_err());
     assert_eq!(applied.operations, [end(OperationKind::Reserve, false)]);
