@@ -309,7 +309,7 @@ pub enum AgentMessage {
     },
 }
 
-/// The head of one launch's update stream and its newest state.
+/// One launch's oldest unacknowledged update and its newest state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     /// Number within the durable stream from this agent to the masters.
@@ -340,13 +340,13 @@ impl Report {
     pub fn bytes(&self) -> usize {
         /// Ids, container and everything else of bounded length.
         const REST_BYTES: usize = 1024;
-        let head = self
+        let update_bytes = self
             .oldest_unacknowledged_update
             .as_ref()
-            .map_or(0, |head| {
-                let text = head.message.as_ref().map_or(0, String::len);
-                head.status.len() + head.limitation.len() + text
+            .map_or(0, |update| {
+                let text = update.message.as_ref().map_or(0, String::len);
+                update.status.len() + update.limitation.len() + text
             });
-        REST_BYTES + head + self.description.len() + self.task_info.len()
+        REST_BYTES + update_bytes + self.description.len() + self.task_info.len()
     }
 }

@@ -22,7 +22,7 @@ use crate::view::{ClusterView, Cycle, OfferPlan, Options};
 pub enum Turn<'a> {
     /// The planned frameworks of this role are next.
     Planned(&'a str),
-    /// Another framework was next, and gets this. [`Turns::finish`] returns it again.
+    /// Another framework was next, and gets this. [`Turns::finish_with_remaining_offers`] returns it again.
     Offered {
         /// The role of the offer.
         role: &'a str,

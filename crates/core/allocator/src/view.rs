@@ -48,7 +48,7 @@ impl Default for Options {
 /// The cluster as the allocator sees it. Ids are unique in each list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterView {
-    /// Every registered agent, for the totals; offers come from the candidates among them.
+    /// Every registered agent, for the totals; offers come from those with `may_be_offered`.
     pub agents: Vec<AgentView>,
     /// Every framework that holds anything or may be offered something.
     pub frameworks: Vec<FrameworkView>,
@@ -82,7 +82,7 @@ pub struct AgentView {
 }
 
 impl AgentView {
-    /// A candidate of this region from which nothing is taken yet.
+    /// An agent of this region that may be offered, and from which nothing is taken yet.
     #[must_use]
     pub fn new(id: AgentId, total: Resources) -> Self {
         Self {

@@ -44,8 +44,8 @@ const JOB_FIELD_SUGGESTIONS: [(&str, &str); 14] = [
 ];
 
 /// The end of the warning about an unknown field, with the field that was probably meant.
-pub(crate) fn unknown_field_hint(key: &str, kind: &FieldType) -> String {
-    let FieldType::Object(fields) = kind else {
+pub(crate) fn unknown_field_hint(key: &str, field_type: &FieldType) -> String {
+    let FieldType::Object(fields) = field_type else {
         return String::new();
     };
     let normalize = |text: &str| text.to_lowercase().replace(['_', '-'], "");
@@ -61,7 +61,7 @@ pub(crate) fn unknown_field_hint(key: &str, kind: &FieldType) -> String {
     } else {
         &[]
     };
-    if kind
+    if field_type
         .field("run")
         .is_some_and(|run| run.field(key).is_some())
     {

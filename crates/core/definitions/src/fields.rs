@@ -1,6 +1,6 @@
 //! Conversion of a parsed app or job definition to the JSON of the API, with warnings for unknown and ineffective fields.
 //!
-//! The parsed tree is walked together with its [`Kind`], which says what type each field has. So
+//! The parsed tree is walked together with its [`FieldType`]. So
 //! values may be written for people: `mem: 2Gi` becomes 2048, and `cpus: 500m` becomes 0.5.
 
 use regency_services::app::schema::APP;
@@ -22,38 +22,38 @@ pub struct FieldWarning {
     pub is_unknown_field: bool,
 }
 
-/// The JSON of a node of the type `kind`. `path` is its place for warnings, with a dot after each
+/// The JSON of a node of `field_type`. `path` is its place for warnings, with a dot after each
 /// key: `container.docker.`.
 pub fn convert(
     node: &Node,
-    kind: &FieldType,
+    field_type: &FieldType,
     path: &str,
     warnings: &mut Vec<FieldWarning>,
 ) -> Value {
     match node {
-        Node::Scalar(value, spelling) => duration_as_seconds(value, kind, path)
-            .unwrap_or_else(|| coerce_scalar(value, spelling.as_deref(), kind)),
+        Node::Scalar(value, spelling) => duration_as_seconds(value, field_type, path)
+            .unwrap_or_else(|| coerce_scalar(value, spelling.as_deref(), field_type)),
         Node::List(items) => items
             .iter()
-            .map(|it| convert(it, kind.element(), path, warnings))
+            .map(|it| convert(it, field_type.element(), path, warnings))
             .collect(),
-        Node::Object(members) => convert_object(members, kind, path, warnings),
+        Node::Object(members) => convert_object(members, field_type, path, warnings),
     }
 }
 
 fn convert_object(
     members: &[Member],
-    kind: &FieldType,
+    field_type: &FieldType,
     path: &str,
     warnings: &mut Vec<FieldWarning>,
 ) -> Value {
     let mut json = Map::new();
     for Member { key, line, value } in members {
         let is_null_in_map = matches!(
-            (kind, value),
+            (field_type, value),
             (FieldType::Map(_), Node::Scalar(Value::Null, _))
         );
-        match kind.field(key) {
+        match field_type.field(key) {
             Some(_) if is_null_in_map => warnings.push(FieldWarning {
                 line: *line,
                 text: format!(
@@ -73,14 +73,14 @@ fn convert_object(
                 line: *line,
                 text: format!(
                     "unknown field '{path}{key}'{}",
-                    unknown_field_hint(key, kind)
+                    unknown_field_hint(key, field_type)
                 ),
                 is_unknown_field: true,
             }),
         }
     }
     let json = Value::Object(json);
-    let is_app = std::ptr::eq(kind, &raw const *APP);
+    let is_app = std::ptr::eq(field_type, &raw const *APP);
     if is_app {
         warnings.extend(ineffective_fields(members, &json));
     }

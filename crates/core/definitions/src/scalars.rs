@@ -6,8 +6,12 @@ use regency_workload::schema::FieldType;
 use serde_json::Value;
 
 /// A time with units, such as `1h 30m`, in a field that counts seconds. `path` has a dot after each key.
-pub(crate) fn duration_as_seconds(value: &Value, kind: &FieldType, path: &str) -> Option<Value> {
-    let counts_seconds = matches!(kind, FieldType::Number)
+pub(crate) fn duration_as_seconds(
+    value: &Value,
+    field_type: &FieldType,
+    path: &str,
+) -> Option<Value> {
+    let counts_seconds = matches!(field_type, FieldType::Number)
         && (path.ends_with("Seconds.") || path.ends_with("maxLaunchDelay."));
     if !counts_seconds {
         return None;
@@ -17,10 +21,14 @@ pub(crate) fn duration_as_seconds(value: &Value, kind: &FieldType, path: &str) -
     Some(humantime::parse_duration(&text).ok()?.as_secs_f64().into())
 }
 
-/// Coerces a scalar to the kind of its field. `spelling` is its text in the file, so that `1.10` in a text field does
+/// Coerces a scalar to the type of its field. `spelling` is its text in the file, so that `1.10` in a text field does
 /// not become `1.1`. An invalid value is left to the API, whose error names the field.
-pub(crate) fn coerce_scalar(value: &Value, spelling: Option<&str>, kind: &FieldType) -> Value {
-    let number = match (kind, value) {
+pub(crate) fn coerce_scalar(
+    value: &Value,
+    spelling: Option<&str>,
+    field_type: &FieldType,
+) -> Value {
+    let number = match (field_type, value) {
         (FieldType::Text, Value::Number(_) | Value::Bool(_)) => {
             return spelling
                 .map_or_else(|| value.to_string(), str::to_owned)

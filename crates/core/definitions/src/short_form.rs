@@ -77,10 +77,10 @@ fn default_role(may_omit_role: bool) -> &'static str {
 fn remove_defaults(
     body: &mut Value,
     pointer: &str,
-    kind: &FieldType,
+    field_type: &FieldType,
     is_same: &dyn Fn(&Value) -> bool,
 ) {
-    match kind {
+    match field_type {
         FieldType::List(element) => {
             let n_elements = body
                 .pointer(pointer)

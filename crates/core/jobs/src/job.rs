@@ -143,8 +143,7 @@ pub(crate) struct ScheduleRecord {
     /// schedule while the masters' clocks disagree leaves `None`, until they agree again.
     #[serde(rename = "handled")]
     pub(crate) handled_until: Option<WallTime>,
-    /// The [`Catalog::epoch`](crate::Catalog::epoch) in which `handled_until` was set. It changes
-    /// at each restore from a backup.
+    /// The [`Catalog::restore_epoch`](crate::Catalog::restore_epoch) in which `handled_until` was set.
     pub(crate) epoch: u64,
     pub(crate) missed: u64,
     pub(crate) last_missed: Option<MissedTime>,

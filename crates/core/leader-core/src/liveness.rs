@@ -111,7 +111,7 @@ impl Thresholds {
     fn judge(&self, agent: &Agent, presence: Presence, now: ClusterTime) -> Judgement {
         let Presence {
             silent,
-            not_listening_for: missed,
+            not_listening_for,
             has_had_contact,
             ..
         } = presence;
@@ -136,7 +136,7 @@ impl Thresholds {
         let excused = if is_silent_throughout {
             Duration::ZERO
         } else {
-            missed
+            not_listening_for
         };
         // After a contact, the state keeps the outdated suspicion until its clearing is committed.
         let is_suspicion_reliable = is_silent_throughout || !has_had_contact;
@@ -146,7 +146,8 @@ impl Thresholds {
         {
             return Judgement::MarkUnreachable(since);
         }
-        let overstates_silence = missed >= self.grace && suspected_for >= silent + self.grace;
+        let overstates_silence =
+            not_listening_for >= self.grace && suspected_for >= silent + self.grace;
         if overstates_silence {
             return if silent >= grace_min {
                 Judgement::RestartSuspicion
@@ -268,20 +269,20 @@ pub(crate) fn judge_agents(
 }
 
 /// Computes how long an agent has been silent: the time since the last contact, or since the leader began to serve,
-/// minus the time that the leader `missed` since then. All times are milliseconds of the leader's monotonic clock.
+/// minus the time since then in which it was not listening. All times are milliseconds of the leader's monotonic clock.
 #[must_use]
 pub fn silence(
     last_contact_ms: Option<u64>,
     began_ms: u64,
     now_ms: u64,
-    missed: impl Fn(u64) -> u64,
+    missed_ms: impl Fn(u64) -> u64,
 ) -> Presence {
     let since_ms = last_contact_ms.unwrap_or(began_ms);
-    let missed = Duration::from_millis(missed(since_ms));
+    let not_listening_for = Duration::from_millis(missed_ms(since_ms));
     let elapsed = Duration::from_millis(now_ms.saturating_sub(since_ms));
     Presence {
-        silent: elapsed.saturating_sub(missed),
-        not_listening_for: missed,
+        silent: elapsed.saturating_sub(not_listening_for),
+        not_listening_for,
         left: false,
         has_had_contact: last_contact_ms.is_some(),
     }

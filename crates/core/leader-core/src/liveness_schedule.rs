@@ -110,7 +110,7 @@ impl LivenessSchedule {
     /// The time for which an agent needs no judgement; `None` if it is not settled.
     fn settled_for(&self, agent: &Agent, presence: Presence) -> Option<Duration> {
         let is_attached = presence.has_had_contact && !presence.left;
-        // Time that counts as missed now may count as silence later.
+        // Time that counts as not listening now may count as silence later.
         let grace_left =
             grace(self.timeout).saturating_sub(presence.silent + presence.not_listening_for);
         if !is_attached || agent.suspect_since.is_some() || grace_left.is_zero() {

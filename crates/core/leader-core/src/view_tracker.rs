@@ -139,7 +139,7 @@ impl ViewTracker {
     }
 
     /// The view for a round over all agents, or `only` over some. The other agents are then summed
-    /// up in one, which is no candidate.
+    /// up in one, which may not be offered.
     pub fn view(
         &self,
         only: Option<&BTreeSet<AgentId>>,
@@ -270,7 +270,7 @@ impl AgentTotals {
         let unreserved = |name: &str| ResourceKey::new(name);
         let mut total = resources(&self.unreserved, &unreserved);
         for (role, tally) in &self.reserved {
-            // Not `ResourceKey::fixed`, which takes the role `*` for no reservation.
+            // Not `ResourceKey::statically_reserved`, which takes the role `*` for no reservation.
             let reserved = |name: &str| ResourceKey {
                 reservations: vec![Reservation::fixed(role)],
                 ..ResourceKey::new(name)

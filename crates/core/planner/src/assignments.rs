@@ -27,9 +27,8 @@ pub(crate) struct Assignment {
 pub struct StopPermission {
     /// The task to kill.
     pub task: TaskId,
-    /// The [`Lane::digest`](crate::Lane::digest) of the successor that has room. It is a hash of what
-    /// the successor needs.
-    pub digest: u128,
+    /// The [`Lane::shape_digest`](crate::Lane::shape_digest) of the successor that has room.
+    pub shape_digest: u128,
     /// The room of its successor, to be committed with the kill; `None` at a feature level without claims.
     pub claim: Option<ClaimRequest>,
 }

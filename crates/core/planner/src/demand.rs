@@ -90,15 +90,15 @@ pub struct RestartNeeds<'a> {
 
 /// The bid and budget of a run, for pools that have a price.
 pub trait Bidder {
-    /// Its terms in a role, for at least `required` and at most `wanted` tasks.
-    fn terms(&self, role: &str, required: usize, wanted: usize) -> BidStatus;
+    /// Its bid status in a role, for at least `required` and at most `wanted` tasks.
+    fn bid_status(&self, role: &str, required: usize, wanted: usize) -> BidStatus;
 
-    /// Deducts the advance payment for `n_tasks` tasks from the balance that later calls of `terms`
+    /// Deducts the advance payment for `n_tasks` tasks from the balance that later calls of `bid_status`
     /// use.
     fn pay(&self, role: &str, rate: Milli, n_tasks: usize);
 }
 
-/// The terms on which a demand competes in a role.
+/// Whether a demand bids in a role.
 #[derive(Debug, Clone, Copy)]
 pub enum BidStatus {
     /// It pays nothing there.
@@ -169,7 +169,7 @@ impl<'a> AppDemands<'a> {
             || self.unseen_ends(state).next().is_some()
     }
 
-    /// The instances that have ended since `decided_on`, except those that were being killed by
+    /// The instances that have ended since `state_seen_by_engine`, except those that were being killed by
     /// then.
     pub(crate) fn unseen_ends(&self, state: &'a State) -> impl Iterator<Item = &'a Task> + use<'a> {
         let changes = self

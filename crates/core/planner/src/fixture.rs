@@ -142,7 +142,7 @@ pub(crate) struct Site {
     pub(crate) state: State,
     pub(crate) planner: Planner,
     /// The last state that the service engine has seen. A test sets it to hide later ends of tasks.
-    pub(crate) decided_on: Option<State>,
+    pub(crate) state_seen_by_engine: Option<State>,
     /// The state's offer counter after the setup, from which tests count the offers made.
     pub(crate) first_offer: u64,
     pub(crate) n_killed: usize,
@@ -624,7 +624,7 @@ impl Site {
                 lanes: lanes(true),
                 volumes: Vec::new(),
                 new_agents: Vec::new(),
-                state_seen_by_engine: self.decided_on.as_ref(),
+                state_seen_by_engine: self.state_seen_by_engine.as_ref(),
             }),
             runs: Some(RunDemands {
                 lanes: lanes(false),
@@ -636,7 +636,7 @@ impl Site {
     }
 
     /// The planner's model of the cluster, with all claims, as status queries use it.
-    fn survey(&self) -> Cluster<'_> {
+    fn cluster_for_status_queries(&self) -> Cluster<'_> {
         let mut cluster = Cluster::for_status_queries(
             &self.state,
             &self.hosts,
@@ -650,9 +650,11 @@ impl Site {
     /// The reason why this work waits, as a user reads it who may see all other work.
     pub(crate) fn cause(&self, name: &str) -> String {
         let work = self.work.iter().find(|it| it.name == name).unwrap();
-        let diagnosis =
-            self.survey()
-                .diagnose(&self.shape(work), &self.demand(work, 0), work.priority);
+        let diagnosis = self.cluster_for_status_queries().diagnose(
+            &self.shape(work),
+            &self.demand(work, 0),
+            work.priority,
+        );
         diagnosis.cause.describe(&|_| true)
     }
 
@@ -663,10 +665,10 @@ impl Site {
             shapes: vec![self.shape(work)],
             count: work.count,
             gang_size: 1,
-            borrows: false,
+            may_borrow_guarantees: false,
             predecessor: None,
         };
-        Trial::new(self.survey()).preview(&tasks, &|_| true)
+        Trial::new(self.cluster_for_status_queries()).preview(&tasks, &|_| true)
     }
 
     /// The number of tasks by name.

@@ -62,7 +62,7 @@ pub struct Planner {
 impl Planner {
     /// Plans one round of offers for engines and outside frameworks. `view` is the allocator's view of `inputs.state`.
     /// Agents that it omits are offered to no outside framework, but still to engines. The caller commits the plan,
-    /// calls [`Self::assign`], and only then plans again.
+    /// calls [`Self::assign_offers_to_owners`], and only then plans again.
     pub fn plan(
         &mut self,
         inputs: Inputs<'_>,
@@ -106,12 +106,12 @@ impl Planner {
 
         self.record_changed_agents(state);
         self.last_pass = Some(cycle.now);
-        let conditions = LeaderKnowledge {
+        let knowledge = LeaderKnowledge {
             is_attached: inputs.is_attached,
             is_idle: &|pool| !self.loans.paused().contains(pool),
         };
         let result = pass::run(PassInput {
-            cluster: Cluster::new(state, hosts, conditions),
+            cluster: Cluster::new(state, hosts, knowledge),
             apps,
             runs,
             uses_pools,

@@ -188,7 +188,7 @@ fn surplus(cluster: &Cluster<'_>, pool: PoolName<'_>, rules: RoomRules<'_>) -> B
             protected.add_all(&unused);
         }
     }
-    if !rules.borrows && !lent.is_empty() {
+    if !rules.may_borrow_guarantees && !lent.is_empty() {
         protected.add_all(&unrecoverable_part(cluster, lent, rules.horizon));
     }
     if protected.is_empty() {

@@ -15,7 +15,7 @@ pub(crate) struct RoomRules<'r> {
     pub(crate) offers: AvoidedOffers,
     pub(crate) quota: EnforcedQuotas,
     /// Whether it may use the guarantees that others lend.
-    pub(crate) borrows: bool,
+    pub(crate) may_borrow_guarantees: bool,
     /// Whether agents count that have yet to connect to the leader.
     pub(crate) includes_detached_agents: bool,
     /// Whether room counts that the waiting claims of other pools have given up in this pass.

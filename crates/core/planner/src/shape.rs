@@ -1,7 +1,7 @@
 //! The needs of one task, and whether it fits into given resources of an agent.
 //!
 //! *Scalars* are cpus, mem, disk and gpus. An *instance* is a task of an app, and a *run* is one
-//! execution of a job. A shape describes the *next* task: `placed` updates it after each one, since
+//! execution of a job. A shape describes the *next* task: `record_placed_task` updates it after each one, since
 //! constraints and volumes depend on where the earlier tasks are.
 
 use std::collections::BTreeMap;

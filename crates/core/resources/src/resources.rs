@@ -3,10 +3,10 @@
 //! Every operation keeps the canonical form, so equal resources are equal values: entries are sorted by key, divisible
 //! amounts of one key are merged, indivisible resources of the same size are counted, and empty amounts are dropped.
 //!
-//! *Divisible* amounts (cpus, ports) add up and can be taken in parts. *Whole* resources (persistent volumes, file
-//! systems, shared resources; [`ResourceKey::is_whole`]) are counted: they can be taken only whole, as often as they
-//! were added. The count of a shared resource is the number of its holders, while an agent's total has it once, so
-//! shared resources must be set aside before usage is compared with totals ([`Resources::non_shared`]).
+//! *Divisible* amounts (cpus, ports) add up and can be taken in parts. *Indivisible* resources (persistent volumes,
+//! file systems, shared resources; [`ResourceKey::is_indivisible`]) are counted: they can be taken only whole, as often
+//! as they were added. The count of a shared resource is the number of its holders, while an agent's total has it once,
+//! so shared resources must be set aside before usage is compared with totals ([`Resources::non_shared`]).
 
 use std::cmp::Ordering;
 use std::fmt;

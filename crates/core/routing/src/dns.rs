@@ -29,8 +29,8 @@ pub fn to_dns_label(name: &str) -> String {
 pub(crate) fn app_names(id: &str) -> Vec<String> {
     let parts: Vec<&str> = id.trim_matches('/').rsplit('/').collect();
     let raw = parts.join(".").to_ascii_lowercase();
-    let mangled = to_dns_label(&raw);
-    let mut names = vec![raw, mangled];
+    let dns_label = to_dns_label(&raw);
+    let mut names = vec![raw, dns_label];
     names.dedup();
     names.retain(|name| is_name(name));
     names

@@ -74,7 +74,7 @@ impl AppClaim {
 }
 
 impl NameRegistry {
-    /// Adds or replaces an app. `stored_entries` has its withheld names and ranks, as [`Self::contested`]
+    /// Adds or replaces an app. `stored_entries` has its withheld names and ranks, as [`Self::entries_to_withhold`]
     /// returned them when it was applied.
     pub fn insert(
         &mut self,
@@ -187,7 +187,7 @@ impl NameRegistry {
         owner: &NameOwner,
         routing: &AppRouting,
     ) -> BTreeSet<String> {
-        let contested = reservations.entries_to_withhold(app, owner, routing);
+        let to_withhold = reservations.entries_to_withhold(app, owner, routing);
         let already_has = |claim: &Claim| {
             self.registered_app(app)
                 .is_some_and(|registration| registration.claims.contains_key(claim))
@@ -198,7 +198,7 @@ impl NameRegistry {
             .filter(|claim| !already_has(claim));
         claims
             .map(|claim| claim.withheld_entry())
-            .filter(|entry| contested.contains(entry))
+            .filter(|entry| to_withhold.contains(entry))
             .collect()
     }
 

@@ -119,7 +119,7 @@ fn address_host(address: Ipv4Addr) -> Result<VipHost, LabelError> {
     Ok(VipHost::Address(address))
 }
 
-/// Turns each part between dots into a DNS label, by `mangle`. Slashes vanish: `/shop/db` is `shopdb`.
+/// Turns each part between dots into a DNS label. Slashes vanish: `/shop/db` is `shopdb`.
 fn named_host(text: &str) -> Result<VipHost, LabelError> {
     let labels: Vec<String> = text
         .split('.')

@@ -49,7 +49,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// A call that is due. Its result goes to [`Scaler::record`](crate::Scaler::record).
+/// A call that is due. Its result goes to [`Scaler::record_call_result`](crate::Scaler::record_call_result).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProgramCall {
     /// Its arguments.

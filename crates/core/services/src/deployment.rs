@@ -1,7 +1,7 @@
 //! Deployments: the stored record of what one request changed. Progress is derived from the instances.
 //!
-//! A deployment has one `Change` for each app, and locks these apps while it runs. A *successor* is a later deployment
-//! that took some of the apps over.
+//! A deployment has one `AppChange` for each app, and locks these apps while it runs. A *successor* is a later
+//! deployment that took some of the apps over.
 
 mod change;
 mod steps;

@@ -22,9 +22,7 @@
 //! | configuration | the versions that differ only in what needs no restart, identified by the first of them |
 //! | [`Service`] | all that exists under one id: versions, instances and volumes |
 //! | active instance | not ended, and not being killed |
-//! | present instance | not ended, and its agent is not unreachable |
 //! | serving instance | passes its checks, and has run for the minimum uptime (its *warm-up*) |
-//! | displaced instance | on an agent that is drained gently |
 //! | gate | a step before a new configuration replaces the old: dependencies, `beforeDeploy`, canary |
 //! | fallback | the old version, which replaces its own failed instances during an upgrade |
 //! | orphan | an instance or volume whose app has no definition |

@@ -147,7 +147,7 @@ pub(crate) fn pending_tasks<'a>(
         shapes: vec![shape],
         count,
         gang_size: 1,
-        borrows: false,
+        may_borrow_guarantees: false,
         predecessor: None,
     }
 }

@@ -118,11 +118,16 @@ impl Cluster {
         }
     }
 
-    fn decline(&mut self, framework: &FrameworkId, offer: OfferId, refuse: u64) -> EndCounts {
+    fn decline(
+        &mut self,
+        framework: &FrameworkId,
+        offer: OfferId,
+        refuse_for_secs: u64,
+    ) -> EndCounts {
         let declined = self.ok(Command::DeclineOffers(DeclineOffers {
             framework: framework.clone(),
             offers: vec![offer],
-            refuse_for: DurationMs::from_secs(refuse),
+            refuse_for: DurationMs::from_secs(refuse_for_secs),
         }));
         declined.1
     }

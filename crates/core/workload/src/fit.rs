@@ -162,7 +162,7 @@ impl<'a> Requirements<'a> {
     /// The tasks that share a GROUP_BY group with `host`.
     #[must_use]
     pub fn n_tasks_in_same_groups(&self, host: &Host) -> usize {
-        self.constraint_counts.crowding(host)
+        self.constraint_counts.n_tasks_in_same_groups(host)
     }
 
     /// Selects the scalar resources that a task would get from `free`.

@@ -63,7 +63,7 @@ impl FieldType {
         Object(
             fields
                 .into_iter()
-                .map(|(name, kind)| (name.into(), kind))
+                .map(|(name, field_type)| (name.into(), field_type))
                 .collect(),
         )
     }
@@ -72,7 +72,7 @@ impl FieldType {
     fn from_schema(schema: &Value) -> Self {
         let array_at = |keyword: &str| schema[keyword].as_array().into_iter().flatten();
         let has_type = |name: &str| schema["type"] == name || array_at("type").any(|it| it == name);
-        let kind_at = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
+        let type_at = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
         // An enumeration lists its words under one of these keywords, or in its variants.
         let listed_words = array_at("enum")
             .chain(array_at("x-words"))
@@ -106,9 +106,9 @@ impl FieldType {
         } else if schema["x-unit"] == "MiB" {
             Mebibytes
         } else if has_type("object") {
-            Map(kind_at("additionalProperties"))
+            Map(type_at("additionalProperties"))
         } else if has_type("array") {
-            List(kind_at("items"))
+            List(type_at("items"))
         } else if has_type("string") {
             Text
         } else if has_type("number") || has_type("integer") {
@@ -119,9 +119,9 @@ impl FieldType {
     }
 
     /// Adds or replaces the field at `path`, such as `fetch/outputFile`. Panics if its parent is no object.
-    pub fn insert(&mut self, path: &str, kind: Self) {
+    pub fn insert(&mut self, path: &str, field_type: Self) {
         let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
-        self.fields_mut(parent).insert(name.to_owned(), kind);
+        self.fields_mut(parent).insert(name.to_owned(), field_type);
     }
 
     /// Returns the fields of the object, or of the array's objects, at `path`.
@@ -145,7 +145,7 @@ impl FieldType {
     pub fn field(&self, key: &str) -> Option<&Self> {
         match self {
             Object(fields) => fields.get(key),
-            Map(kind) => Some(kind),
+            Map(field_type) => Some(field_type),
             _ => Some(&Any),
         }
     }
@@ -154,8 +154,8 @@ impl FieldType {
     #[must_use]
     pub fn element(&self) -> &Self {
         match self {
-            List(kind) => kind,
-            DefinitionList(kind) => kind,
+            List(field_type) => field_type,
+            DefinitionList(field_type) => field_type,
             _ => &Any,
         }
     }
@@ -174,9 +174,9 @@ impl FieldType {
                 }
             }
             (Object(fields), Value::Object(members)) => {
-                for (name, kind) in fields {
+                for (name, field_type) in fields {
                     if let Some(member) = members.get_mut(name) {
-                        kind.normalize_enum_case(member);
+                        field_type.normalize_enum_case(member);
                     }
                 }
             }

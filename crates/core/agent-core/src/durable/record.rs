@@ -123,6 +123,6 @@ pub enum Record {
     Described(LaunchId, Bytes),
     /// The members of a launch have come this far.
     Progressed(LaunchId, MemberProgress),
-    /// A launch enters [`TaskPhase::Waiting`](crate::TaskPhase::Waiting).
+    /// A launch enters [`TaskPhase::WaitingForMembers`](crate::TaskPhase::WaitingForMembers).
     WaitingForMembers(LaunchId),
 }

@@ -67,7 +67,7 @@ impl Core {
     }
 }
 
-/// Whether checks apply: not to a task that is being killed, or whose framework is gone (`silent`).
+/// Whether checks apply: not to a task that is being killed, or whose framework is gone.
 fn is_subject_to_checks(task: &Task) -> bool {
     task.is_started()
         && !task.is_being_killed()

@@ -2,8 +2,7 @@
 //!
 //! Commands are numbered, and each number is *checkpointed* (written to disk) with the command's changes. A
 //! *tombstone* is the record of a launch that was ended before it arrived, and keeps it from starting later. A task
-//! is `Intended` before its process starts, and `HandedOver` once it is sent to an executor. It is `Waiting` while
-//! its init steps and sidecars start or end, and `silent` (no longer reported) once its framework is gone.
+//! is `Intended` before its process starts, and `HandedOver` once it is sent to an executor.
 
 use regency_types::{DurationMs, FrameworkId, TaskState, UpdateUuid};
 

@@ -113,8 +113,7 @@ pub(super) fn on_exit(
     record_exit(core, id, exit, &message, cx);
 }
 
-/// Ends an executor and its remaining tasks. The exit is reported, unless the executor is `silent` because its
-/// framework is gone.
+/// Ends an executor and its remaining tasks. The exit is reported, unless its framework is gone.
 fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: &mut Cx<'_>) {
     core.kill_timers.remove(id);
     core.subscription_deadlines.remove(id);
@@ -128,7 +127,7 @@ fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: 
         return;
     };
     let cause = executor.cause.unwrap_or(Reason::ExecutorTerminated);
-    let silent = executor.is_framework_gone;
+    let is_framework_gone = executor.is_framework_gone;
     let container = executor.container;
     let state = match cause {
         Reason::AgentRestarted => TaskState::Dropped,
@@ -138,7 +137,7 @@ fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: 
     for task in core.live_tasks_of(id) {
         core.queue_status_update(&task, UpdateDraft::from_agent(state, cause, message), cx);
     }
-    if silent {
+    if is_framework_gone {
         core.record(Record::ExecutorForgotten(id.clone()), cx);
         cx.act(Action::RemoveLaunchFiles(id.clone(), container));
     } else {

@@ -36,12 +36,11 @@ fn live_tasks_in_group(core: &Core, id: &LaunchId) -> Vec<LaunchId> {
 }
 
 /// Checkpoints a task group, and starts it if its executor is ready; otherwise the group waits for the executor.
-/// `killing_state` says whether the framework accepts TASK_KILLING.
 pub(super) fn launch(
     core: &mut Core,
     executor: &InstanceId,
     framework_info: &Bytes,
-    killing_state: bool,
+    framework_accepts_task_killing: bool,
     members: Vec<GroupMember>,
     cx: &mut Cx<'_>,
 ) {
@@ -85,7 +84,7 @@ pub(super) fn launch(
             container: cx.id_source.container_id(),
             task_info: member.task_info,
             kill_grace: member.kill_grace.unwrap_or(KILL_GRACE_DEFAULT),
-            framework_accepts_task_killing: killing_state,
+            framework_accepts_task_killing,
             executor: Some(executor.clone()),
             group: Some(group),
             parent,

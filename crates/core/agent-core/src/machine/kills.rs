@@ -1,7 +1,7 @@
 //! Killing of tasks: SIGTERM and SIGKILL for running ones, aborting unstarted ones, tombstones for unknown ones.
 //!
-//! The *grace* is the time between the two signals. A task is `Intended` before its process starts, and `Waiting`
-//! while its init steps or sidecars start or stop without its own command running.
+//! The *grace* is the time between the two signals. A task is `Intended` before its process starts, and
+//! `WaitingForMembers` while its init steps or sidecars start or stop without its own command running.
 
 use std::collections::btree_map::Entry;
 
@@ -83,9 +83,9 @@ pub(super) fn abort_unstarted(core: &mut Core, id: &LaunchId, draft: UpdateDraft
     else {
         return;
     };
-    let has_command = task.launch.is_run_by_agent();
+    let is_run_by_agent = task.launch.is_run_by_agent();
     core.queue_status_update(id, draft, cx);
-    if has_command {
+    if is_run_by_agent {
         core.prepared_group_tasks.remove(id);
         cx.act(Action::Abort(id.clone()));
     }

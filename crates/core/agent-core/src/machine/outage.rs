@@ -8,7 +8,7 @@
 //! Example: the disk fails after command 10. Command 11, a kill, is carried out, since repeating it is harmless.
 //! Command 12, a launch, fails: after a crash the masters would send it again, and the task would run twice.
 //!
-//! A *resync* is a message that lists all tasks and executors, except the *silent* ones, whose framework is gone. An
+//! A *resync* is a message that lists all tasks and executors, except those whose framework is gone. An
 //! *inventory* is the resync that a restored cluster needs after an *adoption*, in which the agent has joined it.
 
 use std::collections::BTreeSet;

@@ -128,7 +128,7 @@ pub(super) fn on_exit(
     end_task(core, id, update, cx);
 }
 
-/// Ends a task whose last process is gone. A `silent` one, whose framework is gone, is forgotten without an update.
+/// Ends a task whose last process is gone. If its framework is gone, it is forgotten without an update.
 pub(super) fn end_task(core: &mut Core, id: &LaunchId, update: UpdateDraft, cx: &mut Cx<'_>) {
     let task = &core.durable.tasks[id];
     if task.is_framework_gone {

@@ -55,7 +55,6 @@ pub(super) fn recover(
                     UpdateDraft::from_agent(TaskState::Dropped, Reason::AgentRestarted, message);
                 core.queue_status_update(&id, draft, cx);
             }
-            // Only a task with init steps or sidecars can be `Waiting`.
             TaskPhase::WaitingForMembers => {
                 members::recover(core, &id, found_processes, has_rebooted, cx)
             }
@@ -97,12 +96,12 @@ fn resume_kill(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
 
 /// Ends a task whose process was lost in a reboot.
 fn end_after_reboot(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
-    let is_silent = core
+    let is_framework_gone = core
         .durable
         .tasks
         .get(id)
         .is_some_and(|task| task.is_framework_gone);
-    if is_silent {
+    if is_framework_gone {
         return processes::on_exit(core, id, Exit::Lost, None, cx);
     }
     core.queue_status_update(id, update_draft::machine_restarted(), cx);

@@ -1,8 +1,8 @@
 //! Reports to the master about tasks and executors: batching, flow control, and full resyncs.
 //!
-//! A *report* has a task's newest state and its *head*, the oldest unacknowledged update. Reports and the exits of
+//! A *report* has a task's newest state and its oldest unacknowledged update. Reports and the exits of
 //! executors are numbered by `report_seq`. They are *in flight* from being sent until the masters have committed
-//! them. A *silent* task or executor is not reported, because its framework is gone.
+//! them. A task or executor whose framework is gone is not reported.
 
 use bytes::Bytes;
 use regency_types::BATCH_BYTES_MAX;

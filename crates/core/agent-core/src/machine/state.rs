@@ -1,8 +1,7 @@
 //! The [`Core`] struct: the durable and in-memory state of the agent, and the primitives that change it.
 //!
 //! The durable part changes only through *records*, which are written to disk before the actions of the same step
-//! are carried out. A *launch* is one run of a task id, and its *members* are its init steps and sidecars. A
-//! *silent* task is no longer reported, because its framework is gone.
+//! are carried out. A *launch* is one run of a task id, and its *members* are its init steps and sidecars.
 //!
 //! A *report* sends the masters a task's state or an executor's end. Reports are numbered by `report_seq`, from 1.
 
@@ -129,7 +128,7 @@ impl Core {
         self.removal_message.is_some()
     }
 
-    /// Queues a status update of a launch, to be reported. Does nothing for an unknown or silent task.
+    /// Queues a status update of a launch, to be reported. Skips an unknown task, or one whose framework is gone.
     pub(super) fn queue_status_update(
         &mut self,
         id: &LaunchId,

@@ -166,7 +166,7 @@ pub(super) fn on_status_update(
     cx: &mut Cx<'_>,
 ) {
     let newest = core.durable.task_in(instance, &update.task);
-    // A `silent` task is one whose framework is gone. An update that is dropped here is still acknowledged below.
+    // An update that is dropped here is still acknowledged below.
     let target = newest.filter(|(_, task)| {
         !task.is_framework_gone
             && task.phase != TaskPhase::Ended

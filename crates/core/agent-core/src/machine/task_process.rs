@@ -68,7 +68,7 @@ impl TaskProcess {
     }
 
     /// Checkpoints the phase. The main command's phase is stored as that of the task, which is `Started` while the
-    /// command has a process, and otherwise `Waiting` for the members to start or end.
+    /// command has a process, and otherwise `WaitingForMembers`.
     pub(super) fn record_phase(&self, core: &mut Core, phase: MemberPhase, cx: &mut Cx<'_>) {
         match self.kind {
             ProcessKind::Member { index, .. } => {

@@ -54,11 +54,11 @@ impl World {
                     );
                     self.sent_report_seq = report.report_seq;
                     self.applied_report_seq = report.report_seq;
-                    let head = report
+                    let oldest = report
                         .oldest_unacknowledged_update
                         .clone()
-                        .expect("a report carries its head");
-                    self.record_report(&report, head);
+                        .expect("a report carries an update");
+                    self.record_report(&report, oldest);
                 }
                 self.send_to_agent(
                     stream,
@@ -78,8 +78,8 @@ impl World {
                 self.applied_report_seq = report_seq;
                 self.sent_report_seq = report_seq;
                 for report in tasks {
-                    if let Some(head) = report.oldest_unacknowledged_update.clone() {
-                        self.record_report(&report, head);
+                    if let Some(oldest) = report.oldest_unacknowledged_update.clone() {
+                        self.record_report(&report, oldest);
                     }
                 }
                 self.send_to_agent(stream, MasterMessage::ReportsCommitted(report_seq));
@@ -103,17 +103,17 @@ impl World {
         }
     }
 
-    pub(super) fn record_report(&mut self, report: &Report, head: Update) {
-        let durable = self.on_disk(&report.id, head.task_seq);
+    pub(super) fn record_report(&mut self, report: &Report, oldest: Update) {
+        let durable = self.on_disk(&report.id, oldest.task_seq);
         assert!(durable, "{} was told of before it was durable", report.id);
         let known = self.known.entry(report.id.clone()).or_default();
         assert!(
-            head.task_seq <= known.acknowledged + 1,
+            oldest.task_seq <= known.acknowledged + 1,
             "{}: an update was skipped",
             report.id
         );
-        if let Some(earlier) = known.updates.get(&head.task_seq) {
-            assert_eq!(*earlier, head, "{}: an update changed", report.id);
+        if let Some(earlier) = known.updates.get(&oldest.task_seq) {
+            assert_eq!(*earlier, oldest, "{}: an update changed", report.id);
         }
         if known.latest.is_some_and(TaskState::is_terminal) {
             assert_eq!(
@@ -124,7 +124,7 @@ impl World {
             );
         }
         known.latest = Some(report.latest_state);
-        known.updates.insert(head.task_seq, head);
+        known.updates.insert(oldest.task_seq, oldest);
     }
 
     pub(super) fn on_disk(&self, wanted: &LaunchId, task_seq: u64) -> bool {
@@ -283,7 +283,9 @@ impl World {
         self.known
             .iter()
             .filter(|(id, _)| !self.gone.contains(&id.key.framework))
-            .filter_map(|(id, known)| Some((id.clone(), known.head()?.uuid)))
+            .filter_map(|(id, known)| {
+                Some((id.clone(), known.oldest_unacknowledged_update()?.uuid))
+            })
             .collect()
     }
 

@@ -48,7 +48,7 @@ pub(crate) enum Op {
     ExecutorSendsUpdate(u8, u8),
     /// A launch that came before, or was buried, under a new number.
     LaunchAgain(u8),
-    /// An acknowledgement that does not name the head.
+    /// An acknowledgement that does not name the oldest unacknowledged update.
     AcknowledgeWrongUuid(u8),
     /// A late event for a process that was dropped, or whose exit was already reported.
     LateProcessEvent(u8),
@@ -100,7 +100,7 @@ struct MasterRecord {
 }
 
 impl MasterRecord {
-    fn head(&self) -> Option<&Update> {
+    fn oldest_unacknowledged_update(&self) -> Option<&Update> {
         self.updates.get(&(self.acknowledged + 1))
     }
 }

@@ -79,8 +79,7 @@ impl Blocker {
         )
     }
 
-    /// Removes the blocker from the view. `offers` are the outstanding ones. An agent is a `candidate` if the allocator
-    /// may make offers from it.
+    /// Removes the blocker from the view. `offers` are the outstanding ones.
     pub(super) fn remove_from(
         self,
         view: &mut ClusterView,

@@ -21,7 +21,7 @@ use crate::view::{ClusterView, Cycle, OfferPlan, Options};
 /// The input of the next allocation run, and the outstanding offers.
 #[derive(Debug, Clone, Copy)]
 pub struct AllocationSnapshot<'a> {
-    /// The cluster. Every agent that may be offered is a candidate.
+    /// The cluster. `may_be_offered` is set for every agent that any run could offer.
     pub view: &'a ClusterView,
     /// The options of the run.
     pub options: &'a Options,

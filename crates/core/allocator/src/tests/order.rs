@@ -192,7 +192,7 @@ fn a_shared_volume_is_offered_to_one_framework_in_a_run_even_when_in_use() {
 }
 
 #[test]
-fn agents_that_are_no_candidates_count_for_totals_only() {
+fn agents_that_may_not_be_offered_count_for_totals_only() {
     let mut hidden = agent("s0", "cpus:100");
     hidden.may_be_offered = false;
     let view = view(

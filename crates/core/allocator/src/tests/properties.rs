@@ -26,7 +26,8 @@ prop_compose! {
             resources += text(&format!("ports:[1-{ports}]"));
         }
         for (role, amount) in reserved {
-            resources.insert(ResourceKey::statically_reserved("cpus", role), Value::Scalar(Milli(amount)));
+            let key = ResourceKey::statically_reserved("cpus", role);
+            resources.insert(key, Value::Scalar(Milli(amount)));
         }
         let key = ResourceKey { revocable: true, ..ResourceKey::new("cpus") };
         resources.insert(key, Value::Scalar(Milli(revocable)));

@@ -63,7 +63,7 @@ impl RunBidder<'_> {
 }
 
 impl Bidder for RunBidder<'_> {
-    fn terms(&self, role: &str, required: usize, wanted: usize) -> BidStatus {
+    fn bid_status(&self, role: &str, required: usize, wanted: usize) -> BidStatus {
         let Some(bid) = self.bid(role) else {
             return BidStatus::Free;
         };

@@ -46,7 +46,7 @@ pub(crate) struct Run {
     pub(crate) sequence: u64,
     /// The version of the job that it runs.
     pub(crate) version: u64,
-    /// The [`Catalog::epoch`](crate::Catalog::epoch) in which it may launch tasks. Each restore begins another.
+    /// The [`Catalog::restore_epoch`](crate::Catalog::restore_epoch) in which it may launch tasks.
     pub(crate) epoch: u64,
     pub(crate) user: String,
     pub(crate) priority: u8,

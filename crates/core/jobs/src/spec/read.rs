@@ -67,10 +67,10 @@ pub(crate) fn read_schedule(body: &Value) -> Result<Schedule, Error> {
     read_as(&schema::SCHEDULE, Value::Object(object(body)?))
 }
 
-fn read_as<T: DeserializeOwned>(kind: &FieldType, mut document: Value) -> Result<T, Error> {
-    kind.normalize_enum_case(&mut document);
+fn read_as<T: DeserializeOwned>(field_type: &FieldType, mut document: Value) -> Result<T, Error> {
+    field_type.normalize_enum_case(&mut document);
     let mut violations = Violations::default();
-    find_unknown(kind, &document, "", &mut violations);
+    find_unknown(field_type, &document, "", &mut violations);
     violations.into_result()?;
     // Metronome answers 422 to all that its schema does not allow.
     deserialize_with_path(&document).map_err(|error| match error {
@@ -79,9 +79,9 @@ fn read_as<T: DeserializeOwned>(kind: &FieldType, mut document: Value) -> Result
     })
 }
 
-/// Adds a violation for each field of `document`, at any depth, that its schema `kind` lacks.
-fn find_unknown(kind: &FieldType, document: &Value, path: &str, violations: &mut Violations) {
-    match (kind, document) {
+/// Adds a violation for each field of `document`, at any depth, that `field_type` lacks.
+fn find_unknown(field_type: &FieldType, document: &Value, path: &str, violations: &mut Violations) {
+    match (field_type, document) {
         (FieldType::List(element), Value::Array(items)) => {
             for (n, item) in items.iter().enumerate() {
                 find_unknown(element, item, &format!("{path}({n})"), violations);
@@ -90,7 +90,7 @@ fn find_unknown(kind: &FieldType, document: &Value, path: &str, violations: &mut
         (FieldType::Object(fields), Value::Object(members)) => {
             for (key, value) in members {
                 let path = format!("{path}/{key}");
-                match kind.field(key) {
+                match field_type.field(key) {
                     Some(field) => find_unknown(field, value, &path, violations),
                     None => violations.add(path, unknown_field(key, fields)),
                 }

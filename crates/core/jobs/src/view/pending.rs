@@ -119,7 +119,7 @@ impl<'a> View<'a> {
             predecessor: None,
             count: 0,
             gang_size: spec.gang.unwrap_or(1) as usize,
-            borrows: spec.preemptible,
+            may_borrow_guarantees: spec.preemptible,
         }
     }
 }

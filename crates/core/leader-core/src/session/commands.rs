@@ -131,11 +131,11 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
             task,
             generation,
             max_grace,
-            report_as_gone: gone,
+            report_as_gone,
         } => Instruction::DrainTask {
             launch: launch(task, *generation),
             max_grace: *max_grace,
-            gone: *gone,
+            gone: *report_as_gone,
         },
         AgentCommand::Acknowledge {
             task,

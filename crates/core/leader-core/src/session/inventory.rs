@@ -56,9 +56,9 @@ pub(super) fn prepare_inventory_entries(
     let size = |framework: &RecoveredFramework| framework.spec.info.len();
     split_into_batches(inventory.frameworks.clone(), limit, size)
         .into_iter()
-        .map(|frameworks| {
+        .map(|unknown_frameworks| {
             Command::PrepareInventory(PrepareInventory {
-                unknown_frameworks: frameworks,
+                unknown_frameworks,
                 ..entry.clone()
             })
         })

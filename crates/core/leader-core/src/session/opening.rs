@@ -93,7 +93,8 @@ impl ResyncDecision {
         attach: &AttachRequest,
         is_from_former_cluster: bool,
     ) -> Self {
-        // An agent of a former cluster has not been asked yet. `inventory_due` stays set until its answer is applied.
+        // An agent of a former cluster has not been asked yet. `awaits_inventory` stays set until its answer is
+        // applied.
         let inventory = record.awaits_inventory || is_from_former_cluster;
         let is_ahead = attach.command_seq > record.command_seq;
         let has_lost_reports = attach.report_seq < record.report_seq;

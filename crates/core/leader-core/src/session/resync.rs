@@ -26,7 +26,7 @@ pub(super) struct ReceivedResync {
 
 impl ReceivedResync {
     /// The entries in the order in which they must be committed. A command above `bytes_max` is split, which sets
-    /// `more` in each part but the last.
+    /// `continues_in_next_entry` in each part but the last.
     pub(super) fn into_entries(self, state: &State, bytes_max: usize) -> Vec<Command> {
         let Self {
             agent,

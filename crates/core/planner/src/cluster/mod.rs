@@ -103,7 +103,7 @@ impl LeaderKnowledge<'_> {
 impl<'a> Cluster<'a> {
     /// A model without attempts and claims.
     #[must_use]
-    pub fn new(state: &'a State, hosts: &'a Hosts, conditions: LeaderKnowledge<'_>) -> Self {
+    pub fn new(state: &'a State, hosts: &'a Hosts, knowledge: LeaderKnowledge<'_>) -> Self {
         let agents = state
             .agents()
             .filter(|it| it.is_active() && it.spec.faults().next().is_none());
@@ -113,7 +113,7 @@ impl<'a> Cluster<'a> {
             // An agent is out of use while it is silent, or has yet to report what it runs since the cluster id
             // changed.
             node.is_in_use = agent.suspect_since.is_none() && !agent.awaits_inventory;
-            node.is_attached = (conditions.is_attached)(&agent.id);
+            node.is_attached = (knowledge.is_attached)(&agent.id);
             Some(node)
         });
         let nodes: Vec<_> = nodes.collect();
@@ -134,7 +134,7 @@ impl<'a> Cluster<'a> {
             overdue_offers: BTreeSet::new(),
             changed_nodes: BTreeSet::new(),
         };
-        cluster.add_configured_pools(conditions);
+        cluster.add_configured_pools(knowledge);
         if !cluster.accounts.is_empty() {
             let mut headroom = Headroom::default();
             for node in cluster.nodes.iter().filter(|it| it.is_in_use) {
@@ -146,7 +146,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Adds an account for each configured pool, and decides whether it lends its guarantee now.
-    fn add_configured_pools(&mut self, conditions: LeaderKnowledge<'_>) {
+    fn add_configured_pools(&mut self, knowledge: LeaderKnowledge<'_>) {
         let state = self.state;
         let wanted_by_outside_frameworks = pools_wanted_by_frameworks(state);
         let pools = state
@@ -157,7 +157,7 @@ impl<'a> Cluster<'a> {
             let account = self.account_mut(PoolName::from_role(name));
             account.lends = account.policy.lend
                 && !wanted_by_outside_frameworks.contains(name)
-                && (conditions.is_idle)(name);
+                && (knowledge.is_idle)(name);
         }
     }
 
@@ -167,10 +167,10 @@ impl<'a> Cluster<'a> {
     pub fn for_status_queries(
         state: &'a State,
         hosts: &'a Hosts,
-        conditions: LeaderKnowledge<'_>,
+        knowledge: LeaderKnowledge<'_>,
         runs: &[ActiveRun<'a>],
     ) -> Self {
-        let mut cluster = Self::new(state, hosts, conditions);
+        let mut cluster = Self::new(state, hosts, knowledge);
         let after_any_min_run_time = ClusterTime(u64::MAX);
         cluster.add_runs(runs, after_any_min_run_time);
         cluster

@@ -44,7 +44,7 @@ impl<'a> Cluster<'a> {
             ..PlacementRequest::up_to(demand.n_required(), shape)
         };
         let mut rules = RoomRules {
-            borrows: demand.may_borrow_guarantees,
+            may_borrow_guarantees: demand.may_borrow_guarantees,
             ..RoomRules::default()
         };
         if own_claim.is_some() {

@@ -59,12 +59,12 @@ impl<'a> Cluster<'a> {
             });
         }
         let borrowing = RoomRules {
-            borrows: true,
+            may_borrow_guarantees: true,
             ..rules
         };
         Cause::Guarantees {
             holders,
-            could_borrow: !rules.borrows && self.place(request, borrowing).is_ok(),
+            could_borrow: !rules.may_borrow_guarantees && self.place(request, borrowing).is_ok(),
             resource,
         }
     }

@@ -56,7 +56,6 @@ impl Pass<'_, '_> {
         } else {
             DEFAULT_PAUSE
         };
-        // `finish` offers the remaining room to outside frameworks, and `stop` does not.
         let outside_offers = if engines_need_more {
             self.allocator.finish_without_further_offers()
         } else {

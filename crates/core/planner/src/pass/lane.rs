@@ -18,7 +18,7 @@ use crate::shape::Shape;
 /// A lane while it is being served.
 pub(super) struct LaneState<'a> {
     /// A hash that changes whenever the shape does.
-    pub(super) digest: u128,
+    pub(super) shape_digest: u128,
     pub(super) roles: &'a [String],
     /// The cpus, mem, disk and gpus that one task needs at least.
     pub(super) amounts: [Milli; 4],
@@ -78,7 +78,7 @@ impl<'a> LaneState<'a> {
             fewest_instances_on_offered_node: None,
         };
         Self {
-            digest: lane.shape_digest,
+            shape_digest: lane.shape_digest,
             roles: lane.roles,
             amounts: lane.amounts,
             run_priority: lane.priority,
@@ -187,7 +187,7 @@ impl<'a> LaneState<'a> {
         if let Some(demand) = &self.current_demand
             && let Some(bidder) = &demand.bidder
         {
-            bidder.terms(role, demand.n_required(), n_claimable_tasks(demand))
+            bidder.bid_status(role, demand.n_required(), n_claimable_tasks(demand))
         } else {
             BidStatus::Free
         }
@@ -208,7 +208,7 @@ impl<'a> LaneState<'a> {
             is_gang: demand.is_gang,
             failed_on: demand.failed_on,
             // The seed chooses the ports. It is the same in each pass, so that claims keep theirs.
-            seed: self.digest as u64,
+            seed: self.shape_digest as u64,
         })
     }
 

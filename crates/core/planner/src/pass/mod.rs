@@ -106,7 +106,7 @@ impl Pass<'_, '_> {
     fn room_rules(&self, lane_index: LaneIndex) -> RoomRules<'static> {
         let demand = self.queue.lanes[lane_index].current_demand.as_ref();
         RoomRules {
-            borrows: demand.is_some_and(|demand| demand.may_borrow_guarantees),
+            may_borrow_guarantees: demand.is_some_and(|demand| demand.may_borrow_guarantees),
             ..RoomRules::default()
         }
     }

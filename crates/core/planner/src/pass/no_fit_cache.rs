@@ -129,7 +129,7 @@ impl NoFitCache {
 
 fn key(lane: &LaneState<'_>, role: &str) -> ShapeKey {
     let index = lane.roles.iter().position(|it| it == role);
-    (lane.digest, index.unwrap_or_default())
+    (lane.shape_digest, index.unwrap_or_default())
 }
 
 /// Whether one task fits on any of `nodes`, ignoring claims and quotas.

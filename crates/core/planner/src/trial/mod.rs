@@ -50,7 +50,7 @@ pub struct PendingTasks<'a> {
     /// The number of tasks that must start together; 1 unless they are gangs.
     pub gang_size: usize,
     /// Whether they may use the guarantees that other pools lend.
-    pub borrows: bool,
+    pub may_borrow_guarantees: bool,
     /// The instance that stops before one of them starts.
     pub predecessor: Option<&'a Task>,
 }

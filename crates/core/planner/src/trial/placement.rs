@@ -70,7 +70,7 @@ impl<'a> Trial<'a> {
         is_usable: &dyn Fn(&Node<'_>) -> bool,
     ) -> PlacementOutcome {
         let mut n_placed = 0;
-        // Each role may meet another obstacle. The greatest is reported, and `Limit` is the least.
+        // Each role may meet another obstacle. The greatest is reported, and `PoolLimit` is the least.
         let mut obstacle = Obstacle::PoolLimit;
         for shape in shapes {
             let nodes = &self.cluster.nodes;
@@ -229,7 +229,7 @@ pub(super) fn fit_visits(shape: &Shape<'_>) -> usize {
 
 pub(super) fn room_rules(tasks: &PendingTasks<'_>) -> RoomRules<'static> {
     RoomRules {
-        borrows: tasks.borrows,
+        may_borrow_guarantees: tasks.may_borrow_guarantees,
         ..RoomRules::default().for_waiting()
     }
 }

@@ -6,7 +6,7 @@ use super::{Cluster, assert_contains};
 use crate::{VipHost, to_dns_label};
 
 #[test]
-fn names_are_mangled_as_by_mesos_dns() {
+fn names_become_dns_labels_as_in_mesos_dns() {
     assert_eq!(to_dns_label("_My.App/é 1-"), "my-app1");
     assert_eq!(to_dns_label("$-"), "");
     let head = "a".repeat(61);

@@ -86,12 +86,12 @@ impl<'a> GroupSizer<'a, '_> {
         'a: 't,
     {
         let inputs = self.inputs;
-        let conditions = LeaderKnowledge {
+        let knowledge = LeaderKnowledge {
             is_attached: inputs.is_attached,
             is_idle: inputs.is_pool_idle,
         };
         let mut cluster =
-            Cluster::for_status_queries(inputs.state, self.snapshot.hosts, conditions, inputs.runs);
+            Cluster::for_status_queries(inputs.state, self.snapshot.hosts, knowledge, inputs.runs);
         let pending: BTreeSet<&str> = inputs.pending.iter().map(|it| it.owner.as_str()).collect();
         cluster.add_claims(|claim| {
             let keeps_room_for_app = claim.is_assured

@@ -37,7 +37,7 @@ pub use self::members::Member;
 use self::port::PortDefinition;
 pub use self::port::SERVICE_PORTS;
 pub use self::read::{Defaults, with_defaults};
-pub(crate) use self::read::{read, with_kept_fields};
+pub(crate) use self::read::{read, with_non_marathon_fields};
 pub use self::rollout::{BeforeDeploy, Canary};
 pub(crate) use self::service_ports::ServicePorts;
 use self::unreachable_strategy::{UnreachableStrategy, UnreachableTimeouts};

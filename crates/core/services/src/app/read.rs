@@ -1,7 +1,4 @@
 //! Parsing of the JSON in a request into a complete, valid app definition.
-//!
-//! `KEPT_FIELDS` are fields that Marathon lacks, such as `upstreams`. An update that omits such a field keeps its
-//! stored value.
 
 use std::borrow::Cow;
 
@@ -124,16 +121,19 @@ pub fn with_defaults(id: &PathId, body: &Value, defaults: Defaults<'_>) -> Resul
     )
 }
 
-/// Adds to a body the stored app's [`KEPT_FIELDS`] that it does not mention. Marathon's clients do not know these
-/// fields, and would otherwise remove them with each update.
-pub(crate) fn with_kept_fields<'a>(body: &'a Value, stored: Option<&App>) -> Cow<'a, Value> {
+/// Adds to a body the stored app's [`NON_MARATHON_FIELDS`] that it does not mention. Marathon's clients do not know
+/// these fields, and would otherwise remove them with each update.
+pub(crate) fn with_non_marathon_fields<'a>(
+    body: &'a Value,
+    stored: Option<&App>,
+) -> Cow<'a, Value> {
     let mut body = Cow::Borrowed(body);
     // An export is a body that a client has read from `/v2` without `embed=condition`. It lacks `autoscale` too.
     let is_export = body.get("versionInfo").is_some() && body.get("condition").is_none();
     let has_hidden_fields = |app: &&App| {
-        let sets_kept_field =
+        let sets_non_marathon_field =
             app.uses_discovery_fields() || app.first_field_needing_applications_level().is_some();
-        sets_kept_field || (is_export && app.autoscale.is_some())
+        sets_non_marathon_field || (is_export && app.autoscale.is_some())
     };
     let Some(stored) = stored.filter(has_hidden_fields) else {
         return body;

@@ -1,6 +1,6 @@
 //! The steps of a deployment, which make an app start after its dependencies.
 //!
-//! A deployment has one `Change` for each app. The `successor` of a change is a later deployment that took its app
+//! A deployment has one `AppChange` for each app. The `successor` of a change is a later deployment that took its app
 //! over.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! The names that an app claims by its id and labels, and those that are published.
 //!
 //! Names are host names, virtual IPs (VIPs) and the routes of a proxy. Their *owner* is the role and user of an app.
-//! A name that already has another owner is *contested*, and is *withheld* from the app that claims it later.
+//! A name that already has another owner is *withheld* from the app that claims it later.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -59,7 +59,7 @@ pub(super) fn keep_groups_even(definition: &Definition, instances: &mut Vec<&Ins
     );
     let mut ranked = Vec::new();
     for instance in instances.drain(..) {
-        ranked.push((spread.crowding(&instance.host), instance));
+        ranked.push((spread.n_tasks_in_same_groups(&instance.host), instance));
         spread.add(&instance.host);
     }
     ranked.sort_by_key(|(rank, it)| (!it.is_serving(), *rank));

@@ -169,7 +169,7 @@ impl Engine {
         WaitingApps {
             demands: self.queue.values().cloned().collect(),
             volumes_to_destroy,
-            decided_on: catalog.state.clone(),
+            state_seen_by_engine: catalog.state.clone(),
             target_agents: catalog
                 .every_agent_apps
                 .iter()
@@ -192,7 +192,7 @@ impl Engine {
             let task = &demand.predecessor.as_ref()?.key.task;
             let stop = inputs.assignments.stop(&demand.owner())?;
             // An equal digest means that the successor still needs what the planner has found room for.
-            let is_still_wanted = stop.task == *task && stop.digest == demand.shape_digest;
+            let is_still_wanted = stop.task == *task && stop.shape_digest == demand.shape_digest;
             is_still_wanted.then_some(stop)
         })
     }

@@ -42,7 +42,7 @@ pub fn demands<'a>(
         lanes: lanes.collect(),
         volumes: volumes.collect(),
         new_agents: waiting.on_new_agents(catalog),
-        state_seen_by_engine: Some(&waiting.decided_on),
+        state_seen_by_engine: Some(&waiting.state_seen_by_engine),
     })
 }
 

@@ -17,7 +17,7 @@ const DIAGNOSES_MAX: usize = 8;
 impl WaitingApps {
     /// The apps that wait only for room in configured pools, for the status of those pools.
     ///
-    /// `survey` builds the planner's model of the cluster. It is called only if the cause of a wait is diagnosed,
+    /// `build_cluster` is called only if the cause of a wait is diagnosed,
     /// which is done for the first few apps of each pool that has a guarantee.
     #[must_use]
     pub fn in_pools<'a>(
@@ -25,9 +25,9 @@ impl WaitingApps {
         catalog: &'a Catalog,
         region: Option<&'a str>,
         rights: &dyn Rights,
-        survey: impl FnOnce() -> Cluster<'a>,
+        build_cluster: impl FnOnce() -> Cluster<'a>,
     ) -> Vec<WaitingApp> {
-        let cluster = LazyCell::new(|| RefCell::new(survey()));
+        let cluster = LazyCell::new(|| RefCell::new(build_cluster()));
         let mut n_apps_by_pool: BTreeMap<&str, usize> = BTreeMap::new();
         let mut apps = Vec::new();
         for demand in self.queue().filter(|it| it.hold.is_none()) {

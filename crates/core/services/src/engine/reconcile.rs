@@ -130,7 +130,7 @@ impl<'a> Reconciler<'_, 'a> {
             kills: self.replaced_single_instances(definition, active),
             ..AppDecision::default()
         };
-        // `displaced` counts the instances on draining agents, which need replacements too.
+        // Instances on draining agents need replacements too.
         let needs_launches = n_lacking > 0 || self.service.counts().on_draining_agents > 0;
         if needs_launches && let Some(hold) = self.launch_refusal(definition) {
             // Nothing is killed that could not be replaced.

@@ -20,7 +20,7 @@ pub struct WaitingApps {
     pub(super) demands: Vec<Demand>,
     pub(super) volumes_to_destroy: Vec<Arc<VolumeSet>>,
     /// The replicated state from which the round computed `demands`.
-    pub(super) decided_on: State,
+    pub(super) state_seen_by_engine: State,
     /// For each app with `everyAgent`, the agents that should have had an instance in that round.
     pub(super) target_agents: Vec<(PathId, OrdSet<AgentId>)>,
     /// The default for apps that set no `acceptedResourceRoles`.

@@ -13,7 +13,7 @@ use crate::{AcceptedRoles, Catalog, Definition, Instance, Service, shape};
 const NAMES_MAX: usize = 5;
 
 /// Marks a gap whose cause is the quota limit of its pool. `Mismatch` has no variant for that, so this borrows
-/// `Covered`, which elsewhere means "wants no further instance on this agent".
+/// `NoInstanceWanted`.
 const AT_POOL_LIMIT: Mismatch = Mismatch::NoInstanceWanted;
 
 /// A target agent whose instance is missing, outdated, not serving, or not the only one.

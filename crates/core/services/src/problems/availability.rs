@@ -71,7 +71,12 @@ pub(super) fn degraded_message(
         return None;
     }
     if counts.up_to_date >= wanted {
-        return (counts.on_draining_agents > 0).then(|| format!("app {id} cannot leave an evacuated agent while an instance fails its health check; see 'regency service status {id}'"));
+        return (counts.on_draining_agents > 0).then(|| {
+            format!(
+                "app {id} cannot leave an evacuated agent while an instance fails its health \
+                 check; see 'regency service status {id}'"
+            )
+        });
     }
     let n_starting = service
         .instances()
@@ -106,10 +111,10 @@ pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<Strin
     let old = service
         .fallback()
         .filter(|it| newest.progress.awaits_user_decision() && !it.app.every_agent)?;
-    let present = service
+    let live_and_reachable = service
         .instances()
         .filter(|it| !it.runs_config_of(newest) && it.is_live_and_reachable());
-    let n_old = present
+    let n_old = live_and_reachable
         .filter(|it| it.is_serving() || now.since(it.task.launched) < START_TIME)
         .count();
     let wanted = old.app.instances;

@@ -157,7 +157,8 @@ impl Draft<'_> {
             ..self.context.defaults
         };
         self.note_given_fields(id, &fields, base);
-        let body = &app::with_kept_fields(body, self.catalog.definition(id).map(|it| &it.app));
+        let body =
+            &app::with_non_marathon_fields(body, self.catalog.definition(id).map(|it| &it.app));
         let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         refuse_ignored_count(&app, base, &fields)?;
         // After a restore, the stored definition may be outdated (the app is under review) or missing (its instances

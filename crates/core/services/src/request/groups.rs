@@ -147,9 +147,10 @@ impl Draft<'_> {
         }
         let mut subgroups = BTreeSet::new();
         for (n, group) in members("groups").enumerate() {
-            let below = |error: Error| error.with_path_prefix(&format!("/groups({n})"));
-            let member = member_id(group, id, defined_ids).map_err(below)?;
-            self.put_group(&member, group, defined_ids).map_err(below)?;
+            let add_path = |error: Error| error.with_path_prefix(&format!("/groups({n})"));
+            let member = member_id(group, id, defined_ids).map_err(add_path)?;
+            self.put_group(&member, group, defined_ids)
+                .map_err(add_path)?;
             subgroups.insert(member);
         }
         // A list that the body gives deletes the members that it leaves out.

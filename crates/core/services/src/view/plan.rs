@@ -40,15 +40,11 @@ pub fn changes(
     [before, after]: [&Catalog; 2],
     deployment: &Deployment,
     rights: &dyn Rights,
-    surroundings: PlacementContext<'_>,
+    context: PlacementContext<'_>,
     check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
 ) -> Vec<ChangePlan> {
-    let mut cluster = Cluster::for_status_queries(
-        &after.state,
-        &after.hosts,
-        surroundings.conditions,
-        surroundings.runs,
-    );
+    let mut cluster =
+        Cluster::for_status_queries(&after.state, &after.hosts, context.conditions, context.runs);
     // A claim keeps room for its owner. Those of the changed apps are left out, so that these may use their room.
     let changed: BTreeSet<Owner> = deployment
         .changes
@@ -69,7 +65,7 @@ pub fn changes(
     {
         let old = before.definition(&service.id);
         let new = service.definition();
-        let rollout = PlannedRollout::new(after, service, surroundings);
+        let rollout = PlannedRollout::new(after, service, context);
         let action = match (old, new) {
             (_, None) => "remove",
             (None, Some(_)) => "create",

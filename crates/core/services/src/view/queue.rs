@@ -16,7 +16,7 @@ use super::bodies::{DeclineCount, LaunchDelay, OfferSummary, QueueItem};
 use crate::engine::{Demand, LaunchHold};
 use crate::{Catalog, PathId, Rights};
 
-/// Marathon's names for what an offer lacks, in the order of the checks. `Mismatch::stage` is the index.
+/// Marathon's names for what an offer lacks, in the order of the checks. `Mismatch::n_checks_passed` is the index.
 const REASONS: [&str; 8] = [
     "NoCorrespondingReservationFound",
     "UnfulfilledRole",

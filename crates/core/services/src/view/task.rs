@@ -17,7 +17,6 @@ pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     let definition = service.definition().map(|it| &**it);
     // A running instance that should get no traffic yet may be shown as starting. Traefik reads readiness only during
     // a deployment (`pkg/provider/marathon/readiness.go`), and neither autoscaling nor an evacuation starts one.
-    // `displaced` counts the instances on agents that are being evacuated.
     let hides_unready = definition
         .is_some_and(|it| it.app.autoscale.is_some() || it.app.shutdown_delay_seconds.is_some())
         || service.counts().on_draining_agents > 0;

@@ -14,7 +14,7 @@ pub struct OfferPlan {
     pub agent: AgentId,
     /// The resources.
     pub resources: Resources,
-    /// [`Framework::described`](crate::model::Framework::described) as the allocator saw it.
+    /// [`Framework::description_version`](crate::model::Framework::description_version) as the allocator saw it.
     pub description_version: u64,
 }
 

@@ -148,9 +148,11 @@ fn earlier_verdict(state: &State, command: &AcceptOffers) -> Option<Result<Outco
         let consumed = state.consumed_offers.get(&id)?;
         match &consumed.consumption {
             Consumption::Call {
-                content_digest: content,
+                content_digest,
                 verdict,
-            } if *content == command.content_digest && consumed.framework == command.framework => {
+            } if *content_digest == command.content_digest
+                && consumed.framework == command.framework =>
+            {
                 first = Some(verdict.clone());
             }
             _ => return None,

@@ -176,8 +176,8 @@ fn rescind_offers_above_pool_limits(
     effects: &mut Vec<Effect>,
 ) {
     let quota = state.quota_of(pool);
-    let mut committed = state.quota_usage_with_offers_and_claims(pool);
-    let is_over_limits = exceeded_limits(&quota, &committed).next().is_some();
+    let mut usage = state.quota_usage_with_offers_and_claims(pool);
+    let is_over_limits = exceeded_limits(&quota, &usage).next().is_some();
     if is_over_limits {
         let in_pool = state
             .offers()
@@ -185,9 +185,9 @@ fn rescind_offers_above_pool_limits(
             .filter(|offer| top(&offer.role) == pool && !claim_offers.contains(&offer.id));
         for offer in in_pool.cloned().collect::<Vec<_>>() {
             let amounts = quota_amounts(&offer.resources);
-            if exceeded_limits(&quota, &committed).any(|name| amounts.has(name)) {
+            if exceeded_limits(&quota, &usage).any(|name| amounts.has(name)) {
                 rescind_offer(state, offer.id, effects);
-                committed = committed.less(&amounts);
+                usage = usage.less(&amounts);
             }
         }
     }
@@ -241,8 +241,8 @@ fn offer_claim(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Res
     let amounts = claim.charged();
     let quota = state.quota_of(pool);
     // The pool's consumption and offers, including those just made.
-    let promised = state.consumed_quota(pool).including_offers();
-    if exceeded_limits(&quota, &promised).any(|name| amounts.has(name)) {
+    let consumed_or_offered = state.consumed_quota(pool).including_offers();
+    if exceeded_limits(&quota, &consumed_or_offered).any(|name| amounts.has(name)) {
         return Err(Refusal::QuotaExceeded(format!(
             "the claim of {owner} exceeds the limits '{}' of role '{pool}'",
             quota.limits_text()

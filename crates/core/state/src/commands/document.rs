@@ -85,12 +85,14 @@ mod tests {
     fn writes<K: ToString>(
         all: impl IntoIterator<Item = (K, Option<u64>, Option<usize>)>,
     ) -> Command {
-        let writes = all.into_iter().map(|(key, expected, size)| DocumentWrite {
-            key: key.to_string(),
-            expected_version: expected,
-            value: size.map(|size| vec![0; size].into()),
-            principal: None,
-        });
+        let writes = all
+            .into_iter()
+            .map(|(key, expected_version, size)| DocumentWrite {
+                key: key.to_string(),
+                expected_version,
+                value: size.map(|size| vec![0; size].into()),
+                principal: None,
+            });
         Command::WriteDocuments(WriteDocuments {
             writes: writes.collect(),
         })
@@ -115,10 +117,10 @@ mod tests {
 
     #[test]
     fn an_atomic_batch_is_applied_in_order_or_not_at_all() {
-        let batch = |expected| {
+        let batch = |expected_version| {
             let commands = vec![
                 writes([("a", None, Some(1))]),
-                writes([("a", expected, Some(2))]),
+                writes([("a", expected_version, Some(2))]),
             ];
             Command::AtomicBatch(crate::AtomicBatch { commands })
         };

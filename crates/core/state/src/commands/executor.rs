@@ -2,7 +2,6 @@
 //!
 //! An *instance* is one launch of an executor id. Commands for an agent are numbered: `launch_seq` is the number of an
 //! executor's launch, and the agent reports the highest number that it has *checkpointed* (written to its disk).
-//! `inventory_due` marks an agent that has not yet listed what it runs since the cluster id changed, as in a restore.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -191,12 +191,12 @@ impl TestCluster {
     pub(crate) fn decline(
         framework: &FrameworkId,
         offers: Vec<OfferId>,
-        refuse: DurationMs,
+        refuse_for: DurationMs,
     ) -> Command {
         Command::DeclineOffers(DeclineOffers {
             framework: framework.clone(),
             offers,
-            refuse_for: refuse,
+            refuse_for,
         })
     }
 

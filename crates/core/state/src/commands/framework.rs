@@ -100,7 +100,7 @@ pub(crate) fn add_recovered(state: &mut State, recovered: &RecoveredFramework) {
     let RecoveredFramework {
         id,
         spec,
-        subscribe_timeout: timeout,
+        subscribe_timeout,
     } = recovered;
     // An undescribed framework counts as unknown if this agent supplies its description.
     let is_known = state
@@ -115,7 +115,7 @@ pub(crate) fn add_recovered(state: &mut State, recovered: &RecoveredFramework) {
     }
     let phase = FrameworkPhase::Disconnected {
         since: state.now,
-        deadline: state.now + spec.failover_timeout.max(*timeout),
+        deadline: state.now + spec.failover_timeout.max(*subscribe_timeout),
     };
     if let Some(undescribed) = state.framework_mut(id) {
         undescribed.spec = spec.clone();
@@ -197,10 +197,15 @@ fn resubscribe(
             state.consume_offer(*offer, Consumption::Rescinded);
         }
     }
-    if let Some(kept) = &command.offers_to_keep {
+    if let Some(offers_to_keep) = &command.offers_to_keep {
         // The description changes, and the command lists the offers that still fit it. The others need no RESCIND
         // event: the framework learns that they are gone because the new stream does not repeat them.
-        framework_update::invalidate_for_new_description(state, &old.id, &command.spec.roles, kept);
+        framework_update::invalidate_for_new_description(
+            state,
+            &old.id,
+            &command.spec.roles,
+            offers_to_keep,
+        );
     }
     let now = state.now;
     let wall = state.wall;

@@ -61,14 +61,14 @@ pub(crate) fn invalidate_for_new_description(
     state: &mut State,
     id: &FrameworkId,
     roles: &BTreeSet<String>,
-    kept: &[OfferId],
+    offers_to_keep: &[OfferId],
 ) -> Vec<OfferId> {
-    let kept: BTreeSet<OfferId> = kept.iter().copied().collect();
+    let offers_to_keep: BTreeSet<OfferId> = offers_to_keep.iter().copied().collect();
     let Some(framework) = state.frameworks.get(id) else {
         return Vec::new();
     };
     let fits = |offer: &OfferId| {
-        kept.contains(offer)
+        offers_to_keep.contains(offer)
             && state
                 .offers
                 .get(offer)

@@ -1,9 +1,9 @@
 //! The handler of `TakeInventory`: adopts the tasks that an agent of a former cluster runs after a restore.
 //!
 //! A restored state does not know what the former cluster did after the backup. So each agent sends an *inventory*, the
-//! list of all its tasks, and `Agent::inventory_due` is set until that is applied. A long inventory takes several log
-//! entries: each lists all tasks but describes (`spec`) only some.
-//! A *generation* tells apart the launches of one task id.
+//! list of all its tasks, and `Agent::awaits_inventory` is set until that is applied. A long inventory takes several
+//! log entries: each lists all tasks but describes (`spec`) only some. A *generation* tells apart the launches of one
+//! task id.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

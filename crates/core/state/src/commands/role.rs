@@ -3,8 +3,7 @@
 //! A quota is validated against the newest state: the role's consumption and the cluster's capacity at this entry. The
 //! same entry rescinds the offers that conflict with it.
 //!
-//! A quota has *guarantees*, which are kept available for the role, and *limits*. The *charged* amounts of resources
-//! are those that count against a quota. What is *promised* to a role is its consumption including its offers.
+//! A quota has *guarantees*, which are kept available for the role, and *limits*.
 //!
 //! The outcome of each handler is the number of rescinded offers.
 
@@ -283,9 +282,9 @@ fn rescind_above_limits(state: &mut State, config: &QuotaConfig, effects: &mut V
         .cloned()
         .collect();
     for offer in offers {
-        let promised = consumption.including_offers();
+        let consumed_or_offered = consumption.including_offers();
         let amounts = quota_amounts(&offer.resources);
-        if exceeded_limits(&config.quota, &promised).any(|name| amounts.has(name)) {
+        if exceeded_limits(&config.quota, &consumed_or_offered).any(|name| amounts.has(name)) {
             rescind_offer(state, offer.id, effects);
             consumption.offered = consumption.offered.less(&amounts);
         }
@@ -308,14 +307,14 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
         .map(|config| (config.role.clone(), config.quota.guarantees.clone()))
         .collect();
     let roles = guarantees.keys().map(String::as_str).collect();
-    let mut promised: BTreeMap<&str, Quantities> = state
+    let mut consumed_or_offered: BTreeMap<&str, Quantities> = state
         .consumed_quotas(&roles)
         .into_iter()
         .map(|(role, consumption)| (role, consumption.including_offers()))
         .collect();
     let mut shortfall = Quantities::new();
     for (role, guarantee) in &guarantees {
-        shortfall.add_all(&guarantee.less(&promised[role.as_str()]));
+        shortfall.add_all(&guarantee.less(&consumed_or_offered[role.as_str()]));
     }
     let mut free = Quantities::new();
     for agent in state.agents.values().filter(|a| a.is_registered()) {
@@ -329,7 +328,7 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
             continue;
         }
         let role = role::top(&offer.role);
-        if let Some(consumption) = promised.get_mut(role) {
+        if let Some(consumption) = consumed_or_offered.get_mut(role) {
             let rest = consumption.less(&amounts);
             let guarantee = &guarantees[role];
             // Without this offer, the unmet part of the role's own guarantee would grow.

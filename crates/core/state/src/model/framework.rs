@@ -128,7 +128,7 @@ pub struct Framework {
     /// Statuses of refused launches and lost tasks, sent again at a subscription since they cannot be
     /// acknowledged; bounded in number and age.
     pub statuses_to_resend: Vector<(ClusterTime, MasterStatus)>,
-    /// Operations that were not carried out, sent again at a subscription like `retained`; bounded
+    /// Operations that were not carried out, sent again at a subscription like `statuses_to_resend`; bounded
     /// in number and age.
     pub refused_operations: Vector<(ClusterTime, RefusedOperation)>,
 }

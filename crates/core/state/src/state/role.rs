@@ -138,11 +138,11 @@ impl RemainingLimits {
             })
             .collect();
         let left = limited.into_iter().map(|role| {
-            let committed = state.quota_usage_with_offers_and_claims(role);
+            let usage = state.quota_usage_with_offers_and_claims(role);
             let limits = &state.role_configs[role].quota.limits;
             let left = limits
                 .iter()
-                .map(|(name, limit)| (name.clone(), *limit - committed.get(name)))
+                .map(|(name, limit)| (name.clone(), *limit - usage.get(name)))
                 .collect();
             (role.to_owned(), left)
         });
@@ -154,12 +154,12 @@ impl RemainingLimits {
         let Some(left) = self.0.get_mut(role::top(role)) else {
             return true;
         };
-        let charged = quota_amounts(resources);
-        let enough = charged
+        let amounts = quota_amounts(resources);
+        let enough = amounts
             .iter()
             .all(|(name, amount)| left.get(name).is_none_or(|left| amount <= *left));
         if enough {
-            for (name, amount) in charged.iter() {
+            for (name, amount) in amounts.iter() {
                 if let Some(left) = left.get_mut(name) {
                     *left = *left - amount;
                 }

@@ -40,7 +40,7 @@ impl<'a> ConstraintCounts<'a> {
     }
 
     /// Counts the instances that share a GROUP_BY group with `host`.
-    pub fn crowding(&self, host: &Host) -> usize {
+    pub fn n_tasks_in_same_groups(&self, host: &Host) -> usize {
         self.0
             .iter()
             .filter(|(constraint, _)| constraint.is_group_by())

@@ -71,7 +71,6 @@ impl HeldDrain {
         let agent_record = self.agent_if_still_held(state)?;
         let is_down = matches!(agent_record.phase, AgentPhase::Down { .. });
         let agent = self.agent.clone();
-        // `inventory_due`: the agent has not yet reported its tasks to the restored cluster.
         let can_be_reactivated = !is_down || agent_record.awaits_inventory;
         if mode == DrainRelease::Discard && can_be_reactivated {
             return Some(Command::ReactivateAgent(ReactivateAgent { agent }));

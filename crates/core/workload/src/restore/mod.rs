@@ -2,7 +2,7 @@
 //!
 //! A leader commits the [`preparation`] before it serves requests, and then regularly the
 //! [`next_step`]. The engines of apps and jobs do nothing while the cluster [`awaits_agents`], and
-//! silence causes no timeout while the cluster [`is_idle`].
+//! silence causes no timeout while the cluster [`awaits_first_agent`].
 //!
 //! The backup's drains and maintenance are *held*: suspended until an operator resumes or discards
 //! them. A restore keeps these documents in the replicated state:

@@ -104,7 +104,6 @@ impl Store {
     /// Its part of the state's limit: the largest size, plus a quarter as its reserve and a quarter for removals.
     #[must_use]
     pub const fn size_max_with_reserves(self) -> StoreSize {
-        // `StoreSize::share` multiplies by a fraction, here 6/4.
         self.size_max()
             .fraction(RESERVE_DIVISOR + 2, RESERVE_DIVISOR)
     }

@@ -281,7 +281,7 @@ fn a_limit_counts_from_the_start_of_the_command_also_after_a_restart() {
     let mut cx = Cx {
         now_ms: 7,
         wall: WallTime(bench.now_ms + 400),
-        id_source: &mut bench.mint,
+        id_source: &mut bench.id_source,
         step: &mut step,
     };
     let facts = [(id.clone(), RecoveredProcess::Alive)].into();

@@ -293,13 +293,13 @@ fn an_executor_that_ends_takes_its_tasks_with_it_and_is_forgotten_once_the_maste
     else {
         panic!("{sent:?}");
     };
-    let head = reports[0]
+    let oldest = reports[0]
         .oldest_unacknowledged_update
         .as_ref()
         .expect("an update");
-    assert_eq!(head.state, TaskState::Failed);
+    assert_eq!(oldest.state, TaskState::Failed);
     assert_eq!(
-        head.message.as_deref(),
+        oldest.message.as_deref(),
         Some("Executor exited with status 3")
     );
     assert!(reports[0].report_seq < *report_seq);
@@ -313,9 +313,10 @@ fn an_executor_that_ends_takes_its_tasks_with_it_and_is_forgotten_once_the_maste
     let commit = MasterMessage::ReportsCommitted(*report_seq);
     bench.receive(FENCE, commit);
     assert!(bench.core.durable().executors.is_empty());
-    assert!(
-        matches!(&bench.take_local_actions()[..], [Action::RemoveLaunchFiles(id, _)] if *id == instance)
-    );
+    assert!(matches!(
+        &bench.take_local_actions()[..],
+        [Action::RemoveLaunchFiles(id, _)] if *id == instance
+    ));
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl IdSource for Counter {
 /// A state machine under test, with the actions that it requested since they were last taken.
 struct Fixture {
     core: Core,
-    mint: Counter,
+    id_source: Counter,
     now_ms: u64,
     seq: u64,
     actions: Vec<Action>,
@@ -61,7 +61,7 @@ impl Fixture {
     fn new() -> Self {
         let mut bench = Self {
             core: Core::new(DurableState::default(), Timing::STANDARD),
-            mint: Counter(0),
+            id_source: Counter(0),
             now_ms: 1_000,
             seq: 0,
             actions: Vec::new(),
@@ -93,7 +93,7 @@ impl Fixture {
         let mut cx = Cx {
             now_ms: self.now_ms,
             wall: WallTime(self.now_ms),
-            id_source: &mut self.mint,
+            id_source: &mut self.id_source,
             step: &mut step,
         };
         decide(&mut self.core, &mut cx);

@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn room_is_withheld_for_a_second_while_the_engine_has_not_seen_the_end() {
         let mut site = contested();
-        site.decided_on = Some(site.state.clone());
+        site.state_seen_by_engine = Some(site.state.clone());
         site.end("web");
         site.settle();
         assert_eq!(site.running(), json!({}));

@@ -85,7 +85,7 @@ impl<'a> Pass<'_, 'a> {
             OwnedRoom::new(role, sum_by_node(&placement)).assured_claim(&self.cluster, owner);
         let stop = StopPermission {
             task: task.key.task.clone(),
-            digest: lane.digest,
+            shape_digest: lane.shape_digest,
             claim: self.supports_claims.then_some(claim),
         };
         self.decisions.allow_instance_stop(owner, stop);

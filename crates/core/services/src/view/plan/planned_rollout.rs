@@ -24,7 +24,7 @@ pub(super) struct PlannedRollout<'a> {
     /// The catalog after the request.
     catalog: &'a Catalog,
     service: &'a Service,
-    surroundings: PlacementContext<'a>,
+    context: PlacementContext<'a>,
     /// The number of instances that the app should have afterwards.
     n_wanted: usize,
     /// The active instances that go on running.
@@ -37,7 +37,7 @@ impl<'a> PlannedRollout<'a> {
     pub(super) fn new(
         catalog: &'a Catalog,
         service: &'a Service,
-        surroundings: PlacementContext<'a>,
+        context: PlacementContext<'a>,
     ) -> Self {
         let new = service.definition();
         let active = service.instances().filter(|it| it.is_active());
@@ -52,7 +52,7 @@ impl<'a> PlannedRollout<'a> {
         Self {
             catalog,
             service,
-            surroundings,
+            context,
             n_wanted,
             kept,
             stopped,
@@ -78,14 +78,13 @@ impl<'a> PlannedRollout<'a> {
         };
         let pending = |count: usize| self.new_instances(new, count, n_volumes);
 
-        // Three things must fit while the old instances still run. `probe` tries tasks without leaving them in the
-        // trial.
+        // Three things must fit while the old instances still run.
         let first_instance_obstacle = if self.must_start_before_stopping(new) {
             trial.preview_and_roll_back(&pending(1), may_see)
         } else {
             None
         };
-        let before_deploy_obstacle = before_deploy_task(self.catalog, new, self.surroundings)
+        let before_deploy_obstacle = before_deploy_task(self.catalog, new, self.context)
             .and_then(|tasks| trial.preview_and_roll_back(&tasks, may_see))
             .map(|cause| format!("its beforeDeploy has no room: {cause}"));
         let n_new_canaries = (new.app.n_canaries() as usize).saturating_sub(self.kept.len());
@@ -136,8 +135,8 @@ impl<'a> PlannedRollout<'a> {
         n_volumes: usize,
     ) -> PendingTasks<'a> {
         let service = self.service;
-        let default_roles = self.surroundings.default_roles;
-        let region = self.surroundings.region;
+        let default_roles = self.context.default_roles;
+        let region = self.context.region;
         let all_stay = |_: &Instance| true;
         let mut shape = shape::beside_instances(self.catalog, new, default_roles, region, all_stay);
         if let Some(volumes) = &mut shape.volumes {
@@ -166,7 +165,7 @@ impl<'a> PlannedRollout<'a> {
 fn before_deploy_task<'a>(
     catalog: &'a Catalog,
     definition: &'a Definition,
-    surroundings: PlacementContext<'a>,
+    context: PlacementContext<'a>,
 ) -> Option<PendingTasks<'a>> {
     let app = &definition.app;
     let is_due = matches!(
@@ -176,7 +175,7 @@ fn before_deploy_task<'a>(
     if !is_due {
         return None;
     }
-    let demand = task_demand(catalog, definition, surroundings.default_roles)?;
-    let needs = Requirements::new(demand, std::iter::empty(), surroundings.region);
+    let demand = task_demand(catalog, definition, context.default_roles)?;
+    let needs = Requirements::new(demand, std::iter::empty(), context.region);
     Some(shape::pending_tasks(&app.id, Shape::for_run(needs), 1))
 }

@@ -354,15 +354,15 @@ fn retained_refusals_are_bounded_in_number_and_age() {
         let task = TestCluster::task(&id, &agent, "cpus:1");
         given.invalid(TestCluster::accept(&framework, &[OfferId(99)], vec![task]));
     };
-    let retained = |given: &TestCluster| {
+    let n_to_resend = |given: &TestCluster| {
         let framework = given.state.framework(&framework).expect("it is there");
         framework.statuses_to_resend.len()
     };
     for n in 0..bounds::RETAINED_STATUSES_MAX + 3 {
         refuse(&mut given, format!("t{n}"));
     }
-    assert_eq!(retained(&given), bounds::RETAINED_STATUSES_MAX);
+    assert_eq!(n_to_resend(&given), bounds::RETAINED_STATUSES_MAX);
     given.advance_time(bounds::RETAINED_STATUS_AGE_MAX.0 + 1);
     refuse(&mut given, "late".to_owned());
-    assert_eq!(retained(&given), 1);
+    assert_eq!(n_to_resend(&given), 1);
 }

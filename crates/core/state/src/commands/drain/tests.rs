@@ -47,12 +47,12 @@ fn unknown_agent() -> AgentId {
     AgentId::new("nobody").expect("a word is a valid id")
 }
 
-fn order(key: &TaskKey, max_grace: Option<u64>, gone: bool) -> AgentCommand {
+fn order(key: &TaskKey, max_grace: Option<u64>, report_as_gone: bool) -> AgentCommand {
     AgentCommand::DrainTask {
         task: key.clone(),
         generation: regency_types::Generation(1),
         max_grace: max_grace.map(DurationMs),
-        report_as_gone: gone,
+        report_as_gone,
     }
 }
 

@@ -63,11 +63,16 @@ fn teardown(framework: &FrameworkId) -> Command {
     })
 }
 
-fn decline(given: &mut TestCluster, framework: &FrameworkId, offer: OfferId, refuse: DurationMs) {
+fn decline(
+    given: &mut TestCluster,
+    framework: &FrameworkId,
+    offer: OfferId,
+    refuse_for: DurationMs,
+) {
     given.ok(Command::DeclineOffers(DeclineOffers {
         framework: framework.clone(),
         offers: vec![offer],
-        refuse_for: refuse,
+        refuse_for,
     }));
 }
 

@@ -30,14 +30,14 @@ fn subscribe(
     framework: &FrameworkId,
     spec: FrameworkSpec,
     stream: u128,
-    kept: Option<Vec<OfferId>>,
+    offers_to_keep: Option<Vec<OfferId>>,
 ) -> Command {
     Command::SubscribeFramework(SubscribeFramework {
         framework: Some(framework.clone()),
         spec,
         suppressed: Vec::new(),
         stream: StreamId(stream),
-        offers_to_keep: kept,
+        offers_to_keep,
     })
 }
 
@@ -47,7 +47,7 @@ fn offers(
     framework: &FrameworkId,
     role: &str,
     agent: &AgentId,
-    described: u64,
+    description_version: u64,
 ) -> Vec<OfferId> {
     let (outcome, _) = given.ok(Command::IssueOffers(IssueOffers {
         plans: vec![OfferPlan {
@@ -55,7 +55,7 @@ fn offers(
             role: role.to_owned(),
             agent: agent.clone(),
             resources: resources("cpus:1"),
-            description_version: described,
+            description_version,
         }],
         timeout: None,
     }));
@@ -65,12 +65,12 @@ fn offers(
     }
 }
 
-fn update_to(framework: &FrameworkId, spec: FrameworkSpec, kept: &[OfferId]) -> Command {
+fn update_to(framework: &FrameworkId, spec: FrameworkSpec, offers_to_keep: &[OfferId]) -> Command {
     Command::UpdateFramework(UpdateFramework {
         framework: framework.clone(),
         spec,
         suppressed: Vec::new(),
-        offers_to_keep: kept.to_vec(),
+        offers_to_keep: offers_to_keep.to_vec(),
     })
 }
 
@@ -101,30 +101,34 @@ fn an_update_rescinds_offers_that_do_not_fit_and_notifies_the_framework() {
 
 #[test]
 fn an_update_suppresses_roles_and_leaves_their_offers() {
-    let (mut given, agent, framework, kept) = world();
+    let (mut given, agent, framework, offers_to_keep) = world();
     given.ok(Command::UpdateFramework(UpdateFramework {
         framework: framework.clone(),
         spec: spec(&["a", "b"]),
         suppressed: vec!["a".to_owned()],
-        offers_to_keep: kept.to_vec(),
+        offers_to_keep: offers_to_keep.to_vec(),
     }));
-    assert!(kept.iter().all(|offer| given.state.offer(*offer).is_some()));
+    assert!(
+        offers_to_keep
+            .iter()
+            .all(|offer| given.state.offer(*offer).is_some())
+    );
     assert_eq!(offers(&mut given, &framework, "a", &agent, 1), []);
     assert_eq!(offers(&mut given, &framework, "b", &agent, 1).len(), 1);
     // The next update lists no suppressed roles, so none are suppressed.
-    given.ok(update_to(&framework, spec(&["a", "b"]), &kept));
+    given.ok(update_to(&framework, spec(&["a", "b"]), &offers_to_keep));
     assert_eq!(offers(&mut given, &framework, "a", &agent, 2).len(), 1);
 }
 
 #[test]
 fn what_may_not_change_is_refused_by_name() {
-    let (mut given, _, framework, kept) = world();
+    let (mut given, _, framework, offers_to_keep) = world();
     let refused = |spec: FrameworkSpec, suppressed: &[&str]| {
         Command::UpdateFramework(UpdateFramework {
             framework: framework.clone(),
             spec,
             suppressed: suppressed.iter().map(|role| (*role).to_owned()).collect(),
-            offers_to_keep: kept.to_vec(),
+            offers_to_keep: offers_to_keep.to_vec(),
         })
     };
     let roles = ["a", "b"];
@@ -167,8 +171,8 @@ fn what_may_not_change_is_refused_by_name() {
 
 #[test]
 fn an_offer_planned_for_an_earlier_description_is_not_made() {
-    let (mut given, agent, framework, kept) = world();
-    given.ok(update_to(&framework, spec(&["a", "b"]), &kept));
+    let (mut given, agent, framework, offers_to_keep) = world();
+    given.ok(update_to(&framework, spec(&["a", "b"]), &offers_to_keep));
     assert_eq!(offers(&mut given, &framework, "a", &agent, 0), []);
     assert_eq!(offers(&mut given, &framework, "a", &agent, 1).len(), 1);
     // A subscription with an unchanged description leaves offer plans valid.
@@ -188,10 +192,10 @@ fn a_subscription_with_a_new_description_keeps_fitting_offers_and_sends_no_resci
 
 #[test]
 fn filters_of_a_role_that_is_left_are_forgotten() {
-    let (mut given, agent, framework, kept) = world();
+    let (mut given, agent, framework, offers_to_keep) = world();
     given.ok(Command::DeclineOffers(DeclineOffers {
         framework: framework.clone(),
-        offers: kept.to_vec(),
+        offers: offers_to_keep.to_vec(),
         refuse_for: DurationMs::from_secs(60),
     }));
     given.ok(Command::SuppressOffers(SuppressOffers {

@@ -32,12 +32,12 @@ fn issue(framework: &FrameworkId, agent: &AgentId, timeout: Option<u64>) -> Comm
     })
 }
 
-fn answer(framework: &FrameworkId, offer: OfferId, accepted: bool, refuse: u64) -> Command {
+fn answer(framework: &FrameworkId, offer: OfferId, accepted: bool, refuse_for_ms: u64) -> Command {
     Command::AnswerInverseOffers(AnswerInverseOffers {
         framework: framework.clone(),
         offers: vec![offer, OfferId(9_999)],
         accepted,
-        refuse_for: DurationMs(refuse),
+        refuse_for: DurationMs(refuse_for_ms),
     })
 }
 

@@ -306,10 +306,10 @@ fn the_older_form_sets_guarantee_and_limit_once() {
 fn a_weight_that_changes_takes_all_offers_back() {
     let mut world = World::new();
     let framework = world.framework(1, "a/x");
-    let weigh = |role: &str, weight, initial| {
+    let weigh = |role: &str, weight, only_if_none_set| {
         Command::UpdateWeights(UpdateWeights {
             weights: vec![(role.into(), Milli(weight))],
-            only_if_none_set: initial,
+            only_if_none_set,
         })
     };
     for (role, weight, taken_back) in [
