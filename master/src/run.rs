@@ -248,11 +248,11 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
     regency_runtime::spawn(starvation::watch(cx.clone()));
     let router = http_server::router(cx, events);
-    let limits = flags.http.connection_timeouts();
+    let connection_timeouts = flags.http.connection_timeouts();
     let http_task = regency_runtime::spawn(http_server::serve(
         http_listener,
         router,
-        limits,
+        connection_timeouts,
         leader,
         stopped,
     ));

@@ -88,7 +88,6 @@ fn may_end_task_otherwise(caller: &Caller, state: &State, key: &TaskKey) -> bool
         return false;
     };
     let is_allowed = |action, object: &str| caller.is_allowed(action, Some(object));
-    // An external framework. Reserved ids are those of the built-in frameworks, which run apps and jobs.
     if !regency_workload::framework::is_builtin_id(framework.id.as_str()) {
         let owner = state.owner(&OwnedId::Framework(framework.id.clone()));
         let mut roles = framework.spec.roles.iter();

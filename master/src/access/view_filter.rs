@@ -81,7 +81,7 @@ impl ViewFilter {
     pub(crate) fn filter(
         &self,
         state: &mut State,
-        live: &mut LocalState,
+        local: &mut LocalState,
         identity: &mut Arc<MasterIdentity>,
     ) {
         if self.hides_nothing() {
@@ -90,11 +90,11 @@ impl ViewFilter {
         *state = state.filtered(self);
         let roles = query::role::totals(&View {
             state,
-            local: live,
+            local,
             identity,
         })
         .into_keys();
-        live.hidden_roles = roles
+        local.hidden_roles = roles
             .filter(|role| !self.role(role))
             .map(str::to_owned)
             .collect();

@@ -57,9 +57,9 @@ pub(super) async fn explain(
     let Some(now) = cx.consensus.cluster_time() else {
         return unavailable("this master does not lead any more".to_owned());
     };
-    let live = cx.local_state();
+    let local = cx.local_state();
     respond_on_read_pool(move || {
-        let mut input = leader.explain_input(live, now);
+        let mut input = leader.explain_input(local, now);
         if is_about_task {
             filter.filter_tasks(&mut input);
         }

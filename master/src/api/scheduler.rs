@@ -261,7 +261,7 @@ fn find_framework(
         .ok_or(SubscriptionMismatch::Unknown)?;
     authorize::check_owner(&leader.state().state, &framework, caller)
         .map_err(SubscriptionMismatch::OtherPrincipal)?;
-    // Reserved ids belong to the built-in frameworks, for which no client may make calls.
+    // No client may make calls for a built-in framework.
     let stream = leader
         .streams
         .get(&framework)

@@ -70,14 +70,13 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
         last_leader_contact_ms: status.last_leader_contact.map(ms),
         history: leader_history(state),
         counts: cluster_counts(&cx),
-        // The last comparison of the masters' states in which a majority agreed.
         state_hash: cx
             .consensus
             .last_state_agreement()
-            .map(|audited| StateHash {
-                index: audited.index,
-                digest: format!("{:032x}", audited.digest),
-                agree: audited.n_agree,
+            .map(|agreement| StateHash {
+                index: agreement.index,
+                digest: format!("{:032x}", agreement.digest),
+                agree: agreement.n_agree,
             }),
         feature_level: state.feature_level(),
         feature_level_max: cx.consensus.feature_level_max(),

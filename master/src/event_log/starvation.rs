@@ -36,10 +36,10 @@ pub(crate) async fn watch(cx: MasterContext) {
         if events.is_empty() {
             continue;
         }
-        let live = cx.local_state();
+        let local = cx.local_state();
         // Each explanation runs the allocator several times.
         let logging = regency_runtime::spawn_blocking(move || {
-            log_with_reasons(&leader.explain_input(live, now), events);
+            log_with_reasons(&leader.explain_input(local, now), events);
         });
         if let Err(error) = logging.await {
             tracing::error!(%error, "cannot explain why frameworks get no offers");

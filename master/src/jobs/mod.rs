@@ -79,7 +79,7 @@ pub(crate) struct Jobs {
 pub(crate) struct RoundReport {
     pub(crate) n_queued: usize,
     /// The jobs that the engine skips because it failed on them.
-    pub(crate) set_aside: Vec<JobId>,
+    pub(crate) skipped_jobs: Vec<JobId>,
     waiting: WaitingRuns,
 }
 
@@ -219,8 +219,7 @@ impl Jobs {
             .consensus
             .cluster_time()
             .unwrap_or_else(|| self.consensus.state().get().state.now());
-        // The conditions are what only the leader knows, such as which agents are attached. A follower assumes them.
-        self.with_conditions(|conditions| {
+        self.with_leader_knowledge(|conditions| {
             let reader = Reader {
                 rights,
                 may_read_sandbox: &|user| {

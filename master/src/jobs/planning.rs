@@ -85,23 +85,26 @@ impl Jobs {
         false
     }
 
-    /// Calls `read` with the leader's knowledge of agents and loans, or on a follower with assumed conditions.
-    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(LeaderKnowledge<'_>) -> T) -> T {
+    /// Calls `read` with the leader's knowledge of agents and loans, which a follower assumes.
+    pub(super) fn with_leader_knowledge<T>(
+        &self,
+        read: impl FnOnce(LeaderKnowledge<'_>) -> T,
+    ) -> T {
         let leader = self.leader.borrow().clone();
         match leader {
-            Some(leader) => leader.with_conditions(read),
+            Some(leader) => leader.with_leader_knowledge(read),
             None => read(LeaderKnowledge::ASSUMED),
         }
     }
 
     /// The planner's model of the state of a catalog of apps, with the attempts of `jobs` and all claims.
-    pub(crate) fn survey<'a>(
+    pub(crate) fn cluster_for_status_queries<'a>(
         &self,
         apps: &'a regency_services::Catalog,
         jobs: &'a regency_jobs::Catalog,
     ) -> Cluster<'a> {
         let runs = active_runs(jobs);
-        let mut cluster = self.with_conditions(|it| {
+        let mut cluster = self.with_leader_knowledge(|it| {
             Cluster::for_status_queries(apps.state(), apps.hosts(), it, &runs)
         });
         cluster.add_claims(|_| true);
@@ -116,7 +119,7 @@ impl Jobs {
         let apps = self.services.catalog(&self.consensus);
         let jobs = self.catalog();
         waiting.in_pools(&apps, self.region.as_deref(), rights, || {
-            self.survey(&apps, &jobs)
+            self.cluster_for_status_queries(&apps, &jobs)
         })
     }
 }

@@ -221,7 +221,7 @@ fn decide_and_publish(
     }
     let report = RoundReport {
         n_queued: engine.n_queued(),
-        set_aside: engine.skipped_jobs().cloned().collect(),
+        skipped_jobs: engine.skipped_jobs().cloned().collect(),
         waiting: engine.waiting().clone(),
     };
     let previous_report = jobs.last_round.send_replace(Some(report));

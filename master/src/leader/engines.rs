@@ -106,8 +106,11 @@ impl Leader {
         }
     }
 
-    /// Calls `read` with the leader-local conditions: which agents are attached, and which pools may lend.
-    pub(crate) fn with_conditions<T>(&self, read: impl FnOnce(LeaderKnowledge<'_>) -> T) -> T {
+    /// Calls `read` with what only the leader knows: which agents are attached, and which pools may lend.
+    pub(crate) fn with_leader_knowledge<T>(
+        &self,
+        read: impl FnOnce(LeaderKnowledge<'_>) -> T,
+    ) -> T {
         let report = self.planner_report();
         read(LeaderKnowledge {
             is_attached: &|agent| self.attachments.is_attached(agent),

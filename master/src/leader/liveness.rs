@@ -314,7 +314,7 @@ mod tests {
         assert!(n_looks.get() < 1_500, "{n_looks:?}");
     }
 
-    /// One more term of an idle cluster, with the rounds of [`judge_periodically`].
+    /// One more term of an idle cluster, with the rounds of [`detect_silent_agents`].
     fn run_term(cluster: &mut Cluster, term_ms: u64, presence: impl Fn(&AgentId, u64) -> Presence) {
         let last = cluster.state.term().expect("it has begun").clone();
         let id = cluster.state.cluster().expect("it has begun");

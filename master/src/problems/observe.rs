@@ -177,7 +177,7 @@ fn observe_jobs(jobs: &Jobs, rights: &dyn Rights) -> JobObservations {
             .borrow()
             .clone()
             .unwrap_or_default()
-            .set_aside;
+            .skipped_jobs;
     }
     observations
 }

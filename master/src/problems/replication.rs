@@ -67,7 +67,6 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
         add("disk-low", master_subject(node), text);
     }
     if let Some(dispute) = consensus.state_divergence() {
-        // `settled` means that no majority can agree on a state any more, not that the dispute is resolved.
         let writes = if dispute.is_majority_impossible {
             "; no writes are taken"
         } else {

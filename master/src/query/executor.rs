@@ -46,11 +46,11 @@ mod tests {
         }));
         cluster.launch(&framework, "eng", &agent, vec![(task, "cpus:1")]);
         cluster.launch_in_executor(&framework, &agent, "u", "cpus:1", "e");
-        let live = LocalState::default();
+        let local = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            local: &live,
+            local: &local,
             identity: &identity,
         };
         for output in [
@@ -87,11 +87,11 @@ mod tests {
         let used = total(&ResourceUsage::for_framework(&cluster.state, record).used);
         assert_eq!(used, resources("cpus:1.5"));
 
-        let live = LocalState::default();
+        let local = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            local: &live,
+            local: &local,
             identity: &identity,
         };
         let output = v1::answer(&view, Type::GetExecutors).get_executors;

@@ -147,12 +147,12 @@ impl Cluster {
     /// Updates the spec of a subscribed framework, keeping all its offers.
     pub(crate) fn update(&mut self, id: &FrameworkId, spec: FrameworkSpec) {
         let record = self.state.framework(id).expect("the framework is known");
-        let kept = record.offers.iter().copied().collect();
+        let offers_to_keep = record.offers.iter().copied().collect();
         self.ok(Command::UpdateFramework(UpdateFramework {
             framework: id.clone(),
             spec,
             suppressed: Vec::new(),
-            offers_to_keep: kept,
+            offers_to_keep,
         }));
     }
 
@@ -286,7 +286,7 @@ impl Cluster {
             offers: vec![Some(offer)],
             operations: vec![Operation::Launch(launches)],
             refuse_for: DurationMs(0),
-            // The digest by which a retry of the call is recognized; any value will do.
+            // Any value will do.
             content_digest: 42,
         }));
         assert_eq!(

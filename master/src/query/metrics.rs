@@ -251,11 +251,11 @@ mod tests {
 
     #[test]
     fn a_cluster_without_agents_has_the_keys_of_its_resources() {
-        let live = LocalState::default();
+        let local = LocalState::default();
         let identity = identity();
         let keys = snapshot(&View {
             state: &Cluster::new().state,
-            local: &live,
+            local: &local,
             identity: &identity,
         });
         for name in ["cpus", "mem", "disk"] {
@@ -279,7 +279,7 @@ mod tests {
             .expect("there are two")
             .id
             .clone();
-        let live = LocalState {
+        let local = LocalState {
             is_leader: true,
             attached_agents: std::sync::Arc::new([first].into()),
             connected_frameworks: [].into(),
@@ -288,7 +288,7 @@ mod tests {
         };
         let keys = snapshot(&View {
             state: &cluster.state,
-            local: &live,
+            local: &local,
             identity: &identity,
         });
         for (key, value) in [

@@ -136,11 +136,11 @@ mod tests {
             weights: vec![("heavy".into(), Milli(2000))],
             only_if_none_set: false,
         }));
-        let live = LocalState::default();
+        let local = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            local: &live,
+            local: &local,
             identity: &identity,
         };
         let roles = totals(&view);

@@ -139,7 +139,10 @@ impl<'a> SessionDriver<'a> {
         let arrivals = incoming.arrivals();
         loop {
             let step = tokio::select! {
-                message = arrivals.read_with_progress(incoming.message(), || driver.record_contact()) => {
+                message = arrivals.read_with_progress(
+                    incoming.message(),
+                    || driver.record_contact(),
+                ) => {
                     let Ok(Some(message)) = message else { return Ok(()) };
                     driver.handle_with_backlog(message, incoming).boxed()
                 }

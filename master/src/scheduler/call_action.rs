@@ -119,7 +119,7 @@ fn accept(
     framework: FrameworkId,
     accept: call::Accept,
 ) -> CallAction {
-    let content_hash = xxhash_rust::xxh3::xxh3_64(&accept.encode_to_vec());
+    let content_digest = xxhash_rust::xxh3::xxh3_64(&accept.encode_to_vec());
     let offers: Vec<Option<OfferId>> = accept
         .offer_ids
         .iter()
@@ -139,7 +139,7 @@ fn accept(
         offers,
         operations,
         refuse_for: refuse_duration(accept.filters.as_ref()),
-        content_digest: content_hash,
+        content_digest,
     }))
 }
 

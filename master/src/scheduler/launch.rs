@@ -125,8 +125,8 @@ fn task_spec(info: &mut TaskInfo, target: LaunchTarget<'_>) -> Result<TaskSpec, 
     // An invalid id is reported before any other error.
     parse_ids(info)?;
     let executor = match (&info.command, &info.executor) {
-        // Reserved ids are those of the built-in frameworks of apps and jobs. Their tasks were validated with their
-        // definitions, and may name secrets, which the leader resolves later.
+        // Tasks of apps and jobs were validated with their definitions, and may name secrets, which the leader
+        // resolves later.
         (Some(_), None)
             if regency_workload::framework::is_builtin_id(target.framework.as_str()) =>
         {

@@ -147,13 +147,14 @@ pub(super) fn command(
     stream: StreamId,
 ) -> Command {
     update_framework::keep_user(&leader.state().state, &mut parsed);
-    let kept = update_framework::kept_offers(&leader.state().state, &parsed, &leader.config);
+    let offers_to_keep =
+        update_framework::offers_to_keep(&leader.state().state, &parsed, &leader.config);
     Command::SubscribeFramework(SubscribeFramework {
         framework: parsed.framework,
         spec: parsed.spec,
         suppressed,
         stream,
-        offers_to_keep: kept,
+        offers_to_keep,
     })
 }
 

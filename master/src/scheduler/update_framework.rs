@@ -48,14 +48,14 @@ pub(super) fn command(
 ) -> Command {
     let applied = leader.state();
     let record = applied.state.framework(&framework);
-    let kept = record.map_or_else(Vec::new, |record| {
+    let offers_to_keep = record.map_or_else(Vec::new, |record| {
         fitting_offers(&applied.state, record, &registration, &leader.config)
     });
     Command::UpdateFramework(UpdateFramework {
         framework,
         spec: registration.spec,
         suppressed: call.suppressed_roles.clone(),
-        offers_to_keep: kept,
+        offers_to_keep,
     })
 }
 
@@ -87,7 +87,7 @@ pub(super) fn keep_user(state: &State, registration: &mut ParsedRegistration) {
 
 /// The outstanding offers that stay valid when a known framework subscribes with a new description. `None` if the
 /// framework is unknown, or its capabilities and offer constraints are unchanged.
-pub(super) fn kept_offers(
+pub(super) fn offers_to_keep(
     state: &State,
     registration: &ParsedRegistration,
     config: &LeaderConfig,
@@ -226,7 +226,7 @@ mod tests {
             if constraints == "{}" {
                 now.spec.offer_constraints = bytes::Bytes::new();
             }
-            kept_offers(&cluster.state, &now, &config)
+            offers_to_keep(&cluster.state, &now, &config)
         };
         assert_eq!(kept(r#"{"type":"GPU_RESOURCES"}"#, "{}"), None);
         assert_eq!(kept("", "{}"), Some(vec![one]));

@@ -72,7 +72,7 @@ pub(super) fn parse(text: &str) -> Result<Value, DefinitionError> {
             message: warning.text,
         });
     }
-    // `KEPT_FIELDS` are the fields that Marathon lacks; the API keeps them unless they are null. The editor shows them,
+    // The API keeps the fields that Marathon lacks unless they are null. The editor shows them,
     // so the user has deleted any that is absent. Pasted output of `/v2/apps` is the exception, as it hides them.
     let is_api_output = app.get("versionInfo").is_some();
     if !is_api_output && let Some(fields) = app.as_object_mut() {

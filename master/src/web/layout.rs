@@ -72,7 +72,7 @@ fn document(context: &PageContext, section: Option<&Page>, title: &str, main: &M
                 link rel="stylesheet" href=(STYLE.path());
                 script src=(SCRIPT.path()) defer {}
             }
-            body data-worker=(WORKER.path()) data-now=(context.live.now.0) {
+            body data-worker=(WORKER.path()) data-now=(context.local.now.0) {
                 header {
                     a.skip.button href="#main" { "Skip to content" }
                     span.brand { img src=(ICON.path()) alt="" width="24" height="24"; (cluster) }

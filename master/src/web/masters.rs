@@ -50,8 +50,8 @@ pub(super) fn page(context: &PageContext) -> Markup {
                 .unwrap_or_default()
         }),
         Column::text("Version", |row: &MasterRow<'_>| {
-            let program = row.member.build_version.as_ref();
-            program.map_or_else(String::new, |program| program.version.clone())
+            let build = row.member.build_version.as_ref();
+            build.map_or_else(String::new, |build| build.version.clone())
         }),
     ];
     html! {
@@ -67,7 +67,9 @@ pub(super) fn page(context: &PageContext) -> Markup {
             ]))
         }
         (short_table("members", &columns, &rows))
-        @if !context.live.is_leader { p.dim { "Only the leader's page has the health, lag and disks of all members." } }
+        @if !context.local.is_leader {
+            p.dim { "Only the leader's page has the health, lag and disks of all members." }
+        }
         (timeline(context.state()))
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct PageContext {
     /// The index of the last log entry that `state` includes.
     pub(super) index: u64,
     /// What this master knows outside the replicated state.
-    pub(super) live: LocalState,
+    pub(super) local: LocalState,
     pub(super) identity: Arc<MasterIdentity>,
     pub(super) status: Status,
     pub(super) status_line: StatusLine,
@@ -96,7 +96,11 @@ impl PageContext {
         }
         context.is_filtered = true;
         let filtered = spawn_on_read_pool(move || {
-            view_filter.filter(&mut context.state, &mut context.live, &mut context.identity);
+            view_filter.filter(
+                &mut context.state,
+                &mut context.local,
+                &mut context.identity,
+            );
             context
         });
         filtered.await.expect("filtering a state does not panic")
@@ -106,7 +110,7 @@ impl PageContext {
         let consensus = &cx.consensus;
         // Read before the state, so that the state is never older than the reported age.
         let status_line = StatusLine::now(cx);
-        let live = cx.local_state();
+        let local = cx.local_state();
         let applied = consensus.state().get();
         Self {
             state: applied.state.clone(),
@@ -122,8 +126,8 @@ impl PageContext {
             rights: WorkloadRights(visitor.caller.clone()),
             endpoint_cache: cx.endpoints.snapshot(),
             is_filtered: false,
-            health: live.is_leader.then(|| consensus.health().1),
-            live,
+            health: local.is_leader.then(|| consensus.health().1),
+            local,
         }
     }
 
@@ -134,7 +138,7 @@ impl PageContext {
     pub(super) fn view(&self) -> View<'_> {
         View {
             state: self.state(),
-            local: &self.live,
+            local: &self.local,
             identity: &self.identity,
         }
     }

@@ -46,7 +46,11 @@ pub(super) fn page(context: &PageContext, id: &str, table_query: &TableQuery) ->
         }
         @if let Some(instance) = &service.last_failure {
             p #failure .note.bad[status != Status::Running] {
-                "Last failure" @if let Some(time) = instance.time_of_state(instance.state()) { ", " (time_element(time)) } ": "
+                "Last failure"
+                @if let Some(time) = instance.time_of_state(instance.state()) {
+                    ", " (time_element(time))
+                }
+                ": "
                 (clip_text(&instance.cause_of_end())) " (" (task_link(&instance.task.key)) ")"
             }
         }

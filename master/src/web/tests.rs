@@ -27,7 +27,7 @@ fn page_context(cluster: &Cluster) -> PageContext {
         index: 9,
         jobs: None,
         endpoint_cache: None,
-        live: LocalState::default(),
+        local: LocalState::default(),
         identity: Arc::new(identity()),
         status: Status {
             node: NodeId(1),

@@ -375,7 +375,9 @@ fn rollback_form(context: &PageContext, app: AppRow<'_>, form: &ActionForm) -> O
     Some(html! {
         input type="hidden" name="version" value=(target.version);
         p { "This returns to " (record.name()) ", and ends a deployment in progress." }
-        @if record.crashed > 0 || record.outcome.is_some_and(VersionOutcome::is_failed_or_unfinished) {
+        @if record.crashed > 0
+            || record.outcome.is_some_and(VersionOutcome::is_failed_or_unfinished)
+        {
             p.note.bad { "That version has not run reliably. The page of the app lists other versions." }
         }
         (change_list(&field_changes(&json!(app.definition.app), &json!(target.app))))

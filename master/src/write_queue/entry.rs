@@ -161,7 +161,7 @@ impl EntryDraft {
         self.bytes += change.bytes();
         for write in change.writes {
             // Two writes of one document are merged: the first one's precondition with the last one's value.
-            let expected = self
+            let expected_version = self
                 .writes
                 .get(&write.key)
                 .unwrap_or(&write)
@@ -169,7 +169,7 @@ impl EntryDraft {
             self.writes.insert(
                 write.key.clone(),
                 DocumentWrite {
-                    expected_version: expected,
+                    expected_version,
                     ..write
                 },
             );

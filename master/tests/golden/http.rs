@@ -110,7 +110,7 @@ async fn a_master_that_is_not_ready_fails_readiness_but_not_liveness() {
 #[tokio::test]
 async fn writes_go_to_the_leader_and_reads_do_not() {
     let mut fake = FakeMaster::leading(&busy());
-    fake.view.live.is_leader = false;
+    fake.view.local.is_leader = false;
     fake.leader = LeaderLocation::There("m2.example:5050".into());
     let teardown = r#"{"type":"TEARDOWN","teardown":{"framework_id":{"value":"x"}}}"#;
     let form = "application/x-www-form-urlencoded";

@@ -145,7 +145,7 @@ impl FakeMaster {
         Self {
             events: EventHub::new(Arc::new(identity()), limits, 17, state.clone()),
             view: OwnedView {
-                live: LocalState {
+                local: LocalState {
                     is_leader: true,
                     attached_agents: std::sync::Arc::new(
                         state.agents().map(|a| a.id.clone()).collect(),

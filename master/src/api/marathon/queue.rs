@@ -67,7 +67,7 @@ fn queue_items(context: &RequestContext, leader: &Leader, report: &RoundReport) 
     let jobs = cx.jobs.catalog();
     let mut view = QueueView {
         catalog: &catalog,
-        cluster: cx.jobs.survey(&catalog, &jobs),
+        cluster: cx.jobs.cluster_for_status_queries(&catalog, &jobs),
         rights,
         region: workload::region(leader),
         now: cx.consensus.cluster_time().unwrap_or(catalog.state().now()),

@@ -74,8 +74,8 @@ fn dry_run_details(
     let RequestContext { cx, rights, .. } = context;
     let catalogs = [&after.services_before_change(), &after.services()];
     let jobs = after.jobs();
-    leader.with_conditions(|conditions| {
-        let surroundings = view::plan::PlacementContext {
+    leader.with_leader_knowledge(|conditions| {
+        let placement_context = view::plan::PlacementContext {
             conditions,
             runs: &regency_jobs::planning::active_runs(&jobs),
             default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
@@ -87,7 +87,7 @@ fn dry_run_details(
             catalogs,
             deployment,
             rights,
-            surroundings,
+            placement_context,
             &check_launch
         ))
     })

@@ -61,7 +61,7 @@ pub(super) async fn filtered_view<C: OperatorContext>(
         return Ok(view);
     }
     let filtered = spawn_on_read_pool(move || {
-        filter.filter(&mut view.state, &mut view.live, &mut view.identity);
+        filter.filter(&mut view.state, &mut view.local, &mut view.identity);
         view
     });
     filtered.await.map_err(|error| {

@@ -59,7 +59,7 @@ impl OperatorContext for LiveContext {
             state: applied.state.clone(),
             index: applied.index,
             age,
-            live: self.api.local_state(),
+            local: self.api.local_state(),
             identity: Arc::clone(&self.api.identity),
         }
     }

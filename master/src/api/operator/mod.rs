@@ -81,7 +81,7 @@ pub struct OwnedView {
     /// Upper bound on the age of the state; `None` if unknown.
     pub age: Option<Duration>,
     /// The local, non-replicated state of this process.
-    pub live: LocalState,
+    pub local: LocalState,
     /// The identity of the responding master.
     pub identity: Arc<MasterIdentity>,
 }
@@ -92,7 +92,7 @@ impl OwnedView {
     pub fn view(&self) -> View<'_> {
         View {
             state: &self.state,
-            local: &self.live,
+            local: &self.local,
             identity: &self.identity,
         }
     }

@@ -156,16 +156,16 @@ fn write_listing(
 /// The current view, with this process' counters and system metrics.
 pub(super) fn view_with_metrics<C: OperatorContext>(cx: &Operator<C>) -> OwnedView {
     let mut view = cx.view();
-    view.live.process_metrics = cx.mesos_counters();
+    view.local.process_metrics = cx.mesos_counters();
     // What cannot be measured is left out.
     if let Ok(system_stats) = SystemStats::measure() {
-        view.live
+        view.local
             .process_metrics
             .extend(system_stats.mesos_metrics());
     }
     let n_subscribers = cx.events().n_streams() as f64;
     let key = "master/operator_event_stream_subscribers";
-    view.live
+    view.local
         .process_metrics
         .insert(key.to_owned(), n_subscribers);
     view

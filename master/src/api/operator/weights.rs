@@ -113,7 +113,6 @@ pub(super) async fn update<C: OperatorContext>(
     let roles: Vec<String> = weights.iter().map(|(role, _)| role.clone()).collect();
     let command = UpdateWeights {
         weights,
-        // Initial weights would be ignored if any role had a weight already.
         only_if_none_set: false,
     };
     match cx.propose(Command::UpdateWeights(command)).await {

@@ -94,8 +94,7 @@ fn index_tasks<'s>(input: &'s ExplainInput, name: Option<&str>) -> Result<TaskIn
     }
     let mut index = BTreeMap::new();
     for framework in selected_frameworks {
-        // `retained` has the statuses that the masters made, as for refused launches. The reader may see only those of
-        // `status_frameworks`, if that is set. A task with the same id replaces the status below.
+        // The masters made these statuses, as for refused launches. A task with the same id replaces the status below.
         let may_view_statuses = input
             .frameworks_with_visible_statuses
             .as_ref()
@@ -178,8 +177,8 @@ fn explain_task(input: &ExplainInput, framework: &Framework, task: &Task) -> Tas
     let age = since
         .map(|since| input.wall_time_since(since))
         .unwrap_or_default();
-    let retained = framework.statuses_to_resend.iter().rev();
-    let master_status = retained
+    let newest_first = framework.statuses_to_resend.iter().rev();
+    let master_status = newest_first
         .map(|(_, master_status)| master_status)
         .find(|master_status| master_status.task_id == task.key.task.as_str());
     let message = match &status {

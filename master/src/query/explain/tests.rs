@@ -20,9 +20,9 @@ fn explain_input(cluster: &Cluster, away: &[&AgentId]) -> ExplainInput {
     let state = cluster.state.clone();
     let agents = state.agents().map(|agent| agent.id.clone());
     let attached = agents.filter(|id| !away.contains(&id)).collect();
-    let connected = state.frameworks().map(|one| one.id.clone()).collect();
+    let connected_frameworks = state.frameworks().map(|one| one.id.clone()).collect();
     ExplainInput {
-        view: view(&state, &attached, &connected, None),
+        view: view(&state, &attached, &connected_frameworks, None),
         options: regency_allocator::Options::default(),
         cycle: regency_allocator::Cycle {
             now: state.now(),
@@ -31,7 +31,7 @@ fn explain_input(cluster: &Cluster, away: &[&AgentId]) -> ExplainInput {
         local: LocalState {
             is_leader: true,
             attached_agents: attached.into(),
-            connected_frameworks: connected,
+            connected_frameworks,
             now: WallTime(WALL + cluster.at + 65_000),
             ..LocalState::default()
         },

@@ -71,11 +71,11 @@ mod tests {
                 "selector":{"pseudoattribute_type":"HOSTNAME"},
                 "predicate":{"text_equals":{"value":"agent1.example"}}}]}]}}}"#,
         );
-        let live = LocalState::default();
+        let local = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            local: &live,
+            local: &local,
             identity: &identity,
         };
         let json = serde_json::to_value(offer_constraints_debug(&view)).expect("it is JSON");

@@ -138,18 +138,18 @@ mod tests {
     fn the_state_has_the_fault_domain_of_the_masters() {
         let cluster = Cluster::new();
         let json = r#"{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"a"}}}"#;
-        let respond = |domain, leader| {
+        let respond = |domain, is_leader| {
             let identity = MasterIdentity {
                 domain,
                 ..identity()
             };
-            let live = LocalState {
-                is_leader: leader,
+            let local = LocalState {
+                is_leader,
                 ..LocalState::default()
             };
             let view = View {
                 state: &cluster.state,
-                local: &live,
+                local: &local,
                 identity: &identity,
             };
             let state = serde_json::to_value(state(&view)).expect("it is JSON");

@@ -205,11 +205,11 @@ mod tests {
             weights: vec![("eng".to_owned(), Milli(2500))],
             only_if_none_set: false,
         }));
-        let live = LocalState::default();
+        let local = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            local: &live,
+            local: &local,
             identity: &identity,
         };
         let json = serde_json::to_value(registry(&view)).expect("it is JSON");

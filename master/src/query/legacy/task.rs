@@ -226,11 +226,11 @@ mod tests {
     use regency_types::TaskState;
 
     fn ids(cluster: &Cluster, query: &TasksQuery) -> Vec<String> {
-        let live = LocalState::default();
+        let local = LocalState::default();
         let identity = identity();
         let view = View {
             state: &cluster.state,
-            local: &live,
+            local: &local,
             identity: &identity,
         };
         let json = serde_json::to_value(tasks(&view, query)).expect("it is JSON");

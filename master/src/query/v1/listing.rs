@@ -149,11 +149,11 @@ mod tests {
     fn a_listing_in_pieces_is_the_whole_answer() {
         let mut cluster = Cluster::new();
         let check = |cluster: &Cluster| {
-            let live = LocalState::default();
+            let local = LocalState::default();
             let identity = identity();
             let view = View {
                 state: &cluster.state,
-                local: &live,
+                local: &local,
                 identity: &identity,
             };
             for response_type in [Type::GetState, Type::GetTasks, Type::GetAgents] {
