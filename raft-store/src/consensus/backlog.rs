@@ -47,7 +47,7 @@ impl Consensus {
             proposals: inner.proposals.load(Ordering::Relaxed),
             effect_batches: inner.effects.queued(),
             stored_bytes: inner.log.live_bytes().map(|log| log + snapshot_bytes),
-            startup_read_time: inner.read_in,
+            startup_read_time: inner.startup_read_time,
         }
     }
 }

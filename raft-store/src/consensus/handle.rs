@@ -54,7 +54,7 @@ pub(crate) struct ConsensusInner {
     pub(crate) proposals: Arc<AtomicUsize>,
     pub(crate) log: LogGauge,
     /// Time taken to read the log and the newest snapshot.
-    pub(crate) read_in: Duration,
+    pub(crate) startup_read_time: Duration,
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// The current period in which this master leads and serves, if there is one.
     pub(crate) session: watch::Receiver<Option<Session>>,

@@ -6,7 +6,8 @@ use super::handle::Consensus;
 use super::propose_error::ProposeError;
 use crate::metrics;
 
-/// A leader writes an entry at least every [`Consensus::QUIET_MAX`]. After this long without one, it cannot commit.
+/// A leader writes an entry at least every [`Consensus::ENTRY_INTERVAL_MAX`]. After this long without one, it
+/// cannot commit.
 const LEADER_OUTAGE_AFTER: Duration = Duration::from_secs(10);
 /// The outage threshold on non-leaders, which receive entries later.
 const FOLLOWER_OUTAGE_AFTER: Duration = Duration::from_secs(20);

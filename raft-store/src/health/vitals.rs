@@ -57,7 +57,7 @@ pub(crate) struct Vitals {
     leading: AtomicBool,
     /// Whether it stepped down because its doubt lasted too long.
     has_stepped_down: AtomicBool,
-    /// Wakes the callers of [`ServingGate::confirmed`] when the leader recovers or steps down.
+    /// Wakes the callers of [`ServingGate::wait_while_in_doubt`] when the leader recovers or steps down.
     doubt_ended: Notify,
     /// Time of the core's last response, in microseconds of [`now`].
     core_responded_at_us: AtomicU64,
@@ -150,12 +150,12 @@ impl Vitals {
     pub(crate) fn unfit_reason(&self, now: Duration) -> Option<UnfitReason> {
         let quorum_acked_at_us = self.quorum_acked_at_us.load(Ordering::Acquire);
         let quorum_age = now.saturating_sub(Duration::from_micros(quorum_acked_at_us));
-        let support_max = self.timing.shortest_among_members().quorum_ack_age_max();
-        if self.core_age(now) > support_max {
+        let quorum_ack_age_max = self.timing.shortest_among_members().quorum_ack_age_max();
+        if self.core_age(now) > quorum_ack_age_max {
             Some(UnfitReason::CoreStalled)
         } else if self.disk_stall() >= self.timing.disk_stall_max() * STOP_FACTOR {
             Some(UnfitReason::DiskStalled)
-        } else if quorum_acked_at_us == 0 || quorum_age > support_max {
+        } else if quorum_acked_at_us == 0 || quorum_age > quorum_ack_age_max {
             Some(UnfitReason::QuorumLost)
         } else {
             None
@@ -221,7 +221,7 @@ impl ServingGate {
     }
 
     /// Lets the simulator check that `what` is not sent while the leader is in doubt. Simulated time does not advance
-    /// between [`Self::confirmed`] and this call, so the gate must be open.
+    /// between [`Self::wait_while_in_doubt`] and this call, so the gate must be open.
     pub fn note_send(&self, what: &'static str) {
         #[cfg(feature = "simulation")]
         if regency_runtime::simulated() && self.is_in_doubt() {
@@ -253,7 +253,7 @@ mod tests {
 
     use crate::timing::Timing;
 
-    const SUPPORT: Duration = Duration::from_millis(450);
+    const QUORUM_ACK_AGE_MAX: Duration = Duration::from_millis(450);
 
     fn timing(disk_stall_max: Duration) -> Arc<AdaptiveTiming> {
         Arc::new(AdaptiveTiming::new(Timing::default(), disk_stall_max))
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(gate.wait_while_in_doubt().now_or_never(), Some(false));
         vitals.set_leading(true);
         for recovers in [true, false] {
-            vitals.note_quorum_ack(Some(SUPPORT * 2));
+            vitals.note_quorum_ack(Some(QUORUM_ACK_AGE_MAX * 2));
             assert!(gate.is_in_doubt() && !gate.is_open());
             let mut held = Box::pin(gate.wait_while_in_doubt());
             assert_eq!((&mut held).now_or_never(), None);
@@ -295,10 +295,10 @@ mod tests {
         assert!(vitals.may_serve());
 
         let now = now();
-        let later = now + SUPPORT + Duration::from_millis(50);
+        let later = now + QUORUM_ACK_AGE_MAX + Duration::from_millis(50);
         assert_eq!(vitals.unfit_reason(now), None);
         assert_eq!(vitals.unfit_reason(later), Some(UnfitReason::CoreStalled));
-        vitals.note_quorum_ack(Some(SUPPORT * 2));
+        vitals.note_quorum_ack(Some(QUORUM_ACK_AGE_MAX * 2));
         assert_eq!(vitals.unfit_reason(now), Some(UnfitReason::QuorumLost));
         assert!(!vitals.may_serve());
         vitals.note_quorum_ack(None);

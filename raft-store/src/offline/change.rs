@@ -182,7 +182,7 @@ fn compare(
         detail,
     };
     let (new, reopened) = engine::open(kind, dir)?;
-    // `unfinished` reports a half-written last entry of the old log, which is not copied.
+    // A torn last entry of the old log is not copied.
     let expected = RecoveredLog {
         torn_entry_index: None,
         ..recovered.clone()

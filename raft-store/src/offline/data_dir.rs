@@ -19,7 +19,7 @@ pub(super) const READ_BYTES_MAX: usize = 1024 * 1024;
 /// A data directory. No master can use it while this lives.
 pub struct DataDir {
     pub(super) dir: PathBuf,
-    facts: DataDirSummary,
+    summary: DataDirSummary,
     identity: identity::IdentityFile,
     engine: Box<dyn LogEngine>,
     /// The temporary copy of the log that `engine` reads. Opening the original could repair it, and so change it.
@@ -30,7 +30,7 @@ pub struct DataDir {
 impl std::fmt::Debug for DataDir {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("DataDir")
-            .field("facts", &self.facts)
+            .field("facts", &self.summary)
             .finish_non_exhaustive()
     }
 }
@@ -93,7 +93,7 @@ impl DataDir {
             .map_err(|e| e.with_original_path(copy.path(), &log))?;
         Ok(Self {
             dir: dir.to_path_buf(),
-            facts: facts(&identity, &recovered),
+            summary: summarize(&identity, &recovered),
             identity,
             engine,
             _copy: copy,
@@ -104,7 +104,7 @@ impl DataDir {
     /// Returns the directory's summary.
     #[must_use]
     pub fn summary(&self) -> &DataDirSummary {
-        &self.facts
+        &self.summary
     }
 
     /// Returns the content of the identity file.
@@ -141,7 +141,7 @@ impl DataDir {
         mut visit: impl FnMut(&Record) -> Result<(), E>,
     ) -> Result<(), E> {
         let reader = self.engine.reader();
-        let mut next = self.facts.purged.map_or(0, |(_, index)| index + 1);
+        let mut next = self.summary.purged.map_or(0, |(_, index)| index + 1);
         loop {
             let records = reader.read(next..u64::MAX, READ_BYTES_MAX)?;
             if records.is_empty() {
@@ -191,7 +191,7 @@ pub(crate) fn copy_all(from: &Path, to: &Path) -> Result<(), OfflineError> {
     Ok(())
 }
 
-fn facts(identity: &identity::IdentityFile, recovered: &RecoveredLog) -> DataDirSummary {
+fn summarize(identity: &identity::IdentityFile, recovered: &RecoveredLog) -> DataDirSummary {
     let pair = |at: Option<Position>| at.map(|at| (at.term, at.index));
     DataDirSummary {
         node: identity.member.node,

@@ -39,9 +39,9 @@ fn make(promote: &[u64], remove: &[u64]) -> AutopilotPlan {
     })
 }
 
-/// Returns the plan when all members have been in their state for `lasting`, with `wanted` to be promoted.
+/// Returns the plan when all members have been in their state for `time_in_state`, with `wanted` to be promoted.
 fn after(
-    lasting: Duration,
+    time_in_state: Duration,
     member_states: &[MemberState],
     wanted: &[u64],
     config: &AutopilotConfig,
@@ -54,7 +54,7 @@ fn after(
         &ids(wanted),
         &record,
         config,
-        begun + lasting,
+        begun + time_in_state,
     )
 }
 

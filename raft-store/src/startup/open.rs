@@ -26,7 +26,7 @@ pub(super) struct OpenedDataDir {
     pub(super) snapshots: SnapshotStore,
     pub(super) newest: Option<(LoadedSnapshot, SnapshotFile)>,
     /// Time taken to read the log and the newest snapshot.
-    pub(super) read_in: Duration,
+    pub(super) startup_read_time: Duration,
 }
 
 /// Opens the data directory on a blocking thread.
@@ -95,7 +95,7 @@ fn open(
         .with_snapshots_kept(log.snapshots_kept);
     permissions::restrict(dir);
     let newest = snapshots.load_newest(identity.cluster())?;
-    let read_in = started_at.elapsed();
+    let startup_read_time = started_at.elapsed();
     let snapshot = newest
         .as_ref()
         .and_then(|(loaded, _)| loaded.meta.last_log_id)
@@ -118,6 +118,6 @@ fn open(
         recovered,
         snapshots,
         newest,
-        read_in,
+        startup_read_time,
     })
 }

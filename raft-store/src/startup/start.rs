@@ -100,7 +100,7 @@ impl Consensus {
         gauges::publish_limits(&config.limits, &config.log);
         let in_flight = tasks::spawn_gauges(&config.limits, &storage.log, &storage.effects);
         let log = storage.log.gauge();
-        let startup_read_time = storage.read_in;
+        let startup_read_time = storage.startup_read_time;
         let purger_gauge = storage.log.gauge();
         let states = storage.machine.states();
         let commit_age = storage.machine.commit_age();
@@ -204,7 +204,7 @@ impl Consensus {
             in_flight,
             proposals: Arc::default(),
             log,
-            read_in: startup_read_time,
+            startup_read_time,
             leadership,
             session,
             halted,

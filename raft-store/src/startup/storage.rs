@@ -27,7 +27,7 @@ pub(super) struct Storage {
     pub(super) entries: EntrySink,
     pub(super) audit: Arc<StateAudit>,
     pub(super) outgoing: Arc<OutgoingSnapshots>,
-    pub(super) read_in: Duration,
+    pub(super) startup_read_time: Duration,
 }
 
 impl Storage {
@@ -90,7 +90,7 @@ impl Storage {
             entries,
             audit,
             outgoing,
-            read_in: opened.read_in,
+            startup_read_time: opened.startup_read_time,
         })
     }
 }

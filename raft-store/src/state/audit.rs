@@ -5,7 +5,7 @@
 //! from the majority's has a wrong state, and halts before it serves more of it. If no digest has a majority, the
 //! correct state is unknown and writes are rejected: see [`StateDivergence`].
 //!
-//! A divergence is *settled* once it is too late for missing reports to make a majority. Only then are writes rejected.
+//! A divergence stops writes only once it is too late for missing reports to make a majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,7 +78,7 @@ pub(crate) struct StateAudit {
     digests: Arc<Digests>,
     last_agreement: Mutex<Option<AuditedState>>,
     divergence: Mutex<Option<StateDivergence>>,
-    /// Whether the divergence is settled; readable without the lock.
+    /// Whether the divergence leaves no majority possible; readable without the lock.
     stops_writes: AtomicBool,
 }
 
@@ -142,17 +142,18 @@ impl StateAudit {
 
     fn update_divergence_from(&self, reported_digests: &ReportedDigests, voters: &BTreeSet<u64>) {
         let current = divergence::find_unresolved(reported_digests, voters);
-        let settled = current
+        let is_majority_impossible = current
             .as_ref()
             .is_some_and(|divergence| divergence.is_majority_impossible);
-        self.stops_writes.store(settled, Ordering::Relaxed);
+        self.stops_writes
+            .store(is_majority_impossible, Ordering::Relaxed);
         metrics::states_differ(current.is_some());
         let mut previous = lock(&self.divergence);
         if *previous == current {
             return;
         }
         match &current {
-            Some(divergence) if settled => tracing::error!(
+            Some(divergence) if is_majority_impossible => tracing::error!(
                 "{divergence}; rejecting writes until the diverged masters are replaced"
             ),
             Some(divergence) => tracing::error!("{divergence} so far"),

@@ -1,7 +1,7 @@
 //! Detection of state divergence: masters report different digests, and none has a majority.
 //!
 //! A *round* is the digests that were reported for one log index. With three voters, the digests A and B are a
-//! divergence that the third report can still resolve. A, B and C are a *settled* one.
+//! divergence that the third report can still resolve. With A, B and C a majority is impossible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -40,8 +40,8 @@ impl fmt::Display for StateDivergence {
 /// Returns the unresolved divergence, if any. A later round in which a majority has the same state resolves it, and so
 /// does the removal of the differing members.
 ///
-/// A divergence is settled when no majority is possible any more, or when a later round has begun: members that have
-/// not reported by then count as unresponsive.
+/// A majority is impossible when too few reports are missing to make one, or when a later round has begun: members
+/// that have not reported by then count as unresponsive.
 pub(super) fn find_unresolved(
     reports: &ReportedDigests,
     voters: &BTreeSet<u64>,
@@ -63,19 +63,19 @@ pub(super) fn find_unresolved(
         }
         let n_missing = voters.len() - digests.len();
         let can_reach_majority = (largest_group + n_missing) * 2 > voters.len();
-        let settled = !is_newest_round || !can_reach_majority;
+        let is_majority_impossible = !is_newest_round || !can_reach_majority;
         is_newest_round = false;
         let all_reports_agree = counts.len() == 1;
         if all_reports_agree {
             continue;
         }
-        // The newest differing round is the one that is reported. An older one only makes it settled.
+        // The newest differing round is the one that is reported. An older one only rules out a majority.
         let divergence = result.get_or_insert(StateDivergence {
             index: *index,
             digests,
-            is_majority_impossible: settled,
+            is_majority_impossible,
         });
-        divergence.is_majority_impossible |= settled;
+        divergence.is_majority_impossible |= is_majority_impossible;
         if divergence.is_majority_impossible {
             break;
         }
@@ -87,7 +87,7 @@ pub(super) fn find_unresolved(
 mod tests {
     use super::*;
 
-    /// The entry in dispute, and whether that is settled. Of each round, node and digest.
+    /// The entry in dispute, and whether a majority is impossible. Of each round, node and digest.
     fn dispute(voters: &[u64], rounds: &[(u64, &[(u64, u128)])]) -> Option<(u64, bool)> {
         let reports = rounds.iter().map(|(index, reports)| {
             let reports = reports
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_divergence_is_settled_when_no_digest_can_reach_a_majority() {
+    fn a_majority_is_impossible_when_no_digest_can_reach_one() {
         let three = &[1, 2, 3];
         assert_eq!(dispute(three, &[]), None);
         assert_eq!(dispute(three, &[(10, &[(1, 7)])]), None);

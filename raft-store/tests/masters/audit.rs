@@ -34,13 +34,13 @@ async fn masters_report_the_same_state_and_agree_on_it() {
         verdict.expect("committed").expect("noted");
     }
     for (i, master) in cluster.masters() {
-        let audited = until("it has compared", || async {
+        let agreement = until("it has compared", || async {
             master
                 .last_state_agreement()
-                .filter(|audited| audited.n_agree == 3)
+                .filter(|agreement| agreement.n_agree == 3)
         })
         .await;
-        assert_eq!((audited.index, audited.digest), (index, digest), "{i}");
+        assert_eq!((agreement.index, agreement.digest), (index, digest), "{i}");
     }
     // No master halted because of it.
     cluster.write(100).await;

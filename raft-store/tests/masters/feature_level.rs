@@ -21,8 +21,8 @@ fn beyond_first() -> UnsupportedFeatureLevel {
 async fn reported_levels(cluster: &Cluster, leader: usize) -> Vec<u32> {
     until("the leader knows what all run", || async {
         let members = cluster.master(leader).status().members;
-        let programs = members.into_iter().map(|member| member.build_version);
-        programs
+        let build_versions = members.into_iter().map(|member| member.build_version);
+        build_versions
             .map(|program| Some(program?.feature_level_max))
             .collect()
     })

@@ -48,10 +48,13 @@ async fn the_log_of_a_stopped_master_is_read_and_nothing_is_changed() {
 
         let before = files(&dir);
         let data = DataDir::open(&dir).expect("opens");
-        let facts = data.summary().clone();
-        assert_eq!(facts.engine, engine);
-        assert_eq!(facts.cluster, id);
-        assert!(facts.vote.is_some_and(|vote| vote.node == 1), "{facts:?}");
+        let summary = data.summary().clone();
+        assert_eq!(summary.engine, engine);
+        assert_eq!(summary.cluster, id);
+        assert!(
+            summary.vote.is_some_and(|vote| vote.node == 1),
+            "{summary:?}"
+        );
         let mut entries = Vec::new();
         data.entries(|entry| {
             entries.push(entry);
@@ -60,7 +63,7 @@ async fn the_log_of_a_stopped_master_is_read_and_nothing_is_changed() {
         .expect("read");
         assert_eq!(
             entries.last().map(|entry| (entry.term, entry.index)),
-            facts.last
+            summary.last
         );
         let registered = entries.iter().filter(|entry| {
             matches!(entry.content, LogContent::Proposal { command, .. } if command == "register_agent")

@@ -146,11 +146,11 @@ async fn the_last_of_three_goes_on_alone_with_all_it_had_and_grows_again() {
         let dir = cluster.dir(0);
         cluster.wait_for_unlock(0).await;
         let recovery = Recovery::plan(&dir).expect("can be recovered");
-        let facts = recovery.recovery_plan().clone();
-        assert_eq!((facts.cluster, facts.voter), (old, true));
-        let dropped: Vec<_> = facts.drops.iter().map(|m| m.node.0).collect();
+        let plan = recovery.recovery_plan().clone();
+        assert_eq!((plan.cluster, plan.voter), (old, true));
+        let dropped: Vec<_> = plan.drops.iter().map(|m| m.node.0).collect();
         assert_eq!(dropped, [2, 3]);
-        let last = facts.last.expect("entries").1;
+        let last = plan.last.expect("entries").1;
         let recovered = recovery.run(&RandomIds, "test").expect("recovered");
         assert_ne!(recovered.cluster, old);
         assert!(recovered.kept.join("log").is_dir() && recovered.kept.join("identity").is_file());

@@ -46,12 +46,12 @@ async fn check(packed: &[u8], engine: EngineKind) {
     let dir = cluster.dir(0);
     unpack(packed, &dir);
     let data = DataDir::open(&dir).expect("opens");
-    let facts = data.summary().clone();
-    assert_eq!((facts.node, facts.engine), (NodeId(1), engine));
-    assert!(facts.vote.is_some_and(|vote| vote.node == 1));
-    let purged = facts.purged.expect("purged");
-    let last = facts.last.expect("entries");
-    assert!(purged < last, "{facts:?}");
+    let summary = data.summary().clone();
+    assert_eq!((summary.node, summary.engine), (NodeId(1), engine));
+    assert!(summary.vote.is_some_and(|vote| vote.node == 1));
+    let purged = summary.purged.expect("purged");
+    let last = summary.last.expect("entries");
+    assert!(purged < last, "{summary:?}");
     let snapshots = data.snapshots().expect("listed");
     let snapshot = snapshots.first().expect("one").facts.as_ref();
     assert!(snapshot.expect("whole").index >= purged.1);
@@ -61,7 +61,7 @@ async fn check(packed: &[u8], engine: EngineKind) {
 
     cluster.start(0).await;
     cluster.sees(0, 1..=WRITES).await;
-    assert_eq!(cluster.master(0).cluster_id(), facts.cluster);
+    assert_eq!(cluster.master(0).cluster_id(), summary.cluster);
     cluster.write(WRITES + 1).await;
     assert!(cluster.master(0).status().term.0 > last.0, "it votes again");
 }

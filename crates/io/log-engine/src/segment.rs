@@ -115,9 +115,9 @@ impl SegmentEngine {
             is_poisoned: true,
         };
         // The index of the torn entry that loading cuts off, if there is one.
-        let mut unfinished = None;
+        let mut torn_entry_index = None;
         if !files.is_empty() {
-            unfinished = engine.load(files, &options.progress)?;
+            torn_entry_index = engine.load(files, &options.progress)?;
         } else if engine.meta_file.is_new() {
             engine
                 .create_first_segment()
@@ -131,7 +131,7 @@ impl SegmentEngine {
             last: engine.last_entry.or(engine.meta.purged),
             vote: engine.meta.vote,
             committed: engine.meta.committed,
-            torn_entry_index: unfinished,
+            torn_entry_index,
         };
         Ok((engine, recovered))
     }

@@ -35,7 +35,7 @@ pub struct Arrivals(Arc<ArrivalCount>);
 #[derive(Debug, Default)]
 struct ArrivalCount {
     bytes: AtomicUsize,
-    /// Whether [`Arrivals::observe`] was called. The memory budget then sets no deadline for large messages.
+    /// Whether [`Arrivals::read_with_progress`] was called. The memory budget then sets no deadline for large messages.
     is_observed: AtomicBool,
 }
 

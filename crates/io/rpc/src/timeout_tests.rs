@@ -99,7 +99,9 @@ async fn the_agent_notices_a_part_of_a_message() {
 async fn assert_progress(arrivals: &Arrivals, reading: impl Future) {
     let arrived = tokio::sync::Notify::new();
     tokio::select! {
-        _ = arrivals.read_with_progress(reading, || arrived.notify_one()) => panic!("the message is incomplete"),
+        _ = arrivals.read_with_progress(reading, || arrived.notify_one()) => {
+            panic!("the message is incomplete")
+        }
         noticed = timeout(PATIENCE, arrived.notified()) => noticed.expect("bytes are noticed"),
     }
 }

@@ -38,7 +38,7 @@ impl SledEngine {
 
         let first = purged.map_or(0, |at| at.index + 1);
         let mut last = purged;
-        let mut unfinished = None;
+        let mut torn_entry_index = None;
         let mut next = first;
         self.first_live_index = first;
         let mut sizes = VecDeque::new();
@@ -56,7 +56,7 @@ impl SledEngine {
                 if more.is_some() {
                     return Err(damage(format!("entry {index} is incomplete")));
                 }
-                unfinished = Some(index);
+                torn_entry_index = Some(index);
                 break;
             };
             if last.is_some_and(|last| record.at.term < last.term) {
@@ -71,7 +71,7 @@ impl SledEngine {
         drop(entries);
         self.live_bytes = sizes.iter().map(|size| u64::from(*size)).sum();
         self.entry_sizes = sizes;
-        if let Some(index) = unfinished {
+        if let Some(index) = torn_entry_index {
             self.truncate_from(index)
                 .map_err(EngineError::io("repair", dir))?;
         }
@@ -83,7 +83,7 @@ impl SledEngine {
             last,
             vote,
             committed,
-            torn_entry_index: unfinished,
+            torn_entry_index,
         })
     }
 }
