@@ -196,7 +196,7 @@ impl Startup {
     async fn open(flags: &AgentFlags) -> anyhow::Result<Self> {
         process::check_kernel()?;
         let security = Security::start(flags)?;
-        let shim = shim_program(flags)?;
+        let shim_program = shim_program(flags)?;
         let docker = Docker::new(flags, description::memory_bytes())?;
         let directory = WorkDirectory::open(&flags.work_dir)?;
         let token_key = security.token_key(&flags.security, &directory)?;
@@ -225,7 +225,7 @@ impl Startup {
                 .context("cannot find the mount of --work-dir")?,
             faults: Arc::default(),
             discovery: DiscoveryClient::new(flags.upstreams_timeout),
-            shim_program: shim,
+            shim_program,
             epoch,
             boot,
             address: description.address,
@@ -456,9 +456,9 @@ fn spawn_disk_watchers(
     context: &LaunchContext,
     senders: &Senders,
 ) {
-    let full = Arc::clone(&context.disk_full);
+    let disk_full = Arc::clone(&context.disk_full);
     let views = senders.view_requests.clone();
-    let collecting = gc::run(context.paths.clone(), gc_policy(flags), views, full);
+    let collecting = gc::run(context.paths.clone(), gc_policy(flags), views, disk_full);
     jobs.spawn_infallible("gc", collecting);
     let disk_watch = DiskWatch {
         paths: context.paths.clone(),
@@ -555,7 +555,7 @@ fn fetcher(flags: &AgentFlags, context: &LaunchContext) -> anyhow::Result<Arc<Fe
         Some(folder) => folder.clone(),
         None => context.paths.fetch_cache(),
     };
-    let limits = fetch::FetcherSettings {
+    let settings = fetch::FetcherSettings {
         // Emptied at each start, so it must not be another agent's.
         cache_dir: cache_dir.join(context.epoch.to_string()),
         cache_bytes_max: flags.fetcher_cache_size,
@@ -564,7 +564,7 @@ fn fetcher(flags: &AgentFlags, context: &LaunchContext) -> anyhow::Result<Arc<Fe
         home: flags.frameworks_home.clone(),
     };
     Ok(Arc::new(Fetcher::new(
-        limits,
+        settings,
         context.shim_program.clone(),
     )?))
 }

@@ -103,7 +103,7 @@ pub(crate) fn create_traversable(root: &Path, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// As [`create_passable`], within a directory whose user may have put links anywhere.
+/// As [`create_traversable`], within a directory whose user may have put links anywhere.
 ///
 /// # Errors
 /// Any I/O error.

@@ -42,7 +42,8 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         .build()?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
-        let may_run = handshake::report_ready_and_wait_for_go(folder, &mut socket, &mut signals).await?;
+        let may_run =
+            handshake::report_ready_and_wait_for_go(folder, &mut socket, &mut signals).await?;
         if !may_run {
             return Ok(());
         }

@@ -57,7 +57,7 @@ impl SandboxMode {
 }
 
 /// Creates the directory `within` in `base`, owned by the given user and group, if any. An existing directory is an
-/// error, see [`make_again`].
+/// error, see [`create_if_missing`].
 ///
 /// Only the agent can have put `base` in place. Below it, a task may have planted symlinks: none is followed out of
 /// `base`.

@@ -215,7 +215,7 @@ fn count_executors(view: &View) -> ExecutorCounts {
     let mut registering = 0_usize;
     let mut terminating = 0_usize;
     let executors = view.durable.executors.values();
-    // An executor counts as registering until it is `used`, that is, has been handed a task.
+    // An executor counts as registering until it has been handed a task.
     for executor in executors.filter(|executor| executor.is_started()) {
         if executor.ending {
             terminating += 1;

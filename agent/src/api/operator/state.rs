@@ -11,7 +11,6 @@ use serde_json::{Value as Json, json};
 use super::version::{self, MESOS_VERSION};
 use super::{drain, visibility};
 use crate::state::description::AgentDescription;
-use crate::state::model::allocation_role;
 use crate::state::model::{self, Executor, Framework};
 use crate::state::view::View;
 use crate::store::work_dir::{Paths, container_name};
@@ -192,7 +191,7 @@ fn task_json(task: &v1::Task) -> Json {
         "slave_id": task.agent_id.value,
         "state": task.state().as_str_name(),
         "resources": totals_json(&model::sum_resources(&task.resources)),
-        "role": allocation_role(&task.resources).unwrap_or("*"),
+        "role": model::allocation_role(&task.resources).unwrap_or("*"),
         "statuses": task.statuses.iter().map(status_json).collect::<Vec<_>>(),
     });
     let optional = [

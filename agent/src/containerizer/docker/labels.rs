@@ -11,7 +11,8 @@ pub(super) const ADDRESS: &str = "regency.agent-address";
 pub(super) const NETWORK: &str = "regency.agent-network";
 /// The agent's work directory.
 const WORK_DIR: &str = "regency.agent-work-dir";
-/// The work directory as identified by [`crate::os::mountinfo::location`]; releases before 0.3.0 do not set this label.
+/// The work directory as identified by [`crate::os::mountinfo::directory_id`]; releases before 0.3.0 do not set
+/// this label.
 const WORK_DIR_ID: &str = "regency.agent-work-dir-id";
 /// The container's id, as the agent gave it.
 pub(super) const CONTAINER: &str = "regency.container-id";

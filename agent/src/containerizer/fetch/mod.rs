@@ -68,7 +68,7 @@ pub(crate) struct Destination {
 /// Fetches for all tasks of this agent.
 #[derive(Debug)]
 pub(crate) struct Fetcher {
-    limits: FetcherSettings,
+    settings: FetcherSettings,
     /// The program that reads files in the name of other users.
     shim: ShimProgram,
     http: reqwest::Client,
@@ -79,21 +79,21 @@ pub(crate) struct Fetcher {
 impl Fetcher {
     /// # Errors
     /// When the cache directory cannot be used, or there is no TLS.
-    pub(crate) fn new(limits: FetcherSettings, shim: ShimProgram) -> anyhow::Result<Self> {
-        let folder = limits.cache_dir.clone();
-        let cache = Cache::open(folder, limits.cache_bytes_max).with_context(|| {
+    pub(crate) fn new(settings: FetcherSettings, shim: ShimProgram) -> anyhow::Result<Self> {
+        let folder = settings.cache_dir.clone();
+        let cache = Cache::open(folder, settings.cache_bytes_max).with_context(|| {
             format!(
                 "cannot use --fetcher-cache-dir {}",
-                limits.cache_dir.display()
+                settings.cache_dir.display()
             )
         })?;
         let http = reqwest::Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(limits.stall_timeout)
+            .read_timeout(settings.stall_timeout)
             .build()
             .context("cannot make a client for downloads")?;
         Ok(Self {
-            limits,
+            settings,
             shim,
             http,
             cache: Arc::new(cache),
@@ -161,7 +161,7 @@ impl Fetcher {
         destination: &Destination,
     ) -> anyhow::Result<()> {
         let failure = || format!("Failed to fetch '{}'", uri.value);
-        let item = FetchItem::parse(uri, self.limits.home.as_deref()).with_context(failure)?;
+        let item = FetchItem::parse(uri, self.settings.home.as_deref()).with_context(failure)?;
         let cached = if uri.cache.unwrap_or(false) {
             self.fetch_through_cache(&item, sandbox, destination)
                 .await
@@ -188,7 +188,7 @@ impl Fetcher {
         };
         if let (Some(unpacking), Some(archive_file)) = (item.unpacking, archive_file) {
             let dir = Arc::clone(sandbox);
-            let bytes_max = self.limits.bytes_max;
+            let bytes_max = self.settings.bytes_max;
             let unpack = move || archive::unpack(&unpacking, archive_file, &dir, bytes_max);
             tokio::task::spawn_blocking(unpack)
                 .await?
@@ -226,7 +226,7 @@ impl Fetcher {
         let mut target = DownloadFile {
             file,
             bytes: 0,
-            bytes_max: self.limits.bytes_max,
+            bytes_max: self.settings.bytes_max,
             cache_entry: Some(cache_entry),
             was_cache_full: false,
         };
@@ -255,7 +255,7 @@ impl Fetcher {
         let mut target = DownloadFile {
             file: create(sandbox, &item.name)?,
             bytes: 0,
-            bytes_max: self.limits.bytes_max,
+            bytes_max: self.settings.bytes_max,
             cache_entry: None,
             was_cache_full: false,
         };

@@ -275,7 +275,7 @@ impl Isolation {
 
     /// Kills and removes the cgroups of containers that were not adopted, unless `is_spared`. Blocks.
     pub(crate) fn remove_unknown_cgroups(&self, is_spared: impl Fn(&str) -> bool) {
-        self.table.clean(is_spared);
+        self.table.remove_unknown_cgroups(is_spared);
     }
 
     /// Returns a container's usage and limits, if its cgroups report usage. Reads some files.
@@ -287,7 +287,7 @@ impl Isolation {
 
     /// Returns the containers' usage by the role that they were launched for, if cgroups report it. Reads some files.
     pub(crate) fn usage_by_role(&self) -> BTreeMap<String, RoleUsage> {
-        self.table.by_role()
+        self.table.usage_by_role()
     }
 
     /// Releases the grant of an ended container or task, and kills and removes its cgroups. Blocks.

@@ -190,12 +190,12 @@ mod tests {
         }
     }
 
-    fn remembered(folder: &Path, is_new: bool) -> HostFactFiles {
+    fn remembered(folder: &Path, is_new_work_dir: bool) -> HostFactFiles {
         HostFactFiles {
             resources: folder.join("resources"),
             hostname: folder.join("hostname"),
             isolation: folder.join("isolation"),
-            is_new_work_dir: is_new,
+            is_new_work_dir,
         }
     }
 
@@ -203,10 +203,11 @@ mod tests {
     fn only_new_work_directories_limit_by_default() {
         let folder = tempfile::tempdir().expect("a folder");
         let mount = folder.path().join("cgroup");
-        let choose = |flag: Option<&str>, is_new| {
+        let choose = |flag: Option<&str>, is_new_work_dir| {
             let flags = flags(&mount, flag);
-            let choice = IsolatorSelection::new(&flags, &remembered(folder.path(), is_new))
-                .expect("a choice");
+            let choice =
+                IsolatorSelection::new(&flags, &remembered(folder.path(), is_new_work_dir))
+                    .expect("a choice");
             let choice = choice.isolators.iter().copied();
             let chosen = choice.filter(|isolator| !OPTIONAL_DEFAULTS.contains(isolator));
             isolators::text(&chosen.collect())

@@ -298,7 +298,7 @@ impl CgroupTable {
     }
 
     /// Reads the usage of all containers with cgroups, and sums it by role.
-    pub(super) fn by_role(&self) -> BTreeMap<String, RoleUsage> {
+    pub(super) fn usage_by_role(&self) -> BTreeMap<String, RoleUsage> {
         let entries: Vec<_> = self.entries().values().cloned().collect();
         let mut roles = BTreeMap::<String, RoleUsage>::new();
         for entry in entries {
@@ -317,7 +317,7 @@ impl CgroupTable {
     }
 
     /// Kills and removes the agent's cgroups that are not in the table, unless `is_spared` accepts their name.
-    pub(super) fn clean(&self, is_spared: impl Fn(&str) -> bool) {
+    pub(super) fn remove_unknown_cgroups(&self, is_spared: impl Fn(&str) -> bool) {
         let Some(agent_cgroup) = &self.agent_cgroup else {
             return;
         };

@@ -12,8 +12,8 @@ pub(super) const EPOCH: &str = "REGENCY_AGENT_EPOCH";
 pub(super) const ADDRESS: &str = "REGENCY_AGENT_ADDRESS";
 /// The agent's work directory.
 pub(crate) const WORK_DIR: &str = "REGENCY_AGENT_WORK_DIR";
-/// The work directory as identified by [`crate::os::mountinfo::location`]; releases before 0.3.0 do not set this
-/// variable.
+/// The work directory as identified by [`crate::os::mountinfo::directory_id`]; releases before 0.3.0 do not set
+/// this variable.
 pub(crate) const WORK_DIR_ID: &str = "REGENCY_AGENT_WORK_DIR_ID";
 /// The container of a task or an executor.
 pub(crate) const CONTAINER: &str = "REGENCY_CONTAINER_ID";

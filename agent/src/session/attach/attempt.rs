@@ -67,7 +67,7 @@ impl AttemptOutcome {
             Message::Refused(refused) => {
                 self.is_follower = refused.reason() == Reason::NotLeader;
                 self.reason = Some(refused.message.clone());
-                // The driver's `Leave` names the leader too, but may come late.
+                // The driver's `LeaveRequest` names the leader too, but may come late.
                 self.redirect =
                     Some(refused.leader_address.clone()).filter(|hint| !hint.is_empty());
                 self.retry_after = Some(delay(refused.retry_after_ms)).filter(|d| !d.is_zero());
@@ -311,7 +311,7 @@ async fn wait_for_leave(
     }
 }
 
-/// The driver answers a refusal with a [`Leave`]; it may still be under way when the stream ends.
+/// The driver answers a refusal with a [`LeaveRequest`]; it may still be under way when the stream ends.
 async fn wait_for_late_leave(
     stream: StreamNo,
     leave_requests: &mut mpsc::Receiver<LeaveRequest>,

@@ -5,8 +5,8 @@
 //! that it requests. `masters` has the addresses, and `search` logs what keeps the agent from attaching.
 //! `leader_watch` ends the wait for a master that is silent while another one leads.
 //!
-//! This module knows only addresses, delays and bytes. The state machine that receives each [`Event`] decides whether a
-//! stream is valid.
+//! This module knows only addresses, delays and bytes. The state machine that receives each [`StreamEvent`] decides
+//! whether a stream is valid.
 //!
 //! An *attempt* is one stream to one master, and a *round* is one pass over all masters. The agent is *attached* once
 //! the leader has accepted its stream. The *driver* is the task that runs the state machine.

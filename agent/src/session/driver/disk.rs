@@ -48,10 +48,10 @@ enum DiskError {
 impl DiskError {
     /// Whether a write that was first tried at `begun` is worth another try.
     fn may_retry(&self, begun: Instant) -> bool {
-        self.is_full() && begun.elapsed() < SPACE_TIMEOUT
+        self.is_disk_full() && begun.elapsed() < SPACE_TIMEOUT
     }
 
-    fn is_full(&self) -> bool {
+    fn is_disk_full(&self) -> bool {
         match self {
             Self::Checkpoint(error) => matches!(error, WriteError::Full { .. }),
             Self::Volume(error) => error.is_disk_full(),
@@ -207,7 +207,7 @@ impl<H: Host> Driver<H> {
     }
 
     fn report_failure(&mut self, error: DiskError) {
-        if error.is_full() {
+        if error.is_disk_full() {
             self.free_space(&error);
         }
         let cause = format!("{:#}", anyhow::Error::from(error));
