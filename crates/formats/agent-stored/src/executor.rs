@@ -19,8 +19,8 @@ pub(crate) fn store(id: &InstanceId, executor: &Executor) -> proto::Executor {
         ending,
         cause,
         limitation,
-        was_handed_a_task: used,
-        is_framework_gone: silent,
+        was_handed_a_task,
+        is_framework_gone,
         report_seq,
     } = executor;
     let phase = match phase {
@@ -40,8 +40,8 @@ pub(crate) fn store(id: &InstanceId, executor: &Executor) -> proto::Executor {
         ending: *ending,
         cause: store_reason(*cause),
         limitation: limitation.as_ref().map(Stored::store),
-        used: *used,
-        silent: *silent,
+        used: *was_handed_a_task,
+        silent: *is_framework_gone,
         report_seq: *report_seq,
     }
 }

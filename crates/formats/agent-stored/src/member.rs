@@ -16,12 +16,12 @@ impl Stored<proto::MemberProgress> for MemberProgress {
         let Self {
             members,
             has_run,
-            pending_terminal_update: outcome,
+            pending_terminal_update,
         } = self;
         proto::MemberProgress {
             members: store_all(members),
             has_run: *has_run,
-            outcome: outcome.as_ref().map(Stored::store),
+            outcome: pending_terminal_update.as_ref().map(Stored::store),
         }
     }
 

@@ -154,10 +154,10 @@ impl Stored<proto::Task> for Task {
             phase,
             progress,
             executor_pid,
-            ordered_kill_grace: kill,
+            ordered_kill_grace,
             kill_cause,
             limitation,
-            is_framework_gone: silent,
+            is_framework_gone,
             latest_state,
             started,
             healthy,
@@ -165,7 +165,7 @@ impl Stored<proto::Task> for Task {
             check_status,
             description,
             updates,
-            seen_executor_updates: seen,
+            seen_executor_updates,
             n_updates,
             report_seq,
         } = self;
@@ -181,10 +181,10 @@ impl Stored<proto::Task> for Task {
             phase: Some(phase),
             progress: progress.as_deref().map(Stored::store),
             executor_pid: *executor_pid,
-            kill_ms: kill.map(|grace| grace.0),
+            kill_ms: ordered_kill_grace.map(|grace| grace.0),
             kill_cause: store_kill_cause(*kill_cause),
             limitation: limitation.as_ref().map(Stored::store),
-            silent: *silent,
+            silent: *is_framework_gone,
             latest_state: store_task_state(*latest_state),
             started_wall_ms: started.map(|at| at.0),
             healthy: *healthy,
@@ -192,7 +192,10 @@ impl Stored<proto::Task> for Task {
             check_status: check_status.as_ref().map(Stored::store),
             description: description.clone(),
             updates: store_all(updates),
-            seen: seen.iter().map(|uuid| store_u128(uuid.0)).collect(),
+            seen: seen_executor_updates
+                .iter()
+                .map(|uuid| store_u128(uuid.0))
+                .collect(),
             n_updates: *n_updates,
             report_seq: *report_seq,
         }

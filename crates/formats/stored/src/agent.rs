@@ -52,11 +52,11 @@ impl Stored<proto::Agent> for Agent {
             total: _,
             phase,
             suspect_since,
-            awaits_inventory: inventory_due,
+            awaits_inventory,
             deactivated,
             evacuation,
             drain,
-            inverse_offer_answers: answers,
+            inverse_offer_answers,
             registered,
             reregistered,
             report_seq,
@@ -99,11 +99,11 @@ impl Stored<proto::Agent> for Agent {
                 .iter()
                 .map(|(seq, command)| store_command(*seq, command))
                 .collect(),
-            inventory_due: *inventory_due,
+            inventory_due: *awaits_inventory,
             deactivated: *deactivated,
             evacuation: store_evacuation(*evacuation),
             drain: drain.as_ref().map(Stored::store),
-            answers: store_answers(answers),
+            answers: store_answers(inverse_offer_answers),
             checkpointed: (!checkpointed.is_empty()).then(|| checkpointed.store()),
             executors: executors.values().map(|e| e.store()).collect(),
         }
@@ -215,12 +215,12 @@ fn store_command(seq: u64, command: &AgentCommand) -> proto::AgentCommand {
             task,
             generation,
             max_grace,
-            report_as_gone: gone,
+            report_as_gone,
         } => stored::Command::DrainTask(stored::DrainTask {
             task: Some(task.store()),
             generation: generation.0,
             max_grace_ms: max_grace.map(|grace| grace.0),
-            gone: *gone,
+            gone: *report_as_gone,
         }),
         AgentCommand::Acknowledge {
             task,

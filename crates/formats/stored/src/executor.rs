@@ -51,7 +51,7 @@ impl Stored<proto::Executor> for Executor {
             info,
             resources,
             launch_seq,
-            is_shutdown_requested: shutdown,
+            is_shutdown_requested,
             launched,
         } = self;
         proto::Executor {
@@ -61,7 +61,7 @@ impl Stored<proto::Executor> for Executor {
             info: info.clone(),
             resources: Some(resources.store()),
             launch_seq: *launch_seq,
-            shutdown: *shutdown,
+            shutdown: *is_shutdown_requested,
             launched_ms: launched.0,
         }
     }

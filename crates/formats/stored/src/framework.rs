@@ -133,9 +133,9 @@ impl Stored<proto::Framework> for Framework {
             id,
             spec,
             suppressed,
-            description_version: described,
+            description_version,
             phase,
-            has_used_its_id: confirmed,
+            has_used_its_id,
             subscribed_term,
             registered,
             reregistered,
@@ -145,14 +145,14 @@ impl Stored<proto::Framework> for Framework {
             filters,
             n_unacked: _,
             completed_tasks,
-            statuses_to_resend: retained,
+            statuses_to_resend,
             refused_operations,
         } = self;
         proto::Framework {
             id: id.as_str().to_owned(),
             spec: Some(spec.store()),
             suppressed: suppressed.iter().cloned().collect(),
-            described: *described,
+            described: *description_version,
             phase: Some(match phase {
                 FrameworkPhase::Subscribed { stream } => {
                     proto::framework::Phase::Subscribed(proto::framework::Subscribed {
@@ -166,7 +166,7 @@ impl Stored<proto::Framework> for Framework {
                     })
                 }
             }),
-            confirmed: *confirmed,
+            confirmed: *has_used_its_id,
             subscribed_term: subscribed_term.0,
             registered_wall_ms: registered.0,
             reregistered_wall_ms: reregistered.map(|time| time.0),
@@ -178,7 +178,7 @@ impl Stored<proto::Framework> for Framework {
                 })
                 .collect(),
             completed_tasks: completed_tasks.iter().map(|task| task.store()).collect(),
-            retained: retained
+            retained: statuses_to_resend
                 .iter()
                 .map(|(at, status)| proto::framework::Retained {
                     at_ms: at.0,

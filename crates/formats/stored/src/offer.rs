@@ -41,10 +41,10 @@ pub(crate) fn store_consumed(offer: OfferId, consumed: &ConsumedOffer) -> proto:
         framework: consumed.framework.as_str().to_owned(),
         consumption: Some(match &consumed.consumption {
             Consumption::Call {
-                content_digest: content,
+                content_digest,
                 verdict,
             } => stored::Consumption::Call(stored::Call {
-                content: *content,
+                content: *content_digest,
                 verdict: Some(verdict.store()),
             }),
             Consumption::Rescinded => stored::Consumption::Rescinded(stored::Rescinded {}),

@@ -17,9 +17,9 @@ pub(super) fn commands() -> [Command; 4] {
         agent: Some(CLUSTER.agent_id(0)),
         message: "not as root".into(),
     };
-    let write = |key: &str, expected, value| DocumentWrite {
+    let write = |key: &str, expected_version, value| DocumentWrite {
         key: key.into(),
-        expected_version: expected,
+        expected_version,
         value,
         principal: Some("ops".into()),
     };

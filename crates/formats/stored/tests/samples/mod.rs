@@ -476,7 +476,7 @@ fn resubscribe() -> Command {
     })
 }
 
-/// Commands with `more` set: parts of an agent's report that continues in later entries.
+/// Commands with `continues_in_next_entry` set: parts of an agent's report.
 pub(crate) fn multipart_commands() -> [(&'static str, Command); 2] {
     let mut parts = commands().into_iter().filter_map(|command| match command {
         Command::TakeInventory(c) => Some((
@@ -818,8 +818,8 @@ pub(crate) fn state() -> State {
     lost.agent = away.id.clone();
     lost.state_before_unreachable = Some(TaskState::Running);
     lost.unreachable_since = Some(WallTime(71));
-    let call = |content, verdict| Consumption::Call {
-        content_digest: content,
+    let call = |content_digest, verdict| Consumption::Call {
+        content_digest,
         verdict,
     };
     let consumed = [
