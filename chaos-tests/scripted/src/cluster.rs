@@ -367,12 +367,12 @@ impl Fixture {
 
     /// Returns the reason why the first app in the queue is waiting.
     pub fn reason(&self) -> Value {
-        let conditions = LeaderKnowledge {
+        let knowledge = LeaderKnowledge {
             is_attached: &|agent| self.attached.contains(agent),
             ..LeaderKnowledge::ASSUMED
         };
         let mut cluster =
-            Cluster::for_status_queries(&self.state, self.catalog.hosts(), conditions, &[]);
+            Cluster::for_status_queries(&self.state, self.catalog.hosts(), knowledge, &[]);
         cluster.add_claims(|_| true);
         let mut view = QueueView {
             catalog: &self.catalog,

@@ -286,11 +286,11 @@ impl Pools {
             let offer = state.offer(offer).unwrap();
             let framework = id.clone();
             if *n_wanted == 0 || !offer.resources.contains(&one) {
-                let refuse = bounds::REFUSE_DEFAULT;
+                let refuse_for = bounds::REFUSE_DEFAULT;
                 return Command::DeclineOffers(DeclineOffers {
                     framework,
                     offers: vec![offer.id],
-                    refuse_for: refuse,
+                    refuse_for,
                 });
             }
             *n_wanted -= 1;

@@ -45,7 +45,7 @@ pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
         stops,
         withdrawals,
         writes,
-        needs_timestamp_entry: needs_entry,
+        needs_timestamp_entry,
         ..
     } = round;
     let write = (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes }));
@@ -67,6 +67,6 @@ pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
         .chain(stops)
         .chain(withdrawals.into_iter().map(Command::Transaction))
         .chain(write)
-        .chain(needs_entry.then_some(Command::ExpireFilters(ExpireFilters)))
+        .chain(needs_timestamp_entry.then_some(Command::ExpireFilters(ExpireFilters)))
         .collect()
 }

@@ -90,7 +90,7 @@ enum UnsyncedData {
 fn main() -> anyhow::Result<ExitCode> {
     let flags = Flags::parse();
     let options = Options {
-        lies: match flags.lies {
+        ignored_syncs: match flags.lies {
             None => IgnoredSyncs::Nothing,
             Some(UnsyncedData::Entries) => IgnoredSyncs::Entries,
             Some(UnsyncedData::Everything) => IgnoredSyncs::Everything,
@@ -222,7 +222,7 @@ fn explain(seed: u64, outcome: &Outcome, flags: &Flags, options: Options) -> any
     let Some((rule, what)) = &outcome.violation else {
         return Ok(());
     };
-    let lie = run::lies_flag_value(options.lies)
+    let lie = run::lies_flag_value(options.ignored_syncs)
         .map_or_else(String::new, |lies| format!(" --lies {lies}"));
     let mutant = options
         .mutant

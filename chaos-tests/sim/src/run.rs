@@ -98,9 +98,12 @@ pub(crate) fn in_this_process(
         regency_runtime::simulation::simulate();
         let outcome = match options.kind {
             WorldKind::Raft => replication(seed, &without, options),
-            WorldKind::Cluster => {
-                cluster::run(seed, &without, options.lies, libc_overrides::set_now)
-            }
+            WorldKind::Cluster => cluster::run(
+                seed,
+                &without,
+                options.ignored_syncs,
+                libc_overrides::set_now,
+            ),
         };
         let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(|e| e.into_inner()));
         let mut outcome = outcome?;
@@ -177,7 +180,7 @@ fn in_child_process_of(
     for nth in without {
         command.args(["--without", &nth.to_string()]);
     }
-    if let Some(lies) = lies_flag_value(options.lies) {
+    if let Some(lies) = lies_flag_value(options.ignored_syncs) {
         command.args(["--lies", lies]);
     }
     if options.kind == WorldKind::Cluster {
@@ -214,8 +217,8 @@ fn in_child_process_of(
 }
 
 /// The value of `--lies` that selects these.
-pub(crate) fn lies_flag_value(lies: IgnoredSyncs) -> Option<&'static str> {
-    match lies {
+pub(crate) fn lies_flag_value(ignored_syncs: IgnoredSyncs) -> Option<&'static str> {
+    match ignored_syncs {
         IgnoredSyncs::Nothing => None,
         IgnoredSyncs::Entries => Some("entries"),
         IgnoredSyncs::Everything => Some("everything"),

@@ -42,7 +42,7 @@ pub(crate) enum WorldKind {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Options {
     /// The syncs that disks ignore.
-    pub(crate) lies: IgnoredSyncs,
+    pub(crate) ignored_syncs: IgnoredSyncs,
     /// The system to simulate.
     pub(crate) kind: WorldKind,
     /// A defect that is switched on.
@@ -455,6 +455,6 @@ fn pace(options: Options, delay: Duration) -> DiskBehavior {
     DiskBehavior {
         delay,
         inline: false,
-        ignored_syncs: options.lies,
+        ignored_syncs: options.ignored_syncs,
     }
 }

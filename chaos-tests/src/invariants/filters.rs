@@ -8,7 +8,7 @@ use super::{CheckResult, Entry, Violation};
 /// A filter lasts no longer than was requested.
 pub(super) fn check(entry: &Entry<'_>) -> CheckResult {
     revived(entry)?;
-    let (framework, refuse) = match &entry.step.proposal.command {
+    let (framework, refuse_for) = match &entry.step.proposal.command {
         Command::AcceptOffers(c) => (&c.framework, c.refuse_for),
         Command::DeclineOffers(c) => (&c.framework, c.refuse_for),
         _ => return Ok(()),
@@ -19,7 +19,7 @@ pub(super) fn check(entry: &Entry<'_>) -> CheckResult {
         filters.unwrap_or_default()
     };
     let before = filters_of(entry.step.before);
-    let latest = entry.step.after.now() + refuse;
+    let latest = entry.step.after.now() + refuse_for;
     let new = filters_of(entry.step.after);
     let mut new = new.iter().filter(|filter| !before.contains(filter));
     match new.find(|filter| filter.until > latest) {

@@ -238,25 +238,20 @@ pub(super) fn session_message(message: AgentMessage) -> Option<InboundMessage> {
 
 /// A report of an agent as the state reads it.
 fn report(report: &Report) -> TaskReport {
+    let head = report.oldest_unacknowledged_update.as_ref();
     TaskReport {
         report_seq: report.report_seq,
         task: report.id.key.clone(),
         generation: report.id.generation,
-        task_seq: report
-            .oldest_unacknowledged_update
-            .as_ref()
-            .map_or(0, |head| head.task_seq),
-        head: report
-            .oldest_unacknowledged_update
-            .as_ref()
-            .map(|head| ReportedUpdate {
-                uuid: head.uuid,
-                state: head.state,
-                status: match JOBS.has_id(report.id.key.framework.as_str()) {
-                    true => status(head),
-                    false => Bytes::from_static(b"status"),
-                },
-            }),
+        task_seq: head.map_or(0, |head| head.task_seq),
+        head: head.map(|head| ReportedUpdate {
+            uuid: head.uuid,
+            state: head.state,
+            status: match JOBS.has_id(report.id.key.framework.as_str()) {
+                true => status(head),
+                false => Bytes::from_static(b"status"),
+            },
+        }),
         latest_state: report.latest_state,
     }
 }

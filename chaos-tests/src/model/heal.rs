@@ -227,8 +227,7 @@ impl World {
             if everything_ends && let Some(id) = durable.tasks.keys().next() {
                 return Some(format!("agent {at} has {id}"));
             }
-            let silent = durable.tasks.values().any(|task| task.is_framework_gone);
-            if silent {
+            if durable.tasks.values().any(|task| task.is_framework_gone) {
                 return Some(format!("agent {at} has tasks of a framework that is gone"));
             }
         }

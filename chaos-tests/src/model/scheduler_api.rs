@@ -671,7 +671,7 @@ impl World {
             }));
         }
         framework.n_calls += 1;
-        let content = (at as u64) << 32 | framework.n_calls;
+        let content_digest = (at as u64) << 32 | framework.n_calls;
         let stream = framework.open_stream();
         self.used(stream, &id, &offers);
         self.call(
@@ -681,7 +681,7 @@ impl World {
                 offers: named,
                 operations: vec![Operation::Launch(tasks)],
                 refuse_for: DurationMs(u64::from((b >> 24) & 3) * 5_000),
-                content_digest: content,
+                content_digest,
             }),
         )
     }

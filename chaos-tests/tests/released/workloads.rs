@@ -170,13 +170,13 @@ impl Site {
     async fn apply(&mut self, revision: usize, apps: &[(&str, AppKind, usize)]) {
         let mut definitions = Vec::new();
         for &(app, kind, instances) in apps {
-            let order = DesiredApp {
+            let desired = DesiredApp {
                 app: app.to_owned(),
                 kind,
                 revision,
                 instances,
             };
-            definitions.push(self.ledger.note_order(&order).expect("a ledger"));
+            definitions.push(self.ledger.note_apply(&desired).expect("a ledger"));
         }
         self.apply_file("service", &definitions).await;
         let ledger = &self.ledger;

@@ -75,37 +75,40 @@ impl Masters {
     }
 
     /// Reads with what the leader knows of agents and loans.
-    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(LeaderKnowledge<'_>) -> T) -> T {
+    pub(super) fn with_leader_knowledge<T>(
+        &self,
+        read: impl FnOnce(LeaderKnowledge<'_>) -> T,
+    ) -> T {
         read(LeaderKnowledge {
             is_attached: &|agent| self.leader.attached.contains(agent),
             is_idle: &|pool| !self.leader.planner.paused_lenders().contains(pool),
         })
     }
 
-    /// The jobs, for what does not depend on the leader's conditions.
+    /// The jobs, for what does not depend on the leader's knowledge.
     pub(super) fn job_view(&self, wall: WallTime) -> View<'_> {
         self.job_view_under(LeaderKnowledge::ASSUMED, wall)
     }
 
     /// Reads the jobs as the leader shows them.
     pub(super) fn read_jobs<T>(&self, wall: WallTime, read: impl FnOnce(&View<'_>) -> T) -> T {
-        self.with_conditions(|conditions| read(&self.job_view_under(conditions, wall)))
+        self.with_leader_knowledge(|knowledge| read(&self.job_view_under(knowledge, wall)))
     }
 
-    fn job_view_under<'a>(&'a self, conditions: LeaderKnowledge<'a>, wall: WallTime) -> View<'a> {
-        View::new(&self.jobs, self.job_reader(conditions, wall))
+    fn job_view_under<'a>(&'a self, knowledge: LeaderKnowledge<'a>, wall: WallTime) -> View<'a> {
+        View::new(&self.jobs, self.job_reader(knowledge, wall))
     }
 
     pub(super) fn job_reader<'a>(
         &self,
-        conditions: LeaderKnowledge<'a>,
+        knowledge: LeaderKnowledge<'a>,
         wall: WallTime,
     ) -> Reader<'a> {
         Reader {
             rights: &Unrestricted,
             may_read_sandbox: &|_| true,
             authorize: &crate::planning::check_launch,
-            conditions,
+            conditions: knowledge,
             region: None,
             default_roles: AcceptedRoles::Any,
             now: self.now,

@@ -72,7 +72,7 @@ impl World {
         })?;
         let mut view = QueueView {
             catalog: &masters.apps,
-            cluster: self.survey(),
+            cluster: self.cluster_for_status_queries(),
             rights: &Unrestricted,
             region: None,
             now: masters.now,
@@ -81,10 +81,10 @@ impl World {
         Some(view.reason(demand))
     }
 
-    fn survey(&self) -> Cluster<'_> {
+    fn cluster_for_status_queries(&self) -> Cluster<'_> {
         let masters = &self.masters;
         let runs = active_runs(&masters.jobs);
-        let mut cluster = masters.with_conditions(|it| {
+        let mut cluster = masters.with_leader_knowledge(|it| {
             Cluster::for_status_queries(&masters.state, masters.apps.hosts(), it, &runs)
         });
         cluster.add_claims(|_| true);
@@ -107,8 +107,8 @@ impl World {
             .unwrap();
         let mut after = masters.apps.clone();
         after.advance(&state_after(&masters.state, plan.writes).unwrap());
-        let changes = masters.with_conditions(|conditions| {
-            let surroundings = view::plan::PlacementContext {
+        let changes = masters.with_leader_knowledge(|conditions| {
+            let placement = view::plan::PlacementContext {
                 conditions,
                 runs: &active_runs(&masters.jobs),
                 default_roles: AcceptedRoles::Any,
@@ -119,7 +119,7 @@ impl World {
                 catalogs,
                 &plan.deployment,
                 &Unrestricted,
-                surroundings,
+                placement,
                 &|_| Ok(()),
             )
         });
@@ -164,8 +164,11 @@ impl World {
     pub(super) fn pool_status(&self, name: &str) -> Option<PoolStatus> {
         let masters = &self.masters;
         let waiting = masters.leader.services.waiting();
-        let apps =
-            waiting.map(|it| it.in_pools(&masters.apps, None, &Unrestricted, || self.survey()));
+        let apps = waiting.map(|it| {
+            it.in_pools(&masters.apps, None, &Unrestricted, || {
+                self.cluster_for_status_queries()
+            })
+        });
         let list = masters.read_jobs(self.wall, |view| {
             view.pools(&masters.state, &apps.unwrap_or_default())
         });

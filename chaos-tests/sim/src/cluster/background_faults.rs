@@ -27,7 +27,7 @@ const SILENT_MS_MAX: u64 = 2_500;
 /// The background faults of a run.
 pub(super) struct BackgroundFaults {
     rng: Rng,
-    lies: IgnoredSyncs,
+    ignored_syncs: IgnoredSyncs,
     /// The stalled links, and when each resumes. Held messages arrive then, as with retransmissions.
     silent: Vec<(u64, IpAddr, IpAddr)>,
     pub(super) agents_silenced: u64,
@@ -35,10 +35,10 @@ pub(super) struct BackgroundFaults {
 }
 
 impl BackgroundFaults {
-    pub(super) fn new(seed: u64, lies: IgnoredSyncs) -> Self {
+    pub(super) fn new(seed: u64, ignored_syncs: IgnoredSyncs) -> Self {
         Self {
             rng: Rng::new(seed ^ 0x3ea7_4e12),
-            lies,
+            ignored_syncs,
             silent: Vec::new(),
             agents_silenced: 0,
             clients_silenced: 0,
@@ -76,7 +76,7 @@ impl BackgroundFaults {
             let pace = DiskBehavior {
                 delay: Duration::from_millis(ms),
                 inline: !over && kind == 1,
-                ignored_syncs: self.lies,
+                ignored_syncs: self.ignored_syncs,
             };
             simulation::set_disk_behavior(dir, pace);
         }

@@ -61,10 +61,10 @@ pub(crate) fn schedule(seed: u64) -> anyhow::Result<Vec<Step>> {
 pub(crate) fn run(
     seed: u64,
     without: &[usize],
-    lies: IgnoredSyncs,
+    ignored_syncs: IgnoredSyncs,
     set_now: fn(Duration),
 ) -> anyhow::Result<Outcome> {
-    let mut cluster = Cluster::new(seed, without, lies, set_now)?;
+    let mut cluster = Cluster::new(seed, without, ignored_syncs, set_now)?;
     let report = cluster.run()?;
     cluster.count();
     Ok(outcome::from_report(
@@ -94,7 +94,7 @@ impl Cluster {
     fn new(
         seed: u64,
         without: &[usize],
-        lies: IgnoredSyncs,
+        ignored_syncs: IgnoredSyncs,
         set_now: fn(Duration),
     ) -> anyhow::Result<Self> {
         let root = crate::run::disks()?;
@@ -168,7 +168,7 @@ impl Cluster {
             rules: BTreeMap::new(),
             report,
             rng: Rng::new(seed ^ 0xc105_7e12),
-            weather: BackgroundFaults::new(seed, lies),
+            weather: BackgroundFaults::new(seed, ignored_syncs),
             counts: FaultCounts::default(),
             _root: root,
         })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use regency_chaos::history::{History, OperationOutcome as Answer, RegisterCall};
+use regency_chaos::history::{History, OperationOutcome, RegisterCall};
 use regency_chaos::report::{Report, RunResult};
 
 use crate::run::Outcome;
@@ -60,7 +60,8 @@ pub(super) fn from_report(report: &Report, counts: &FaultCounts, simulated_ms: u
 
 fn written(history: &History) -> u64 {
     let written = history.operations.iter().filter(|operation| {
-        matches!(operation.call, RegisterCall::Write(_)) && operation.outcome == Answer::Written
+        matches!(operation.call, RegisterCall::Write(_))
+            && operation.outcome == OperationOutcome::Written
     });
     written.count() as u64
 }
@@ -119,7 +120,7 @@ fn event_counts(report: &Report, counts: &FaultCounts) -> BTreeMap<String, u64> 
             seen.insert(what, verdict.checked);
         }
     }
-    let of = |wanted: fn(&Answer) -> bool| {
+    let of = |wanted: fn(&OperationOutcome) -> bool| {
         let outcomes = history.operations.iter().map(|operation| operation.outcome);
         outcomes.filter(wanted).count() as u64
     };
@@ -141,11 +142,11 @@ fn event_counts(report: &Report, counts: &FaultCounts) -> BTreeMap<String, u64> 
         ("a write was answered", written(history)),
         (
             "the outcome of a write was unknown",
-            of(|outcome| *outcome == Answer::Unknown),
+            of(|outcome| *outcome == OperationOutcome::Unknown),
         ),
         (
             "a call was turned away",
-            of(|outcome| *outcome == Answer::Failed),
+            of(|outcome| *outcome == OperationOutcome::Failed),
         ),
     ];
     seen.extend(own.map(|(what, n)| (what.to_owned(), n)));

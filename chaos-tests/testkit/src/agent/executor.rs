@@ -145,7 +145,7 @@ impl AgentHarness {
 
     /// An executor sends a status update, and keeps it until it is acknowledged.
     pub fn executor_sends_update(&mut self, id: &InstanceId, task: LaunchId, state: TaskState) {
-        let uuid = self.mint.update_uuid();
+        let uuid = self.id_source.update_uuid();
         let Some(memory) = self.memories.get_mut(id) else {
             return;
         };

@@ -70,7 +70,7 @@ pub struct AgentHarness {
     disk: Vec<Record>,
     /// The state that results from the synced records.
     synced: DurableState,
-    mint: Counter,
+    id_source: Counter,
     now_ms: u64,
     boot: BootId,
     crash: Option<Crash>,
@@ -97,7 +97,7 @@ impl AgentHarness {
             core: Core::new(DurableState::default(), Timing::STANDARD),
             disk: Vec::new(),
             synced: DurableState::default(),
-            mint: Counter::above(first_id),
+            id_source: Counter::above(first_id),
             now_ms: 0,
             boot: BootId(1),
             crash: None,
@@ -203,7 +203,8 @@ impl AgentHarness {
         self.crash = Some(crash);
     }
 
-    /// The actions since the last call that are left to the caller: `Send`, `Reattach`, `Forget` and `Stop`, in order.
+    /// The actions since the last call that are left to the caller: `Send`, `Reattach`, `RemoveLaunchFiles` and
+    /// `Stop`, in order.
     pub fn take_outgoing(&mut self) -> Vec<Action> {
         std::mem::take(&mut self.said)
     }
@@ -214,7 +215,7 @@ impl AgentHarness {
         let mut cx = Cx {
             now_ms: self.now_ms,
             wall: WallTime(self.now_ms),
-            id_source: &mut self.mint,
+            id_source: &mut self.id_source,
             step: &mut step,
         };
         decide(&mut self.core, &mut cx);

@@ -86,9 +86,11 @@ impl Offers {
                     return Err("a call that is void or repeated launched tasks".to_owned());
                 }
                 let repeated = accept.offers.iter().all(|id| {
-                    id.and_then(|id| step.before.consumed_offer(id)).is_some_and(|c| {
+                    let consumed = id.and_then(|id| step.before.consumed_offer(id));
+                    consumed.is_some_and(|c| {
                         c.framework == accept.framework
-                            && matches!(c.consumption, Consumption::Call { content_digest: content, .. } if content == accept.content_digest)
+                            && matches!(c.consumption, Consumption::Call { content_digest, .. }
+                                if content_digest == accept.content_digest)
                     })
                 });
                 let removed = step.before.framework(&accept.framework).is_none();
@@ -138,8 +140,8 @@ impl Offers {
                 _ => *verdict == step.applied.verdict,
             };
             let remembered = step.after.consumed_offer(id).is_some_and(|c| {
-                matches!(&c.consumption, Consumption::Call { content_digest: content, verdict }
-                    if *content == accept.content_digest && is_its_verdict(verdict))
+                matches!(&c.consumption, Consumption::Call { content_digest, verdict }
+                    if *content_digest == accept.content_digest && is_its_verdict(verdict))
             });
             if !remembered {
                 return Err(format!("the use of offer {} is not remembered", id.0));

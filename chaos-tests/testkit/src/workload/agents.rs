@@ -402,10 +402,10 @@ impl Workload {
             AgentCommand::DrainTask {
                 task,
                 generation,
-                report_as_gone: gone,
+                report_as_gone,
                 ..
             } => {
-                let end = if gone {
+                let end = if report_as_gone {
                     TaskState::GoneByOperator
                 } else {
                     TaskState::Killed

@@ -80,8 +80,8 @@ fn garble(rng: &mut Rng, command: &mut Command, state: &State) {
         Command::ReregisterAgent(c) => c.spec.total = arbitrary::resources(rng),
         Command::SubscribeFramework(c) => {
             garble_id(rng, &mut c.framework, state);
-            if let Some(kept) = &mut c.offers_to_keep {
-                kept.push(OfferId(rng.any_size()));
+            if let Some(offers_to_keep) = &mut c.offers_to_keep {
+                offers_to_keep.push(OfferId(rng.any_size()));
             }
         }
         Command::UpdateFramework(c) => {

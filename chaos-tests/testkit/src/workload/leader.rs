@@ -112,7 +112,8 @@ impl Workload {
         for agent in view.agents().filter(|a| a.is_registered()) {
             let mut rest = agent.available();
             for _ in 0..self.rng.below(3) {
-                let Some((framework, role, described)) = self.rng.pick(&wanted).cloned() else {
+                let Some((framework, role, description_version)) = self.rng.pick(&wanted).cloned()
+                else {
                     break;
                 };
                 let resources = self.part_of(&rest, &role);
@@ -128,7 +129,7 @@ impl Workload {
                     role,
                     agent: agent.id.clone(),
                     resources,
-                    description_version: described,
+                    description_version,
                 });
             }
         }

@@ -118,14 +118,14 @@ impl Workload {
         let known = known.and_then(|id| state.framework(id));
         let offers: Vec<OfferId> =
             known.map_or_else(Vec::new, |f| f.offers.iter().copied().collect());
-        let kept = self.rng.chance(30).then(|| self.some_offers(&offers));
+        let offers_to_keep = self.rng.chance(30).then(|| self.some_offers(&offers));
         let scheduler = &self.schedulers[at];
         Command::SubscribeFramework(SubscribeFramework {
             framework: scheduler.id.clone(),
             spec,
             suppressed,
             stream,
-            offers_to_keep: kept,
+            offers_to_keep,
         })
     }
 
@@ -217,13 +217,13 @@ impl Workload {
             operations.insert(place, Operation::LaunchGroup(group));
         }
         self.schedulers[at].n_calls += 1;
-        let content = (at as u64) << 32 | self.schedulers[at].n_calls;
+        let content_digest = (at as u64) << 32 | self.schedulers[at].n_calls;
         Some(Command::AcceptOffers(AcceptOffers {
             framework,
             offers: named,
             operations,
             refuse_for: DurationMs(self.rng.below(3) * 5_000),
-            content_digest: content,
+            content_digest,
         }))
     }
 

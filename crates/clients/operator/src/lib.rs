@@ -9,7 +9,7 @@
 //! - [`write_once`] follows redirects and repeats nothing, for callers that record the outcome of each attempt.
 //!
 //! The first two stop waiting for a frozen master. Streams and downloads do so with [`OperatorClient::search`] and
-//! [`OperatorClient::unless_silent`].
+//! [`OperatorClient::cancel_if_master_silent`].
 //!
 //! Errors name the flags of the `regency` commands that help.
 

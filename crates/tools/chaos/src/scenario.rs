@@ -359,7 +359,7 @@ impl Scenario {
 
     /// Whether masters need disks with fault injection.
     #[must_use]
-    pub fn needs_disks(&self) -> bool {
+    pub fn needs_faulty_disks(&self) -> bool {
         self.nemesis
             .iter()
             .any(|fault| fault.kind.needs_faulty_disks())
@@ -383,7 +383,7 @@ impl Scenario {
 
     /// Whether masters need proxies between them.
     #[must_use]
-    pub fn needs_links(&self) -> bool {
+    pub fn needs_link_proxies(&self) -> bool {
         self.nemesis
             .iter()
             .any(|fault| fault.kind.needs_link_proxies())

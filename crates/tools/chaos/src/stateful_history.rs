@@ -1,4 +1,4 @@
-//! The recorded history of apps that outlive restores: the operator's orders, and what processes and volumes did.
+//! The recorded history of apps that outlive restores: the applied definitions, and what processes and volumes did.
 //!
 //! A volume holds the id of the last task that started on it. Each task notes which id it found, so the ledger shows
 //! whose data it got.
@@ -138,9 +138,9 @@ impl LedgerEvent {
 /// An app at one line of the ledger.
 #[derive(Debug, Clone)]
 pub struct AppState {
-    /// The operator's last order.
-    pub order: DesiredApp,
-    /// The number of orders that differed from the one before.
+    /// The definition that the operator applied last.
+    pub desired: DesiredApp,
+    /// The number of definitions that differed from the one before.
     pub n_changes: usize,
     /// The revision of each task whose process runs.
     pub running: BTreeMap<String, usize>,
@@ -154,9 +154,9 @@ impl AppState {
     /// Whether exactly the ordered processes run and serve.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.running.len() == self.order.instances
-            && self.serving.len() == self.order.instances
-            && self.running.values().all(|it| *it == self.order.revision)
+        self.running.len() == self.desired.instances
+            && self.serving.len() == self.desired.instances
+            && self.running.values().all(|it| *it == self.desired.revision)
     }
 }
 
@@ -184,20 +184,20 @@ impl LedgerState {
     pub fn advance(&mut self, event: &LedgerEvent) {
         match event {
             LedgerEvent::Restore => self.is_after_restore = true,
-            LedgerEvent::Apply(order) => {
+            LedgerEvent::Apply(desired) => {
                 self.is_after_restore = false;
                 let app = self
                     .apps
-                    .entry(order.app.clone())
+                    .entry(desired.app.clone())
                     .or_insert_with(|| AppState {
-                        order: order.clone(),
+                        desired: desired.clone(),
                         n_changes: 0,
                         running: BTreeMap::new(),
                         serving: BTreeSet::new(),
                         idle_volumes: Vec::new(),
                     });
-                app.n_changes += usize::from(app.order != *order);
-                app.order = order.clone();
+                app.n_changes += usize::from(app.desired != *desired);
+                app.desired = desired.clone();
             }
             LedgerEvent::Start(note) => {
                 if let Some(app) = self.apps.get_mut(&note.app) {
@@ -214,7 +214,7 @@ impl LedgerState {
                 if let Some(app) = self.apps.get_mut(&note.app) {
                     app.running.remove(&note.task);
                     app.serving.remove(&note.task);
-                    if app.order.kind == AppKind::Database {
+                    if app.desired.kind == AppKind::Database {
                         app.idle_volumes.push(note.task.clone());
                     }
                 }

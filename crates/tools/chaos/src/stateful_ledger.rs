@@ -1,7 +1,6 @@
 //! The files behind [`crate::stateful_history`], and the definitions of the apps that write them.
 //!
-//! These apps test that data survives faults and restores. The *ledger* is a file with one line for each event. An
-//! *order* is a definition of an app that the test's operator applies.
+//! These apps test that data survives faults and restores. The *ledger* is a file with one line for each event.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -47,19 +46,19 @@ impl StatefulLedger {
         }
     }
 
-    /// Notes an order, and returns the definition to apply.
+    /// Notes that `desired` is about to be applied, and returns its JSON definition.
     ///
     /// # Errors
     /// When the ledger cannot be written.
-    pub fn note_order(&self, order: &DesiredApp) -> anyhow::Result<Value> {
-        self.append(&format!("apply {order}\n"))?;
+    pub fn note_apply(&self, desired: &DesiredApp) -> anyhow::Result<Value> {
+        self.append(&format!("apply {desired}\n"))?;
         let mut app = json!({
-            "id": order.app, "role": APP_POOL, "cmd": COMMAND, "instances": order.instances,
+            "id": desired.app, "role": APP_POOL, "cmd": COMMAND, "instances": desired.instances,
             "cpus": 0.1, "mem": 32, "portDefinitions": [], "taskKillGracePeriodSeconds": 60,
-            "env": {"LEDGER": self.path, "APP": order.app, "REVISION": order.revision.to_string()},
+            "env": {"LEDGER": self.path, "APP": desired.app, "REVISION": desired.revision.to_string()},
             "labels": {"REGENCY_MIN_UPTIME_SECONDS": "1"},
         });
-        match order.kind {
+        match desired.kind {
             AppKind::Database => {
                 let volume =
                     json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 16}});

@@ -1,8 +1,8 @@
 //! The spelling of the names of tasks and frameworks, after `records/generator.go` of Mesos-DNS.
 //!
-//! A *label* is a part of a DNS name between dots; `mangle` makes one from any text. Several tasks can have one name, so
-//! each *instance* also has the name `NAME-HASH-AGENT`, such as `web-xe7ac-s1`. `HASH-AGENT` is its *tag*: a hash of the
-//! task's id, and the last part of the agent's id.
+//! A *label* is a part of a DNS name between dots. Several tasks can have one name, so each *instance* also has
+//! the name `NAME-HASH-AGENT`, such as `web-xe7ac-s1`. `HASH-AGENT` is its *tag*: a hash of the task's id,
+//! and the last part of the agent's id.
 
 use std::sync::LazyLock;
 

@@ -132,7 +132,7 @@ impl Federation {
         world.masters.advance_catalogs();
         let masters = &world.masters;
         let answer = with_context(world, peer, |cx| {
-            masters.with_conditions(|conditions| {
+            masters.with_leader_knowledge(|knowledge| {
                 let host = GuestHost {
                     home: NAMES[home],
                     principal_of: &|caller| {
@@ -140,7 +140,7 @@ impl Federation {
                     },
                     guests_max: GUESTS_MAX,
                     cx,
-                    reader: masters.job_reader(conditions, world.wall),
+                    reader: masters.job_reader(knowledge, world.wall),
                 };
                 host.answer(
                     &masters.jobs,

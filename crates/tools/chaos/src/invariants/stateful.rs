@@ -1,7 +1,7 @@
 //! Invariants W1 to W3 and `holds`, checked on what processes and volumes did, not on what the masters report.
 //!
-//! The checks replay the *ledger*, a file with the operator's *orders* (the revision and instances that an app
-//! should have) and the *notes* of processes that start, serve or stop. Each task of a database writes its id to
+//! The checks replay the *ledger*, a file with the definitions that the operator applied
+//! and the *notes* of processes that start, serve or stop. Each task of a database writes its id to
 //! its volume, and each note has the id that was on the volume at that moment.
 
 use super::Verdict;
@@ -44,7 +44,7 @@ fn check_data(history: &StatefulHistory) -> Verdict {
         "No volume is lost, and no instance starts on empty or older data",
     );
     visit_notes(history, |event, note, app| {
-        if app.order.kind != AppKind::Database {
+        if app.desired.kind != AppKind::Database {
             return;
         }
         let is_start = matches!(event, LedgerEvent::Start(_));
@@ -60,7 +60,7 @@ fn check_data(history: &StatefulHistory) -> Verdict {
             )
         });
         if is_start {
-            verdict.require(app.running.len() < app.order.instances, || {
+            verdict.require(app.running.len() < app.desired.instances, || {
                 format!(
                     "{} started while all instances ran on their data",
                     note.task
@@ -72,7 +72,7 @@ fn check_data(history: &StatefulHistory) -> Verdict {
     for app in state
         .apps
         .values()
-        .filter(|it| it.order.kind == AppKind::Database)
+        .filter(|it| it.desired.kind == AppKind::Database)
     {
         for task in app.serving.iter().chain(&app.idle_volumes) {
             verdict.require(history.volumes.contains(task), || {
@@ -92,15 +92,15 @@ fn check_availability(history: &StatefulHistory) -> Verdict {
         if !matches!(event, LedgerEvent::Stop(_)) {
             return;
         }
-        let instances = app.order.instances;
-        let is_outdated = note.revision != app.order.revision;
+        let instances = app.desired.instances;
+        let is_outdated = note.revision != app.desired.revision;
         verdict.require(is_outdated || app.running.len() > instances, || {
             format!(
                 "{} was stopped, though neither outdated nor surplus",
                 note.task
             )
         });
-        if app.order.kind == AppKind::Web && app.serving.contains(&note.task) {
+        if app.desired.kind == AppKind::Web && app.serving.contains(&note.task) {
             let others = app.serving.len() - 1;
             verdict.require(others >= instances, || {
                 format!(
@@ -119,7 +119,7 @@ fn check_single_instance(history: &StatefulHistory) -> Verdict {
         "Two processes of a single-instance app never run together, also across partitions and restores",
     );
     visit_notes(history, |event, note, app| {
-        if app.order.kind == AppKind::Single && matches!(event, LedgerEvent::Start(_)) {
+        if app.desired.kind == AppKind::Single && matches!(event, LedgerEvent::Start(_)) {
             verdict.require(app.running.is_empty(), || {
                 format!("{} started beside {:?}", note.task, app.running.keys())
             });
@@ -128,7 +128,7 @@ fn check_single_instance(history: &StatefulHistory) -> Verdict {
     verdict
 }
 
-/// Checks that no process starts or stops between a restore and the next order. Each restore counts as one check.
+/// Checks that no process starts or stops between a restore and the next definition. Each restore counts as one check.
 fn check_holds(history: &StatefulHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "holds",

@@ -80,9 +80,9 @@ async fn unrecovered_parts<D: Driver>(
     if clients.has_unstarted_job_tasks() {
         problems.push("a run of a job has not started".to_owned());
     }
-    let open = clients.unfinished_tasks.borrow().clone();
-    if !open.is_empty() {
-        problems.push(format!("no terminal update for {}", open.join(", ")));
+    let unfinished = clients.unfinished_tasks.borrow().clone();
+    if !unfinished.is_empty() {
+        problems.push(format!("no terminal update for {}", unfinished.join(", ")));
     }
     if !record.has_written_since(since_us) {
         problems.push("no write succeeded".to_owned());

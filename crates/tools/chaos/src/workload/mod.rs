@@ -139,7 +139,7 @@ impl Clients {
                     .run(ledger_dir.clone(), phase_receiver.clone()),
             )
         });
-        let (open_tasks, open) = watch::channel(Vec::new());
+        let (unfinished_tasks_tx, unfinished_tasks) = watch::channel(Vec::new());
         let framework = workload.tasks.then(|| {
             let rng = StdRng::seed_from_u64(rng.random());
             let record = Arc::clone(record);
@@ -154,7 +154,7 @@ impl Clients {
                 options,
                 rng,
                 phase_receiver,
-                open_tasks,
+                unfinished_tasks_tx,
             ))
         });
         Self {
@@ -164,7 +164,7 @@ impl Clients {
             deployers,
             jobs,
             framework,
-            unfinished_tasks: open,
+            unfinished_tasks,
             event_watchers,
         }
     }

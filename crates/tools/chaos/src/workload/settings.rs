@@ -60,7 +60,7 @@ pub(super) async fn change_settings(record: Arc<Recorder>, run: String, mut rng:
                 tokio::time::sleep(BACKOFF).await;
             }
             OperationOutcome::Unknown | OperationOutcome::Read { .. } => {
-                tokio::time::sleep(BACKOFF).await
+                tokio::time::sleep(BACKOFF).await;
             }
         }
     }

@@ -2,8 +2,8 @@
 //!
 //! The apps outlive the client. The ledger stands for the operator's files, which a restore does not turn back.
 //!
-//! An *order* is the revision and the number of instances that an app should have. The *ledger* is a file with all
-//! orders, and with the starts and stops of all processes. An *epoch* is the part of a run between two restores.
+//! The *ledger* is a file with all applied definitions, and with the starts and stops of all processes.
+//! An *epoch* is the part of a run between two restores.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -46,22 +46,22 @@ pub(super) async fn run(
     let mut client = StatefulClient::new(&record, &run, StatefulLedger::in_dir(&dir));
     let pool = json!({"guarantee": {"cpus": 1}, "lend": true});
     client.client.set_pool(APP_POOL, &pool).await?;
-    let mut orders = Vec::new();
+    let mut desired_apps = Vec::new();
     if client.apps()?.is_empty() {
-        orders.extend(AppKind::ALL.map(|kind| first_order(kind, 0)));
+        desired_apps.extend(AppKind::ALL.map(|kind| first_desired_app(kind, 0)));
     }
     loop {
-        client.deploy(&orders).await?;
+        client.deploy(&desired_apps).await?;
         if *phase.borrow() == Phase::Running {
             sleep(REST).await;
-            // A fault during the pause may have caused a kill. The next order waits for its end, so that the kill is
-            // judged by the order under which it was decided.
+            // A fault during the pause may have caused a kill. The next change waits for its end, so that the kill is
+            // judged by the definition under which it was decided.
             client.wait_for_rest().await?;
         }
         if *phase.borrow() != Phase::Running {
             return Ok(());
         }
-        orders = client.apps()?.iter().map(next_order).collect();
+        desired_apps = client.apps()?.iter().map(next_desired_app).collect();
     }
 }
 
@@ -83,23 +83,23 @@ impl StatefulClient {
     ) -> anyhow::Result<()> {
         let saved = self.apps()?;
         let is_chosen = |index: usize| index == 0 || random_bits & (1 << index) != 0;
-        let mut orders = Vec::new();
+        let mut desired_apps = Vec::new();
         if saved.len() < APPS_MAX {
-            orders.push(first_order(AppKind::Database, saved.len()));
+            desired_apps.push(first_desired_app(AppKind::Database, saved.len()));
         }
         loop {
             let state = self.ledger.state()?;
             for (index, before) in saved.iter().enumerate() {
-                let app = &state.apps[&before.order.app];
-                if is_chosen(index) && app.order.revision == before.order.revision {
-                    orders.push(next_order(app));
+                let app = &state.apps[&before.desired.app];
+                if is_chosen(index) && app.desired.revision == before.desired.revision {
+                    desired_apps.push(next_desired_app(app));
                 }
             }
-            if orders.is_empty() {
+            if desired_apps.is_empty() {
                 return self.ledger.note_restore();
             }
-            self.deploy(&orders).await?;
-            orders.clear();
+            self.deploy(&desired_apps).await?;
+            desired_apps.clear();
         }
     }
 
@@ -107,7 +107,7 @@ impl StatefulClient {
     /// revision or app is missing in the backup.
     pub(crate) async fn apply_again(&mut self) -> anyhow::Result<()> {
         for app in self.apps()? {
-            self.apply(&app.order).await?;
+            self.apply(&app.desired).await?;
         }
         Ok(())
     }
@@ -117,16 +117,16 @@ impl StatefulClient {
     }
 
     /// Applies whole definitions, and waits until all apps are at rest.
-    async fn deploy(&mut self, orders: &[DesiredApp]) -> anyhow::Result<()> {
-        for order in orders {
-            self.apply(order).await?;
+    async fn deploy(&mut self, desired_apps: &[DesiredApp]) -> anyhow::Result<()> {
+        for desired in desired_apps {
+            self.apply(desired).await?;
         }
         self.wait_for_rest().await
     }
 
-    async fn apply(&mut self, order: &DesiredApp) -> anyhow::Result<()> {
-        let definition = self.ledger.note_order(order)?;
-        let path = format!("/v2/apps/{}?partialUpdate=false", order.app);
+    async fn apply(&mut self, desired: &DesiredApp) -> anyhow::Result<()> {
+        let definition = self.ledger.note_apply(desired)?;
+        let path = format!("/v2/apps/{}?partialUpdate=false", desired.app);
         self.request(Method::PUT, &path, definition.to_string())
             .await
             .map(drop)
@@ -146,7 +146,7 @@ impl StatefulClient {
             return Ok(false);
         }
         for app in apps {
-            let path = format!("/v2/apps/{}", app.order.app);
+            let path = format!("/v2/apps/{}", app.desired.app);
             let answer = self.request(Method::GET, &path, String::new()).await?;
             let tasks = answer["app"]["tasks"]
                 .as_array()
@@ -188,7 +188,7 @@ fn instance_cycle(kind: AppKind) -> &'static [usize] {
     }
 }
 
-fn first_order(kind: AppKind, number: usize) -> DesiredApp {
+fn first_desired_app(kind: AppKind, number: usize) -> DesiredApp {
     DesiredApp {
         app: format!("chaos-{}-{number}", kind.name()),
         kind,
@@ -197,12 +197,12 @@ fn first_order(kind: AppKind, number: usize) -> DesiredApp {
     }
 }
 
-fn next_order(app: &AppState) -> DesiredApp {
-    let cycle = instance_cycle(app.order.kind);
+fn next_desired_app(app: &AppState) -> DesiredApp {
+    let cycle = instance_cycle(app.desired.kind);
     let instances = cycle[(app.n_changes + 1) % cycle.len()];
     DesiredApp {
-        revision: app.order.revision + usize::from(instances == app.order.instances),
+        revision: app.desired.revision + usize::from(instances == app.desired.instances),
         instances,
-        ..app.order.clone()
+        ..app.desired.clone()
     }
 }

@@ -1,6 +1,6 @@
 //! The list of all DNS names under `.mesos`, and of the records of each task.
 //!
-//! A task's *tag* is made from its id and its agent's. `mangle` turns any name into a valid DNS label.
+//! A task's *tag* is made from its id and its agent's.
 
 use std::collections::BTreeSet;
 

@@ -22,7 +22,7 @@ impl Disks {
     /// Mounts a faulty disk at the data directory of each master, before the masters start.
     pub(super) fn mount_all(plan: &RunPlan, cluster: &Cluster) -> anyhow::Result<Self> {
         let mut disks = Self::default();
-        if !plan.scenario.needs_disks() {
+        if !plan.scenario.needs_faulty_disks() {
             return Ok(disks);
         }
         disks.unavailable_reason = FaultyDisk::unavailable(&plan.scratch);

@@ -100,7 +100,7 @@ impl LocalDriver {
         master_flags.extend(agent_proxies.master_flags(&plan.master_flags));
         let networks = Networks::for_plan(plan, SLOTS);
         let mut proxies = Vec::new();
-        if plan.scenario.needs_links() {
+        if plan.scenario.needs_link_proxies() {
             for slot in 1..=n_masters {
                 proxies.push(networks.listen(slot).await?);
             }

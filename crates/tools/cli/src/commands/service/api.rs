@@ -3,8 +3,7 @@
 //! Masters answer a repeated write as they answered the first, so every request may be retried.
 //!
 //! A *deployment* carries out a change, and locks its apps until it ends. An *undo* is the request that cancels a
-//! deployment and rolls it back. *Kept fields* are fields of an app whose stored values the masters keep if a request
-//! leaves them out.
+//! deployment and rolls it back.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +29,8 @@ use crate::commands::{ClusterFlags, request};
 const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
 
 /// The feature level from which on masters know this field.
-fn feature_level(kept_field: &str) -> u32 {
-    match kept_field {
+fn feature_level(field: &str) -> u32 {
+    match field {
         "upstreams" | "shutdownDelaySeconds" => FEATURE_LEVEL_DISCOVERY,
         _ => FEATURE_LEVEL_APPLICATIONS,
     }
@@ -171,10 +170,14 @@ impl MarathonClient {
         self.send(&change, "wipe=true").await.map(drop)
     }
 
-    /// Fails if the request sets a kept field above the cluster's feature level. An earlier master ignores the fields
-    /// that it does not know, and any master may be the next leader.
-    async fn check_kept_fields(&self, change: &DeploymentRequest) -> anyhow::Result<()> {
-        let Some(field) = change.kept_fields.iter().max_by_key(|it| feature_level(it)) else {
+    /// Fails if the request sets a non-Marathon field above the cluster's feature level. An earlier master ignores
+    /// the fields that it does not know, and any master may be the next leader.
+    async fn check_non_marathon_fields(&self, change: &DeploymentRequest) -> anyhow::Result<()> {
+        let Some(field) = change
+            .non_marathon_fields
+            .iter()
+            .max_by_key(|it| feature_level(it))
+        else {
             return Ok(());
         };
         let needed = feature_level(field);
@@ -205,7 +208,7 @@ impl MarathonClient {
 
     /// Sends a change. If a deployment in progress blocks it, the error names that deployment and the remedies.
     async fn send(&self, change: &DeploymentRequest, parameters: &str) -> anyhow::Result<Value> {
-        self.check_kept_fields(change).await?;
+        self.check_non_marathon_fields(change).await?;
         let is_partial = change.method == Method::PATCH;
         let mut path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
         path.extend(change.if_version.map(|it| format!("&ifVersion={it}")));

@@ -1,6 +1,4 @@
 //! A request to Marathon's `/v2` API that changes apps, and so starts a deployment.
-//!
-//! *Kept fields* are fields of an app whose stored values the masters keep if a request leaves them out.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +21,8 @@ pub(crate) struct DeploymentRequest {
     pub(super) if_version: Option<u32>,
     /// Whether its purpose is to end a deployment in progress, so that it needs no `--force`.
     pub(super) replaces_deployment: bool,
-    /// The [`KEPT_FIELDS`] that its apps set.
-    pub(super) kept_fields: BTreeSet<&'static str>,
+    /// The [`NON_MARATHON_FIELDS`] that its apps set.
+    pub(super) non_marathon_fields: BTreeSet<&'static str>,
 }
 
 #[derive(Clone, Copy)]
@@ -42,12 +40,13 @@ impl DeploymentRequest {
             source: None,
             if_version: None,
             replaces_deployment: false,
-            kept_fields: BTreeSet::new(),
+            non_marathon_fields: BTreeSet::new(),
         }
     }
 
-    /// Sets the [`KEPT_FIELDS`] that its apps leave out to null. Otherwise the masters would keep their stored values.
-    pub(super) fn set_omitted_kept_fields_to_null(&mut self) {
+    /// Sets the [`NON_MARATHON_FIELDS`] that its apps leave out to null. Otherwise the masters would keep their
+    /// stored values.
+    pub(super) fn set_omitted_non_marathon_fields_to_null(&mut self) {
         let root_kind = if self.path.starts_with("/v2/groups") {
             DefinitionKind::Group
         } else {
@@ -69,11 +68,11 @@ impl DeploymentRequest {
                     }
                 }
                 (Value::Object(app), DefinitionKind::App) => {
-                    // A definition with `versionInfo` was copied from `/v2/apps`, which omits the kept fields.
+                    // A definition with `versionInfo` was copied from `/v2/apps`, which omits these fields.
                     let is_complete_definition = !app.contains_key("versionInfo");
                     for field in NON_MARATHON_FIELDS {
                         if app.get(field).is_some_and(is_set) {
-                            self.kept_fields.insert(field);
+                            self.non_marathon_fields.insert(field);
                         } else if is_complete_definition {
                             app.entry(field).or_insert(Value::Null);
                         }
@@ -143,12 +142,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_definition_loses_the_kept_fields_that_it_lacks() {
+    fn only_a_whole_definition_loses_the_non_marathon_fields_that_it_lacks() {
         let apps = json!([{"init": []}, {"versionInfo": {}, "canary": {}}]);
         let mut request = DeploymentRequest::new(Method::PUT, "/v2/apps".to_owned(), apps.clone());
-        request.set_omitted_kept_fields_to_null();
+        request.set_omitted_non_marathon_fields_to_null();
         assert_eq!(request.body[0].get("files"), Some(&Value::Null));
         assert_eq!(request.body[1], apps[1]);
-        assert_eq!(request.kept_fields, BTreeSet::from(["canary"]));
+        assert_eq!(request.non_marathon_fields, BTreeSet::from(["canary"]));
     }
 }

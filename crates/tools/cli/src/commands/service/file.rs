@@ -125,7 +125,7 @@ impl ServiceDefinitions {
         let parts = self.into_parts()?.into_iter();
         let requests = parts.map(|(path, body, source)| {
             let mut request = DeploymentRequest::new(Method::PUT, path, body);
-            request.set_omitted_kept_fields_to_null();
+            request.set_omitted_non_marathon_fields_to_null();
             request.source = Some(source);
             request
         });
