@@ -24,7 +24,7 @@ pub enum Cause {
     },
     /// Its room is offered to the outside frameworks with these names.
     Offered(Vec<String>),
-    /// Its room is kept by the claims of these owners, each with its pool.
+    /// Its room is claimed: kept for these other waiting apps or runs, each given with its pool.
     Claims(Vec<(Owner, String)>),
     /// Its pool may take no more.
     Limit {

@@ -1,7 +1,8 @@
 //! The rules that say which unused resources (*room*) a placement may count on.
 //!
 //! Claims keep room for other apps and runs. An *assured* claim has its room once pending kills and
-//! offers have ended, and a *waiting* claim only when tasks of jobs have ended.
+//! offers have ended, and a *waiting* claim only when tasks of jobs have ended. A waiting claim is
+//! *released* when the current *pass*, one run of the planner, moves or drops it.
 
 use regency_resources::Resources;
 
@@ -131,7 +132,8 @@ impl Cluster<'_> {
             .iter()
             .map(|(claim_pool, claim)| (claim_pool, claim))
             .filter(|(claim_pool, _)| {
-                is_launch || (**claim_pool != pool && !rules.includes_released_claims)
+                let may_count_on_room = **claim_pool == pool || rules.includes_released_claims;
+                is_launch || !may_count_on_room
             });
         for (claim_pool, claim) in self.waiting_claims.iter().chain(released_claims) {
             if let Some(part) = claim.parts.get(&node_index)

@@ -39,7 +39,7 @@ use crate::loans::pools_wanted_by_frameworks;
 #[derive(Debug)]
 pub struct Cluster<'a> {
     pub(crate) state: &'a State,
-    /// The agents in the order of their ids, then the machines of a trial.
+    /// The agents in the order of their ids, then the machines that a trial (a what-if placement) has added.
     pub(crate) nodes: Vec<Node<'a>>,
     /// The number of nodes without those that a trial has added.
     n_agents: usize,
@@ -50,17 +50,18 @@ pub struct Cluster<'a> {
     unconfigured: PoolAccount,
     /// The resources of the whole cluster, of which fair shares are computed.
     capacity: Quantities,
-    /// `None` in a cluster without role configurations, where nothing reads it.
+    /// The unused resources from which guarantees are met. `None` in a cluster without role configurations.
     headroom: Option<Headroom>,
+    /// The tasks of jobs. Unlike other tasks, they are expected to end.
     pub(crate) attempts: Attempts<'a>,
-    /// The stored assured claims that were added, by their owners.
+    /// By app or run, the room that is kept for it and will be free once pending kills and offers have ended.
     pub(crate) assured_claims: BTreeMap<&'a str, (QuotaConsumer<'a>, RoomByNode)>,
-    /// The one waiting claim that each pool may have.
+    /// For at most one app or run of each pool, the room that is kept for it until tasks of jobs have ended.
     pub(crate) waiting_claims: BTreeMap<PoolName<'a>, WaitingClaim>,
     /// The room that waiting claims have given up in this pass. Apps and runs that were served earlier could not use
     /// it, so later ones must not take it before the next pass.
     pub(crate) released_claims: Vec<(PoolName<'a>, WaitingClaim)>,
-    /// The nodes and pools of the offers that the engines have yet to launch on, also those of this pass.
+    /// The nodes and pools of the offers that apps and jobs have yet to launch on, also those of this pass.
     pub(crate) pending_launches: BTreeSet<(NodeIndex, PoolName<'a>)>,
     /// The offers of outside frameworks that work of a higher pool has awaited for long enough to rescind them.
     pub(crate) overdue_offers: BTreeSet<OfferId>,
@@ -110,8 +111,8 @@ impl<'a> Cluster<'a> {
         let nodes = agents.filter_map(|agent| {
             let host = hosts.get(&agent.id)?;
             let mut node = Node::new(NodeKind::Active, agent, host, host.group());
-            // An agent is out of use while it is silent, or has yet to report what it runs since the cluster id
-            // changed.
+            // An agent is out of use while it is silent, or has yet to report what it runs since a restore
+            // changed the cluster id.
             node.is_in_use = agent.suspect_since.is_none() && !agent.awaits_inventory;
             node.is_attached = (knowledge.is_attached)(&agent.id);
             Some(node)

@@ -36,7 +36,8 @@ pub(crate) struct NodeAvailability {
     pub(crate) free_soon: Resources,
     /// Used by tasks of jobs that are not being killed, or set aside for runs.
     pub(crate) used_by_runs: Resources,
-    /// In assured claims, or set aside for a waiting app or run until the end of the pass.
+    /// Kept for particular waiting apps or runs: by stored claims on room that is about to be free, or only until
+    /// this pass of the planner ends.
     pub(crate) claimed: Resources,
     /// Offered in this pass of the planner to frameworks that are not built in.
     pub(crate) newly_offered: Resources,
@@ -110,6 +111,7 @@ impl<'a> Node<'a> {
     /// The first requirement that is not met.
     pub fn check(&self, shape: &Shape<'_>) -> Result<(), Mismatch> {
         let room = self.unclaimed_room(Horizon::Soon);
+        // The seed only chooses among the free ports, and that choice is discarded.
         let port_seed = 0;
         shape.fit(self.agent, self.host, &room, port_seed).map(drop)
     }
@@ -124,6 +126,7 @@ impl<'a> Node<'a> {
         })
     }
 
+    /// The room, including the part that is kept for waiting apps and runs.
     pub(crate) fn room_with_claims(&self, horizon: Horizon) -> Resources {
         let room = self.availability();
         match horizon {

@@ -1,5 +1,7 @@
 //! The causes for tasks whose room exists, but may be offered to a framework that is not built in (an
 //! *outside* framework), or claimed by another app or run.
+//!
+//! A request fits *soon* if it fits once outstanding offers have returned and pending kills have taken effect.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +12,13 @@ use crate::cluster::{Cluster, Horizon, NodeIndex, PoolName, RoomByNode};
 use crate::owner::Owner;
 use crate::placement::{Placement, PlacementRequest};
 use crate::room_rules::{AvoidedOffers, EnforcedQuotas, RoomRules};
+
+/// A claim of either kind, assured or waiting.
+struct AnyClaim<'c> {
+    owner: &'c str,
+    pool: PoolName<'c>,
+    parts: &'c RoomByNode,
+}
 
 impl<'a> Cluster<'a> {
     /// The cause for a request that fits soon: `Offered` if it needs resources that are offered to
@@ -72,6 +81,7 @@ impl<'a> Cluster<'a> {
         };
         let mut offers = Vec::new();
         if self.place(request, beside_offers).is_err() {
+            // The request needs offered resources themselves, so the offers on its agents are in the way.
             for (node_index, _) in placement {
                 offers.extend(self.outside_offers(*node_index));
             }
@@ -95,30 +105,35 @@ impl<'a> Cluster<'a> {
         let assured = self
             .assured_claims
             .iter()
-            .map(|(owner, (consumer, parts))| (*owner, consumer.pool, parts));
-        let waiting = self
-            .waiting_claims
-            .iter()
-            .map(|(pool, claim)| (claim.owner.as_str(), *pool, &claim.parts));
+            .map(|(&owner, (consumer, parts))| AnyClaim {
+                owner,
+                pool: consumer.pool,
+                parts,
+            });
+        let waiting = self.waiting_claims.iter().map(|(pool, claim)| AnyClaim {
+            owner: claim.owner.as_str(),
+            pool: *pool,
+            parts: &claim.parts,
+        });
         let others = assured
             .chain(waiting)
-            .filter(|(owner, ..)| *owner != own.as_str());
+            .filter(|claim| claim.owner != own.as_str());
         let is_on_agents = |parts: &RoomByNode| {
             placement
                 .iter()
                 .any(|(node_index, _)| parts.contains_key(node_index))
         };
-        let has_any_on_agents = others.clone().any(|(.., parts)| is_on_agents(parts));
-        let claims = others.filter(|(_, claim_pool, parts)| {
+        let has_any_on_agents = others.clone().any(|claim| is_on_agents(claim.parts));
+        let claims = others.filter(|claim| {
             if has_any_on_agents {
-                is_on_agents(parts)
+                is_on_agents(claim.parts)
             } else {
-                *claim_pool == pool
+                claim.pool == pool
             }
         });
         Cause::Claims(
             claims
-                .map(|(owner, pool, _)| (Owner::from_text(owner), pool.to_string()))
+                .map(|claim| (Owner::from_text(claim.owner), claim.pool.to_string()))
                 .collect(),
         )
     }

@@ -90,6 +90,8 @@ impl<'a> Cluster<'a> {
             claims: AvoidedClaims::None,
             ..rules
         };
+        // A shortage that remains when all running jobs have ended is reported in preference to the
+        // present one, because waiting does not cure it.
         let lasting_shortage = self.place(request, after_jobs).err();
         let fits_after_jobs = lasting_shortage.is_none();
         let cause = if let Ok(placement) = self.place(request, rules) {

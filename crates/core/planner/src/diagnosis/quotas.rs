@@ -3,12 +3,14 @@
 use regency_resources::Milli;
 
 use crate::cause::Cause;
-use crate::cluster::{Cluster, PoolAccount};
+use crate::cluster::{Cluster, PoolAccount, PoolName};
 use crate::placement::PlacementRequest;
 use crate::room_rules::RoomRules;
 use crate::shape::quantities;
 
 impl<'a> Cluster<'a> {
+    /// The tasks would take their pool above its limit of `resource`. `fits_after_jobs` says whether they could be
+    /// placed once all running jobs have ended.
     pub(super) fn limit_cause(
         &self,
         request: PlacementRequest<'_, 'a>,
@@ -32,29 +34,19 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// The free amount of `resource` is kept for other pools, which use less than they are guaranteed.
     pub(super) fn guarantees_cause(
         &self,
         request: PlacementRequest<'_, 'a>,
         resource: String,
         rules: RoomRules<'_>,
     ) -> Cause {
-        let others = self
-            .accounts
-            .iter()
-            .filter(|(pool, _)| **pool != request.pool());
-        let pools_with_unused_guarantee = |used: &dyn Fn(&PoolAccount) -> Milli| {
-            let mut holders = Vec::new();
-            for (pool, account) in others.clone() {
-                if account.quota.guarantees.get(&resource) > used(account) {
-                    holders.push((pool.to_string(), account.policy.lend));
-                }
-            }
-            holders
-        };
-        let mut holders = pools_with_unused_guarantee(&|account| account.used_soon.get(&resource));
+        let mut holders = self.other_pools_below_guarantee(request.pool(), &resource, |account| {
+            account.used_soon.get(&resource)
+        });
         if holders.is_empty() {
             // No guarantee is unused now, so name the pools whose guarantees will be once jobs have ended.
-            holders = pools_with_unused_guarantee(&|account| {
+            holders = self.other_pools_below_guarantee(request.pool(), &resource, |account| {
                 account.used_soon.get(&resource) - account.used_by_runs.get(&resource)
             });
         }
@@ -67,5 +59,21 @@ impl<'a> Cluster<'a> {
             could_borrow: !rules.may_borrow_guarantees && self.place(request, borrowing).is_ok(),
             resource,
         }
+    }
+
+    /// Returns the name of each such pool, and whether it lends the unused part of its guarantee.
+    fn other_pools_below_guarantee(
+        &self,
+        own_pool: PoolName<'a>,
+        resource: &str,
+        used: impl Fn(&PoolAccount) -> Milli,
+    ) -> Vec<(String, bool)> {
+        let mut pools = Vec::new();
+        for (pool, account) in &self.accounts {
+            if *pool != own_pool && account.quota.guarantees.get(resource) > used(account) {
+                pools.push((pool.to_string(), account.policy.lend));
+            }
+        }
+        pools
     }
 }

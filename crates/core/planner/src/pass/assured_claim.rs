@@ -1,7 +1,9 @@
-//! The step of a turn that makes an *assured claim*: a stored record that keeps room for one app or
-//! run, where only pending kills and offers are still in the way.
+//! Assured claims: stored records that keep room (resources on agents) for an app or run that can start soon.
 //!
-//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+//! Say a run needs 4 cpus, of which a task that is being killed still holds 2, and an overdue offer the other 2. The run
+//! cannot launch yet, so it claims all 4, and no other work takes them as they become free.
+//!
+//! A *lane* is a queue of apps or runs with equal tasks. Its `current_demand` is the one that gets the claim.
 
 use std::cmp::Reverse;
 
@@ -25,8 +27,10 @@ impl<'a> Pass<'_, 'a> {
         roles: &[&'a str],
     ) -> Option<(&'a str, Placement)> {
         let lane = &self.queue.lanes[lane_index];
-        // An instance that replaces a serving one may claim even in a cluster without pools.
-        if !self.may_claim && lane.predecessor().is_none() {
+        // `may_claim` is false in a cluster without pools. An instance that replaces a serving one claims room even
+        // there, since the old instance is stopped before the new one launches.
+        let replaces_instance = lane.predecessor().is_some();
+        if !self.may_claim && !replaces_instance {
             return None;
         }
         let rules = RoomRules {
@@ -71,12 +75,16 @@ impl<'a> Pass<'_, 'a> {
         };
         let consumer = lane.consumer(role);
         let n_claimed = match source {
+            // Other tasks are killed for this room, so all of it is claimed.
             RoomSource::Preemption => placement.len(),
+            // Fairness may defer some tasks to the next pass, but never splits those that must start together.
             RoomSource::FreeSoon => self
                 .fair_task_count(consumer.pool, placement.len())
                 .max(demand.n_required()),
         };
         let (claimed_tasks, deferred_tasks) = placement.split_at(n_claimed);
+
+        // In a pool with a price, a run bids for its tasks, and its budget pays for the claimed ones.
         let bid = match lane.bid_in(role) {
             BidStatus::Priced(bid) => Some(bid),
             BidStatus::Free | BidStatus::Unaffordable => None,
@@ -87,11 +95,12 @@ impl<'a> Pass<'_, 'a> {
             bidder.pay(role, bid.rate, n_claimed);
         }
 
-        // The room of the deferred tasks is set aside too, so that lower pools cannot take it before
-        // the next pass decides on it.
+        // Only `claimed_room` is stored. But `whole_room` is set aside for the rest of this pass, so that lower pools
+        // cannot take the room of the deferred tasks. Neither includes what a replaced instance will free.
         let claimed_room = self.room_needed_beyond_predecessor(lane_index, claimed_tasks);
         let whole_room = self.room_needed_beyond_predecessor(lane_index, placement);
         self.cluster.set_aside_all(consumer, &whole_room);
+        // An earlier claim, with which the same app or run waited for tasks of jobs to end, is no longer needed.
         self.cluster
             .release_waiting_claim_of(&demand.owner, &whole_room);
         self.decisions

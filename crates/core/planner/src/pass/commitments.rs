@@ -64,7 +64,7 @@ impl<'a> Pass<'_, 'a> {
         let state = self.cluster.state;
         let is_of_run = |claim: &&'a Claim| JOBS.has_id(claim.framework.as_str());
         let Some(runs) = runs else {
-            // It is unknown which runs still wait, so all their claims stay.
+            // The job engine has not reported which runs still wait, so all their claims stay.
             for claim in state.claims().map(AsRef::as_ref).filter(is_of_run) {
                 self.cluster.add_claim(claim);
                 self.decisions.leave_untouched(claim);
@@ -83,9 +83,9 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// Adds the stored claim of a run to the model, if it is still valid. An assured claim then stays
-    /// stored, and counts as promised to the run. An invalid one is not recorded, so the end of the
-    /// pass releases it.
+    /// Adds the stored claim of a run to the model, if it is still valid. If it is also assured (its
+    /// resources are free, or their tasks are being killed), it stays stored and counts as promised to
+    /// the run. An invalid claim is not retained, so the end of the pass releases it.
     fn add_run_claim(&mut self, claim: &'a Claim) {
         let framework = self.cluster.state.framework(&claim.framework);
         let has_role =

@@ -1,4 +1,5 @@
-//! The end of a pass: the offers of the remaining room, and the pause before the next pass.
+//! The end of a pass, in which the planner hands out room (free resources) to waiting apps and runs: the offers of the
+//! remaining room, and the pause before the next pass.
 //!
 //! The *engines* are the built-in frameworks of apps and jobs; all others are *outside* frameworks.
 //! An engine has a *backlog* if it has too many unanswered offers to get more.
@@ -21,7 +22,7 @@ const DEFAULT_PAUSE: DurationMs = DurationMs::from_secs(1);
 
 /// How much of the waiting work a pass has considered.
 pub(super) struct PassCoverage {
-    /// Whether every lane that competed has had its turn.
+    /// Whether every lane (queue of equal tasks) that competed has had its turn.
     pub(super) is_complete: bool,
     /// Whether the lanes of an engine were left out because of its backlog.
     pub(super) has_backlog: bool,
@@ -38,7 +39,7 @@ impl Pass<'_, '_> {
         if has_seen_all_work {
             self.drop_outdated_waiting_claims();
         }
-        // The bookings of this pass end with it, so their agents may have more room in the next.
+        // Room that this pass has set aside may be free again in the next, which must look at those agents again.
         let nodes = self.cluster.changed_nodes.iter();
         self.memory.changed_agents = nodes
             .map(|node| self.cluster.nodes[*node].agent.id.clone())
@@ -68,8 +69,9 @@ impl Pass<'_, '_> {
         result
     }
 
-    /// Drops each waiting claim whose owner was not found to be first in its pool. A pool keeps its claim
-    /// if the pass ran out of searches before it could decide who is first.
+    /// A pool has at most one waiting claim, which collects the room of ending tasks for the app or run that is first
+    /// in its queue. This drops the claims whose owner is no longer first. If a pool reached its limit of failed
+    /// searches for room before the pass knew who is first, its claim stays.
     fn drop_outdated_waiting_claims(&mut self) {
         self.cluster.waiting_claims.retain(|pool, claim| {
             let was_cut_short = |progress: &PoolProgress<'_>| {
@@ -79,14 +81,16 @@ impl Pass<'_, '_> {
         });
     }
 
-    /// Whether a later pass must hand out room that a claim has given up, store a postponed claim,
-    /// or decide on the room of an instance whose end its engine has not seen yet.
+    /// Whether this pass has left a decision to the next one.
     fn has_deferred_decisions(&self) -> bool {
         let timers = &self.memory.timers;
+        // Room that a claim gave up during this pass is handed out only in the next, in the proper order.
+        let has_released_room = !self.cluster.released_claims.is_empty();
+        // A claim is not stored while that would rescind offers that tasks are about to launch on.
+        let has_postponed_claims = !timers.postponed_claims.is_empty();
+        // The room of an ended instance is withheld briefly, until the engine of apps has seen that it ended.
         let is_withheld = |since: &ClusterTime| self.now.since(*since) < UNSEEN_END_MAX;
-        !self.cluster.released_claims.is_empty()
-            || !timers.postponed_claims.is_empty()
-            || timers.unseen_ends.values().any(is_withheld)
+        has_released_room || has_postponed_claims || timers.unseen_ends.values().any(is_withheld)
     }
 
     /// Whether any wait for the offers of outside frameworks is younger than `OFFER_WAIT_MAX`.

@@ -2,6 +2,7 @@
 //!
 //! A *demand* is the tasks that one app or run lacks. A *lane* is a queue of demands whose tasks
 //! have the same *shape*: they need the same of an agent. A lane serves one demand at a time.
+//! It either launches one task directly, or first gets a *claim*, which keeps room on agents for its tasks.
 
 use std::iter::Peekable;
 
@@ -31,7 +32,7 @@ pub(super) struct LaneState<'a> {
     pub(super) current_demand: Option<Demand<'a>>,
     /// The room that earlier passes have given the current demand.
     pub(super) promised: PromisedRoom,
-    /// One entry for each restarting instance of an app.
+    /// The resources that an app keeps for its restarting instances, one entry for each.
     pub(super) kept_room: Placement,
     /// Whether the shapes count instances of an app that are planned or offered, but not launched yet.
     pub(super) has_planned_tasks: bool,
@@ -63,7 +64,7 @@ pub(super) struct PromisedRoom {
     /// The node and the resources of its outstanding offers, once for each task. The node is `None` if
     /// the agent takes no tasks any more.
     pub(super) offered: Vec<(Option<NodeIndex>, Resources)>,
-    /// The cpus of a run's assured claim.
+    /// The cpus of a run's claim, if that is assured: its room is free once pending kills and offers have ended.
     pub(super) claimed_cpus: Milli,
 }
 
@@ -225,7 +226,8 @@ impl<'a> LaneState<'a> {
         cluster.place(self.placement_request(role)?, rules).ok()
     }
 
-    /// True if the demand can choose among pools, is a gang, bids, or replaces a serving instance.
+    /// Whether a direct launch, which places one task in the free room of one role, is not enough for the demand: it
+    /// chooses among pools, needs room for a whole gang, bids a price, or replaces a serving instance.
     pub(super) fn must_claim_before_launch(&self) -> bool {
         let demand = self.current_demand.as_ref();
         self.roles.len() > 1

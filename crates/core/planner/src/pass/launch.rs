@@ -40,7 +40,8 @@ impl<'a> Pass<'_, 'a> {
         else {
             return LaunchResult::NoRoom;
         };
-        // A node with fewer instances of the app is worth a short wait for its offers to return.
+        // Another node may have fewer instances of the app, while its room is offered to an outside
+        // framework. To spread the app, the launch waits briefly for that offer to return.
         let node = &self.cluster.nodes[node_index];
         if let Some(shape) = &open_role.shape
             && let Some(fewest_instances) = open_role.fewest_instances_on_offered_node
@@ -79,6 +80,8 @@ impl<'a> Pass<'_, 'a> {
         let rules = self.room_rules(lane_index).for_launch();
         let lane = &mut self.queue.lanes[lane_index];
         let fits_nowhere = lane.open_role(role)?.fits_nowhere_at.is_some();
+        // Some demands, such as gangs, never launch in this step. They first get a claim, which keeps
+        // room for them on named agents.
         if fits_nowhere || lane.must_claim_before_launch() {
             return None;
         }

@@ -4,7 +4,8 @@
 //! tries only the agents that have changed, and carries the entry over if the task still does not fit.
 //!
 //! A *lane* is a queue of waiting work whose tasks have the same *shape*: they need the same of an
-//! agent. A later [`Horizon`] has more room, so a shape that does not fit then does not fit earlier.
+//! agent. A [`Horizon`] is the time for which room is planned: now, soon, or after all jobs have ended. A later
+//! one has more room, so a shape that does not fit then does not fit earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,8 +57,8 @@ impl NoFitCache {
         FitVerdict::FitsNowhere
     }
 
-    /// Carries over the entry of each open role whose shape fits none of the changed nodes, and notes the
-    /// result in the lane.
+    /// For each role in which the lane still competes, carries over the entry if the shape fits none of the changed
+    /// nodes, and notes that in the lane.
     pub(super) fn carry_over_by_shape<'a>(
         &mut self,
         previous: &Self,
@@ -91,6 +92,7 @@ impl NoFitCache {
         }
     }
 
+    /// Tries one task of the lane on all nodes, and adds an entry if it fits none.
     pub(super) fn insert_if_fits_nowhere<'a>(
         &mut self,
         lane: &mut LaneState<'a>,
@@ -132,7 +134,7 @@ fn key(lane: &LaneState<'_>, role: &str) -> ShapeKey {
     (lane.shape_digest, index.unwrap_or_default())
 }
 
-/// Whether one task fits on any of `nodes`, ignoring claims and quotas.
+/// Whether one task fits on any of `nodes`. Claimed room counts as free, and quotas are ignored.
 fn fits_any(
     cluster: &Cluster<'_>,
     mut nodes: impl Iterator<Item = NodeIndex>,

@@ -1,7 +1,8 @@
-//! The step of a turn in which an app or run waits for offers to return from *outside* frameworks,
-//! those that are not built in. No claim is stored: the room is set aside for this pass only.
+//! Waiting for room that is on offer to *outside* frameworks, those that are not built in.
 //!
-//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+//! In a pass of the planner, apps and runs take turns. Each turn serves the first *demand* of a *lane*, a queue of apps
+//! or runs with equal tasks. If the demand would fit once those offers have returned, the room is set aside for the
+//! rest of the pass. Unlike a *claim*, which keeps room across passes, this is not stored.
 
 use super::Pass;
 use super::decisions::ExhaustedQuota;
@@ -48,6 +49,7 @@ impl<'a> Pass<'_, 'a> {
             };
             self.wait_for_offers_that_exhaust(quota);
         }
+        // An instance that replaces another need not wait for the room that the old one will free.
         let room = self.room_needed_beyond_predecessor(lane_index, placement);
         self.keep_overlapping_waiting_claim(lane_index, consumer.pool, &room);
         for (node_index, resources) in room {
@@ -75,9 +77,9 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// Keeps a waiting claim while its owner awaits offers on the same nodes. If it were released,
-    /// a demand with an earlier turn would await that room in the next pass, and the claim would
-    /// have to be made again.
+    /// Keeps the pool's claim on room that running jobs will free, if the claim's owner now awaits offers on the same
+    /// nodes. Otherwise a demand with an earlier turn would await that room in the next pass, and the claim would have
+    /// to be made again.
     fn keep_overlapping_waiting_claim(
         &mut self,
         lane_index: LaneIndex,
@@ -89,6 +91,7 @@ impl<'a> Pass<'_, 'a> {
             && claim.owner == demand.owner
             && claim.parts.keys().any(|it| awaited_room.contains_key(it))
         {
+            // A pool has only one such claim. With these flags it outlasts the pass, and no later turn takes it.
             claim.is_first_in_pool = true;
             self.pools.entry(pool).or_default().is_waiting_claim_decided = true;
         }

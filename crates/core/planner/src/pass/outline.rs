@@ -2,6 +2,9 @@
 //!
 //! An *engine* is the built-in framework of apps or of jobs. It reports its waiting work in *lanes*:
 //! queues of apps or runs whose tasks have equal needs.
+//!
+//! A pass first books what earlier passes have offered, and preempts tasks where quotas require it. Then the roles take
+//! turns, and each turn launches a task of one lane, or *claims* room that becomes free later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,8 +96,8 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
     pass.count_killed_instances_as_ending(state_seen_by_services);
     pass.add_runs(runs.as_mut(), input.uses_pools);
 
-    // Limits are enforced before kept room is added. Kept room may overlap an instance that still
-    // runs, which would make its pool seem to be above its limit.
+    // Limits come first, because `serve_apps_before_turns` books the room that apps keep for their restarts. An
+    // instance that still runs in such room counts twice, so its pool could seem to be above its limit.
     let mut kills = pass.cluster.preempt_above_limits();
     pass.serve_apps_before_turns(apps.as_ref());
     kills.extend(pass.cluster.preempt_for_frameworks());
@@ -107,11 +110,7 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
         .add_preemptions(&pass.cluster, kills, no_claimant);
 
     pass.enqueue_lanes(run_lanes, overloaded);
-    let mut is_complete = false;
-    if are_all_kills_planned {
-        let end = pass.take_turns();
-        is_complete = end == EndOfTurns::AllServed;
-    }
+    let is_complete = are_all_kills_planned && pass.take_turns() == EndOfTurns::AllServed;
     pass.finish(PassCoverage {
         is_complete,
         has_backlog: overloaded.services || overloaded.jobs,

@@ -104,11 +104,15 @@ impl<'a> LaneQueue<'a> {
     ) -> Option<(LaneRank, LaneIndex)> {
         loop {
             let (queued_rank, Reverse(lane_index)) = *self.role_queue(role)?.peek()?;
-            let is_dropped = is_hopeless(&self.lanes[lane_index], role);
-            if !is_dropped && !self.lanes[lane_index].has_read_first_demand {
+            if is_hopeless(&self.lanes[lane_index], role) {
+                self.role_queue(role)?.pop();
+                continue;
+            }
+            // A lane's demands are read only now, because many lanes never get a turn.
+            if !self.lanes[lane_index].has_read_first_demand {
                 self.advance_to_next_demand(lane_index);
             }
-            let rank = self.rank(lane_index, role).filter(|_| !is_dropped);
+            let rank = self.rank(lane_index, role);
             if rank == Some(queued_rank) {
                 return Some((queued_rank, lane_index));
             }

@@ -7,8 +7,8 @@ use regency_workload::offers::ip_address;
 use crate::cluster::{Cluster, Horizon, NodeIndex};
 
 impl Cluster<'_> {
-    /// A port of `room` for the first member of a gang. Agents on one machine may list the same
-    /// ports, so a port that none of the others uses is preferred.
+    /// A port for the first member of a gang, out of `room`, the resources that it may take on its agent.
+    /// Agents on one machine may list the same ports, so a port that none of the others uses is preferred.
     pub(super) fn gang_port(
         &self,
         node_index: NodeIndex,
@@ -24,7 +24,8 @@ impl Cluster<'_> {
         let mut unused = room.named("ports");
         for neighbour in neighbours {
             let ports = neighbour.agent.total.named("ports");
-            let taken = ports.saturating_sub(&neighbour.unclaimed_room(Horizon::Soon));
+            let free_after_pending_kills = neighbour.unclaimed_room(Horizon::Soon);
+            let taken = ports.saturating_sub(&free_after_pending_kills);
             unused = unused.saturating_sub(&taken);
         }
         first_port(&unused, role).or(Some(fallback))

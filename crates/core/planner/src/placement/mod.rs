@@ -78,8 +78,8 @@ impl<'a> Cluster<'a> {
         let Err(shortage) = check(request.shape.needs.amounts()) else {
             return self.place_on(0..self.nodes.len(), request, rules);
         };
-        // More can pass where less fails: `within_own_guarantee_of` requires some use of the
-        // guarantee, which may consist only of the disk for new volumes.
+        // A pool that preempts to get its guarantee back may place only tasks that use that guarantee. If only disk is
+        // guaranteed, a task may use none of it until its new volumes are counted, so check again with them.
         if check(request.shape.amounts_with_new_volumes()).is_ok() {
             return self.place_on(0..self.nodes.len(), request, rules);
         }
@@ -110,6 +110,7 @@ impl<'a> Cluster<'a> {
         let candidates: Vec<NodeIndex> =
             self.candidate_nodes(nodes, request.shape, rules).collect();
         let mut progress = PlacementProgress::new(self, request, rules);
+        // The cause to report if too few tasks fit, unless `fit_next_task` finds that the quota is the obstacle.
         let mut shortage = Shortage::Agents;
         let mut queue = None;
         while progress.tasks.len() < request.wanted {
@@ -124,7 +125,8 @@ impl<'a> Cluster<'a> {
                 break;
             };
             if progress.needs_gang_port() {
-                // The queue has dropped nodes without a port. It is rebuilt, since other members need none.
+                // This is a gang's first member, for which the queue has discarded nodes without a free port. The other
+                // members can use those nodes, so they get a new queue.
                 queue = None;
             }
             progress.add(node_index, task);
@@ -148,11 +150,11 @@ impl<'a> Cluster<'a> {
             let node = &self.nodes[*node_index];
             let is_available =
                 node.is_in_use && (node.is_attached || rules.includes_detached_agents);
-            // Slots concern only apps that run on every agent: a slot is free if an instance can start there now.
-            let needs_free_slot = rules.horizon == Horizon::Now;
-            is_available
-                && node.may_have_room(&amounts, rules.horizon)
-                && (!needs_free_slot || shape.has_free_slot(&node.agent.id))
+            // An app that runs on every agent may be unable to start an instance on this one yet. That does not matter
+            // when room is planned for later.
+            let is_too_early =
+                || rules.horizon == Horizon::Now && !shape.has_free_slot(&node.agent.id);
+            is_available && node.may_have_room(&amounts, rules.horizon) && !is_too_early()
         })
     }
 

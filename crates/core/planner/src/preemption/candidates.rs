@@ -96,6 +96,20 @@ impl Cluster<'_> {
         guaranteed_scarce.chain(fallback.filter(move |_| needs_fallback))
     }
 
+    /// Whether the pool of a victim would use less than its guarantee once the victim is killed.
+    fn is_below_guarantee_without(&self, victim: VictimIndex, scarce: &[String]) -> bool {
+        let victim = &self.attempts.victims[victim];
+        let account = self.account(victim.pool);
+        let guarantee = &account.quota.guarantees;
+        if guarantee.is_empty() {
+            return false;
+        }
+        self.contested_resources(victim.pool, scarce).any(|name| {
+            let rest = account.used_soon.get(name) - victim.amounts.get(name);
+            victim.amounts.has(name) && rest < guarantee.get(name)
+        })
+    }
+
     /// The eligible victims that the plan does not kill yet, in the order in which they are preempted.
     pub(super) fn victims_in_order(
         &self,
@@ -110,14 +124,9 @@ impl Cluster<'_> {
         candidates.sort_by_cached_key(|index| {
             let victim = &victims[*index];
             let account = self.account(victim.pool);
-            let breaks_guarantee = victim.pool != for_pool
-                && !account.quota.guarantees.is_empty()
-                && self.contested_resources(victim.pool, scarce).any(|name| {
-                    let rest = account.used_soon.get(name) - victim.amounts.get(name);
-                    victim.amounts.has(name) && rest < account.quota.guarantees.get(name)
-                });
             let rank = VictimRank {
-                breaks_guarantee,
+                breaks_guarantee: victim.pool != for_pool
+                    && self.is_below_guarantee_without(*index, scarce),
                 pool_priority: account.policy.priority,
                 is_in_own_pool: victim.pool == for_pool,
                 run_priority: victim.priority,

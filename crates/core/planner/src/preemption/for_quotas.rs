@@ -1,7 +1,7 @@
 //! Preemption that enforces a quota, and serves no particular app or run.
 //!
 //! *Victims* (tasks of jobs, or whole gangs) are killed if their pool is above its limit, or if an
-//! *outside* framework, one that is not built in, wants offers in a pool whose guarantee is not free.
+//! *outside* framework, one that is not built in, wants offers in a pool whose guaranteed resources other pools use.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ impl Cluster<'_> {
         let mut kills = Kills::new();
         for pool in pools {
             let is_own = |victim: VictimIndex| self.attempts.victims[victim].pool == pool;
-            // No scarce resources are given: those only protect the guarantees of other pools.
+            // Scarce resources matter only for the guarantees of other pools, and these victims are the pool's own.
             let candidates = self.victims_in_order(pool, &[], is_own);
             let limits = self.account(pool).quota.limits_text();
             let rule = format!("because pool '{pool}' is above its limit {limits}");
@@ -68,7 +68,8 @@ impl Cluster<'_> {
     }
 
     /// The part of the unused guarantees of the `wanted` pools that will not be free even when pending
-    /// kills and offers have ended. The guarantees of other pools that do not lend are set aside first.
+    /// kills and offers have ended. The guarantees of other pools that do not lend are set aside first:
+    /// with 4 cpus owed to wanted pools, 3 to such a pool, and 5 free, 2 are missing.
     fn missing_for_guarantees(&self, wanted: &BTreeSet<&str>) -> Quantities {
         let mut owed_to_frameworks = Quantities::new();
         let mut owed_in_total = Quantities::new();
@@ -105,7 +106,8 @@ impl Cluster<'_> {
                 remaining_excess = excess(self);
             }
         }
-        // Take back each kill in turn, and make it again only if the excess has grown as a result.
+        // A large victim may have made an earlier, small one unnecessary. So each kill is taken back in turn, and made
+        // again only if the excess has grown as a result.
         for victim in victims.iter().rev() {
             self.undo_kills(&[*victim]);
             let is_needed = !remaining_excess.contains(&excess(self));

@@ -1,4 +1,5 @@
-//! The resources that waiting tasks lack. Preemption compares guarantees only in these.
+//! The resources that waiting tasks lack. Only these count when preemption asks whether a pool is above
+//! its guarantee, and so may lose tasks.
 //!
 //! A *victim* is a task of a job, or a whole gang, that may be killed.
 
@@ -22,14 +23,8 @@ impl<'a> Cluster<'a> {
     ) -> Vec<String> {
         let amounts = request.shape.amounts_with_new_volumes();
         let remaining_quota = RemainingQuota::new(self, request.pool(), rules);
-        let needed = || {
-            SCALARS
-                .into_iter()
-                .zip(amounts)
-                .filter(|(_, amount)| !amount.is_zero())
-        };
         let total = |per_task: Milli| Milli(per_task.0.saturating_mul(request.required as i64));
-        let mut scarce: BTreeSet<&str> = needed()
+        let mut scarce: BTreeSet<&str> = needed_scalars(amounts)
             .filter(|(name, per_task)| remaining_quota.is_short_of(name, total(*per_task)))
             .map(|(name, _)| name)
             .collect();
@@ -37,32 +32,46 @@ impl<'a> Cluster<'a> {
             quota: EnforcedQuotas::None,
             ..rules
         };
-        if self
+        let lacks_room = self
             .place(request.only_required(), ignoring_quotas)
-            .is_err()
-        {
-            let tasks = self
-                .attempts
-                .victims
-                .iter()
-                .flat_map(|victim| &victim.tasks);
-            let nodes: BTreeSet<NodeIndex> = tasks
-                .filter_map(|task| self.node_index_of(&task.agent))
-                .collect();
-            for node_index in nodes {
+            .is_err();
+        if lacks_room {
+            for node_index in self.nodes_of_all_victims() {
+                // Kills cannot help on a node where a task would not fit even after all jobs have ended.
                 let room_after_jobs =
                     self.usable_room(node_index, request.pool(), rules.after_jobs());
-                if !self.task_fits(node_index, request.shape, &room_after_jobs) {
-                    continue;
+                if self.task_fits(node_index, request.shape, &room_after_jobs) {
+                    let room = self.usable_room(node_index, request.pool(), rules);
+                    scarce.extend(first_to_run_out(amounts, |name| room.scalar(name)));
                 }
-                // On this node, the scarce scalars are those that suffice for the fewest tasks.
-                let room = self.usable_room(node_index, request.pool(), rules);
-                let n_fitting = |(name, per_task): (&str, Milli)| room.scalar(name).0 / per_task.0;
-                let fewest = needed().map(n_fitting).min();
-                let scarcest = needed().filter(|need| Some(n_fitting(*need)) == fewest);
-                scarce.extend(scarcest.map(|(name, _)| name));
             }
         }
         scarce.into_iter().map(str::to_owned).collect()
     }
+
+    fn nodes_of_all_victims(&self) -> BTreeSet<NodeIndex> {
+        let victims = self.attempts.victims.iter();
+        victims
+            .flat_map(|victim| &victim.tasks)
+            .filter_map(|task| self.node_index_of(&task.agent))
+            .collect()
+    }
+}
+
+/// The amounts of one task that are not zero, with their names.
+fn needed_scalars(amounts: [Milli; 4]) -> impl Iterator<Item = (&'static str, Milli)> {
+    SCALARS
+        .into_iter()
+        .zip(amounts)
+        .filter(|(_, amount)| !amount.is_zero())
+}
+
+/// The scalars whose `free` amount suffices for the fewest tasks: `mem`, if there are cpus for three and memory for one.
+fn first_to_run_out(amounts: [Milli; 4], free: impl Fn(&str) -> Milli) -> Vec<&'static str> {
+    let n_fitting = |(name, per_task): (&str, Milli)| free(name).0 / per_task.0;
+    let fewest = needed_scalars(amounts).map(n_fitting).min();
+    needed_scalars(amounts)
+        .filter(|need| Some(n_fitting(*need)) == fewest)
+        .map(|(name, _)| name)
+        .collect()
 }

@@ -44,16 +44,11 @@ impl<'a> Trial<'a> {
         tasks: &PendingTasks<'a>,
         is_usable: impl Fn(&Node<'_>) -> bool,
     ) -> Result<(), Obstacle> {
-        self.cluster.mark_claims_ahead_of(&tasks.owner);
-        for claim in self.cluster.waiting_claims.values_mut() {
-            // The claims of a job's own runs are for some of these very tasks, so they must not block them.
-            if claim.owner.app_or_job() == tasks.owner {
-                claim.is_first_in_pool = false;
-            }
-        }
+        self.mark_claims_to_respect(tasks);
         let mut shapes = tasks.shapes.clone();
         match tasks.predecessor {
             None => self.place_shapes(tasks, &mut shapes, &is_usable).result,
+            // An instance that stops before its successor starts leaves its room to that successor.
             Some(task) => self.all_or_none(|trial| {
                 trial.vacate(task);
                 trial.place_shapes(tasks, &mut shapes, &is_usable).result
@@ -61,8 +56,20 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Places tasks in one role after another, and records them in `shapes`. Returns how many were
-    /// placed, and the obstacle for the rest.
+    /// Marks the claims whose room `tasks` must leave alone. A claim keeps room for an app, or a run of a job, that
+    /// waits for it.
+    fn mark_claims_to_respect(&mut self, tasks: &PendingTasks<'a>) {
+        self.cluster.mark_claims_ahead_of(&tasks.owner);
+        for claim in self.cluster.waiting_claims.values_mut() {
+            // The pending tasks of a job are those of all its runs, so they may use what any of these runs has claimed.
+            if claim.owner.app_or_job() == tasks.owner {
+                claim.is_first_in_pool = false;
+            }
+        }
+    }
+
+    /// `shapes` has one shape for each role in which the tasks may run. Places as many as fit in the first role, then
+    /// in the next, and records each task in its shape.
     pub(super) fn place_shapes(
         &mut self,
         tasks: &PendingTasks<'a>,
@@ -70,7 +77,7 @@ impl<'a> Trial<'a> {
         is_usable: &dyn Fn(&Node<'_>) -> bool,
     ) -> PlacementOutcome {
         let mut n_placed = 0;
-        // Each role may meet another obstacle. The greatest is reported, and `PoolLimit` is the least.
+        // Each role may meet another obstacle. `Budget` is reported before `NoRoom`, and that before `PoolLimit`.
         let mut obstacle = Obstacle::PoolLimit;
         for shape in shapes {
             let nodes = &self.cluster.nodes;
@@ -122,7 +129,7 @@ impl<'a> Trial<'a> {
         candidates: &[NodeIndex],
     ) -> Result<(), Obstacle> {
         let rules = room_rules(tasks);
-        // The task is not expected to end, so it is booked like an instance of an app.
+        // No task that a trial places is expected to end, so even that of a job is booked like an instance of an app.
         let consumer = QuotaConsumer::app(shape.role());
         self.cluster.load_account(consumer.pool);
         let (node_index, resources) = self.search_node(shape, queue, rules)?;
@@ -146,7 +153,8 @@ impl<'a> Trial<'a> {
     ) -> Result<(NodeIndex, Resources), Obstacle> {
         let pool = PoolName::from_role(shape.role());
         let cluster = &self.cluster;
-        // Only limits can rule out a node. Guarantees are met afterwards, by adding machines.
+        // Of the quotas, only the limits of the task's own pool count here. If the task takes what is guaranteed to
+        // other pools, `add_machines_for_guarantees` makes up for it.
         let within_limits = RoomRules {
             quota: EnforcedQuotas::Limits,
             ..rules

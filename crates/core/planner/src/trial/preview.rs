@@ -13,7 +13,9 @@ impl<'a> Trial<'a> {
         tasks: &PendingTasks<'a>,
         may_see: &dyn Fn(Rival<'_>) -> bool,
     ) -> Option<String> {
+        // Resources that are kept for work ahead of these tasks in their pool are not free for them.
         self.cluster.mark_claims_ahead_of(&tasks.owner);
+        // A gang starts whole or not at all, which would hide how many of its tasks fit.
         let without_gangs = PendingTasks {
             gang_size: 1,
             ..tasks.clone()
@@ -21,10 +23,14 @@ impl<'a> Trial<'a> {
         let mut shapes = tasks.shapes.clone();
         let PlacementOutcome { n_placed, result } =
             self.place_shapes(&without_gangs, &mut shapes, &|it| it.is_in_use);
-        let obstacle = result.err()?;
+        let mut obstacle = result.err()?;
+        // A trial has a budget of work, counted in visits of agents. Finding the cause checks one more task against
+        // every agent, so it is skipped if the budget does not cover that.
         let diagnosis_visits = self.cluster.nodes.len() * fit_visits(shapes.first()?);
-        let budget_obstacle = self.spend_visits(diagnosis_visits).err();
-        let reason = match budget_obstacle.unwrap_or(obstacle) {
+        if let Err(over_budget) = self.spend_visits(diagnosis_visits) {
+            obstacle = over_budget;
+        }
+        let reason = match obstacle {
             Obstacle::Budget => {
                 "the others were not tried, because the request is too large".to_owned()
             }

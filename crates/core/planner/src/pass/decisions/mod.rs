@@ -1,8 +1,10 @@
-//! The record of what a pass has decided for each app and run (each *owner*), within the limits of
-//! one log entry. A stored claim that no step records here is released.
+//! The launches, claims and preemptions that one pass of the planner has decided for each app and job
+//! run (each *owner*), within the limits of one log entry.
 //!
-//! An *assured* claim keeps room that is about to be free; for an app that is its kept room. A
-//! *waiting* claim keeps room that tasks of jobs still use.
+//! A *claim* reserves resources (*room*) for an owner, in one *part* per agent. An *assured* claim has
+//! room that is about to be free, such as the *kept room* in which an app restarts a crashed instance.
+//! A *waiting* claim has room that tasks of jobs still use. A stored claim is released unless the pass
+//! records it here again.
 
 mod claim_changes;
 mod claim_offers;
@@ -43,9 +45,9 @@ const RUN_CLAIMS_MAX: usize = bounds::CLAIMS_MAX * 3 / 8;
 #[derive(Default)]
 pub(super) struct Decisions<'a> {
     pub(super) n_launches: usize,
-    /// The agents on which a demand waits for outside offers to return.
+    /// The agents on which a demand waits for other frameworks to give their offers back.
     pub(super) awaited_agents: BTreeSet<AgentId>,
-    /// The quotas whose offers a demand already waits for.
+    /// The quotas that outstanding offers use up, and for which a demand already waits.
     pub(super) awaited_quotas: BTreeSet<ExhaustedQuota<'a>>,
     /// The launches of each owner and role, in the order of their first turn.
     launches: Vec<(Owner, OwnedRoom<'a>)>,
@@ -74,14 +76,14 @@ pub(super) struct Decisions<'a> {
     n_new_parts: usize,
     /// The waiting claims that this pass has confirmed or made.
     waiting_claims: Vec<(Owner, OwnedRoom<'a>)>,
-    /// The room that is withheld for instances whose end the service engine has not seen.
+    /// The room of instances that have just ended, withheld until the service engine asks for successors.
     pub(super) unseen_ends: RoomByNode,
     preemptions: Vec<Preemption>,
-    /// The size of the record of each preempted run, by its number among the active ones.
+    /// The size of the record of each preempted run, by the run's index among the active runs.
     preempted_bytes: BTreeMap<usize, usize>,
-    /// The size of the records of the runs that have won a price.
+    /// The size of the records of the runs whose bids have won room in a pool with a price.
     awarded_bytes: usize,
-    /// The bids that are left waiting.
+    /// The bids of the runs that got no room. They set the price in their pools.
     losing_bids: BTreeMap<Owner, BTreeMap<PoolName<'a>, Milli>>,
 }
 
@@ -168,8 +170,8 @@ impl<'a> Decisions<'a> {
         self.n_kept_rooms >= KEPT_ROOMS_MAX || self.n_kept_instances >= KEPT_INSTANCES_MAX
     }
 
-    /// Whether an app has an assured claim. It then cannot have a waiting one, which has the same
-    /// key.
+    /// Whether an app has an assured claim. It then cannot have a waiting one, because the state
+    /// stores one claim per owner.
     pub(super) fn has_kept_room(&self, owner: &Owner) -> bool {
         self.kept_rooms.contains_key(owner)
             || self.stops.contains_key(owner)
@@ -231,8 +233,8 @@ impl<'a> Decisions<'a> {
         }
     }
 
-    /// Adds an assured claim. Once the log entry is full, the claim is dropped unless tasks were killed
-    /// for it. The pass then continues only to find the losing bids, which set the price.
+    /// Adds an assured claim. If the log entry is full, the claim is left to a later pass, unless tasks
+    /// are killed for it.
     pub(super) fn add_assured_claim(
         &mut self,
         demand: &Demand<'_>,
@@ -241,6 +243,7 @@ impl<'a> Decisions<'a> {
         bid: Option<EffectiveBid>,
         source: RoomSource,
     ) {
+        // The owner has found room, so its bid has not lost, even if the claim is left to a later pass.
         self.losing_bids.remove(&demand.owner);
         let is_app = demand.owner.as_app().is_some();
         let is_over_budget =
@@ -252,7 +255,8 @@ impl<'a> Decisions<'a> {
         self.n_new_parts += parts.len();
         if is_app {
             self.count_kept_room(parts.len());
-            return self.add_kept_room(&demand.owner, role, parts);
+            self.add_kept_room(&demand.owner, role, parts);
+            return;
         }
         if bid.is_some() {
             self.awarded_bytes += demand.record_bytes;

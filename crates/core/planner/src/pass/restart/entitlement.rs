@@ -44,7 +44,8 @@ impl Entitlement {
 }
 
 impl<'a> Pass<'_, 'a> {
-    /// Places up to `wanted` tasks on the nodes of an entitlement, ignoring waiting claims.
+    /// Places up to `wanted` tasks on the nodes of an entitlement. They may take room that another app or
+    /// run has claimed while jobs still use it, but not that of an assured claim, which is about to be free.
     pub(super) fn place_entitled(
         &self,
         entitlement: &Entitlement,

@@ -13,7 +13,8 @@ use crate::pass::queue::LaneIndex;
 use crate::placement::{Placement, PlacementRequest};
 use crate::room_rules::RoomRules;
 
-/// The longest back-off through which an app keeps its room, unless it has preempted.
+/// The longest back-off through which an app keeps its room. An app that has preempted jobs keeps it
+/// through any back-off, since it would otherwise preempt again after each crash.
 const BACKOFF_MAX: DurationMs = DurationMs::from_secs(60);
 
 impl<'a> Pass<'_, 'a> {
@@ -37,10 +38,11 @@ impl<'a> Pass<'_, 'a> {
             return;
         };
         let n_max = restart.n_lacking.min(bounds::CLAIM_AGENTS_MAX);
-        let claimed = self.split_into_tasks(stored_room, request, n_max);
+        let claimed_tasks = self.split_into_tasks(stored_room, request, n_max);
 
+        // `counts` decides for how many instances room is kept, and `entitlement` on which nodes.
         let mut counts = RestartCounts {
-            claimed: claimed.len(),
+            claimed: claimed_tasks.len(),
             vacated: 0,
             newly_vacated: 0,
             offered: lane.promised.offered.len(),
@@ -65,9 +67,9 @@ impl<'a> Pass<'_, 'a> {
         self.cluster.load_account(consumer.pool);
         let account = self.cluster.account(consumer.pool);
         let can_reuse_claim =
-            n_kept == claimed.len() && account.limits_allow(&charged_sum(&claimed));
+            n_kept == claimed_tasks.len() && account.limits_allow(&charged_sum(&claimed_tasks));
         let placement = if can_reuse_claim {
-            Some(claimed)
+            Some(claimed_tasks)
         } else {
             // Kept room may stay on an agent that has not attached to a new leader yet.
             let rules = RoomRules::default().for_waiting();
@@ -91,8 +93,8 @@ impl<'a> Pass<'_, 'a> {
         let mut shape = request.shape.clone();
         let mut tasks = Placement::new();
         let mut remainders = parts.clone();
-        // Repeats until no task is added: GROUP_BY may admit a further task on a node only after
-        // one was placed elsewhere.
+        // A GROUP_BY constraint spreads tasks evenly, so rack A may take a second task only after
+        // rack B has got its first. The nodes are therefore visited again until none takes a task.
         loop {
             let n_earlier = tasks.len();
             for (node_index, remainder) in &mut remainders {
@@ -133,7 +135,9 @@ impl RestartCounts {
     /// offer already includes its room, so only new ones add to the claim. For example, with a
     /// claim for 2, and 3 vacated tasks of which 1 is new, the result is 3 and not 5.
     fn n_entitled(&self) -> usize {
+        // Unlike `vacated`, `newly_vacated` includes tasks on nodes that are out of use.
         let claimed_or_new = self.claimed + self.newly_vacated.min(self.vacated);
+        // Even without a claim, the app has a right to vacated room that it was not offered yet.
         let vacated_without_offer = self.vacated.saturating_sub(self.offered);
         claimed_or_new.max(vacated_without_offer)
     }

@@ -28,7 +28,8 @@ use crate::demand::AppDemands;
 
 /// The longest time for which room is withheld before the service engine has seen the end of its instance.
 pub(super) const UNSEEN_END_MAX: DurationMs = DurationMs::from_secs(1);
-/// An app that has lacked no instance for this long is no longer known to have preempted.
+/// An app that has preempted jobs keeps its room through every back-off, so that it does not preempt
+/// again after each crash. That ends once the app has lacked no instance for this long.
 const PREEMPTOR_MEMORY: DurationMs = DurationMs::from_secs(3600);
 
 /// An app that has kept room, or a right to it.
@@ -69,13 +70,17 @@ impl<'a> Pass<'_, 'a> {
         }
         self.launch_on_every_agent();
         self.use_kept_rooms(movable);
+        self.forget_old_preemptors();
+    }
+
+    fn forget_old_preemptors(&mut self) {
         let now = self.now;
         self.memory
             .apps_that_preempted
             .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
     }
 
-    /// Adds the stored claims of apps to the model. Returns the lanes of the apps that have a
+    /// Books the stored claims of apps in `self.cluster`. Returns the lanes of the apps that have a
     /// claim, or a right to one.
     fn add_app_claims(&mut self, are_apps_known: bool) -> Vec<LaneIndex> {
         let state = self.cluster.state;
@@ -90,13 +95,16 @@ impl<'a> Pass<'_, 'a> {
             else {
                 continue;
             };
-            let restart = &demand.restart;
             let claim = state.claim(demand.owner.as_str());
-            // An app that has changed its pool leaves its claim behind.
-            let pool = PoolName::from_role(open_role.role);
-            let in_pool = claim.filter(|it| PoolName::from_role(&it.role) == pool);
-            wanted_claims.extend(in_pool.map(|it| it.owner.as_str()));
-            if claim.is_some() || restart.predecessor.is_some() || !restart.vacated.is_empty() {
+            // If the app has moved to another pool, its claim in the old pool is released.
+            if let Some(claim) = claim
+                && PoolName::from_role(&claim.role) == PoolName::from_role(open_role.role)
+            {
+                wanted_claims.insert(claim.owner.as_str());
+            }
+            let replaces_running_instance = demand.restart.predecessor.is_some();
+            let has_vacated_tasks = !demand.restart.vacated.is_empty();
+            if claim.is_some() || replaces_running_instance || has_vacated_tasks {
                 lanes.push(lane_index);
             }
             // The app still has a demand, so `PREEMPTOR_MEMORY` starts again.
@@ -113,16 +121,20 @@ impl<'a> Pass<'_, 'a> {
 
     /// Adds one stored claim of an app. The claim is released unless this pass keeps it, here or later.
     fn add_app_claim(&mut self, claim: &'a Claim, are_apps_known: bool, is_wanted: bool) {
-        let is_offered = claim.offers().next().is_some();
-        if is_offered {
-            let is_wholly_offered = self.cluster.state.unoffered_parts(claim).next().is_none();
-            if is_wholly_offered {
+        let was_offered = claim.offers().next().is_some();
+        if was_offered {
+            // The room went into offers to the service engine, so it is not booked a second time.
+            let are_all_offers_outstanding =
+                self.cluster.state.unoffered_parts(claim).next().is_none();
+            if are_all_offers_outstanding {
                 self.decisions.leave_until_offers_answered(claim);
             }
         } else if !are_apps_known {
+            // The app may still need the room, so the claim stays until the engine reports its demands.
             self.cluster.add_claim(claim);
             self.decisions.leave_untouched(claim);
         } else if is_wanted {
+            // Later steps of this pass decide how much of the room the app keeps.
             self.cluster.add_claim(claim);
         }
     }

@@ -1,7 +1,8 @@
 //! The permission to stop a *predecessor*: an instance that still serves, and must end before its
 //! successor starts. It may stop only when the successor is sure to have room.
 //!
-//! The app's *lane* is its entry in the queue of the pass.
+//! The app's *lane* is its entry in the queue of the planner's pass. A *claim* is stored in the
+//! state, and keeps room on agents for the app from one pass to the next.
 
 use regency_state::model::Task;
 
@@ -23,6 +24,7 @@ enum StopDecision {
 
 impl<'a> Pass<'_, 'a> {
     /// Lets an app's predecessor stop, or else queues the successor to look for room in its turn.
+    /// `stored_room` is the room of the claim that an earlier pass has stored for the app.
     pub(super) fn decide_on_predecessor(
         &mut self,
         lane_index: LaneIndex,
@@ -36,8 +38,11 @@ impl<'a> Pass<'_, 'a> {
         let Some(demand) = &mut self.queue.lanes[lane_index].current_demand else {
             return;
         };
-        if decision == StopDecision::SuccessorLacksRoom && demand.count == 0 && self.supports_claims
-        {
+        let has_waiting_instances = demand.count > 0;
+        let queues_successor = decision == StopDecision::SuccessorLacksRoom
+            && !has_waiting_instances
+            && self.supports_claims;
+        if queues_successor {
             // The successor joins the queue, and may count on the room of its predecessor.
             demand.count = 1;
         } else {
@@ -56,7 +61,9 @@ impl<'a> Pass<'_, 'a> {
         stored_room: &RoomByNode,
     ) -> StopDecision {
         let lane = &self.queue.lanes[lane_index];
-        if !lane.kept_room.is_empty() || !lane.promised.offered.is_empty() {
+        let has_restarting_instance = !lane.kept_room.is_empty();
+        let has_outstanding_offer = !lane.promised.offered.is_empty();
+        if has_restarting_instance || has_outstanding_offer {
             return StopDecision::Deferred;
         }
         let (Some(request), Some(demand)) = (lane.placement_request(role), &lane.current_demand)
@@ -91,6 +98,9 @@ impl<'a> Pass<'_, 'a> {
         self.decisions.allow_instance_stop(owner, stop);
         self.decisions
             .add_kept_room(owner, role, stored_room.clone());
+
+        // The successor may need more than its predecessor frees. Neither other work in this pass nor
+        // the allocator's offers to frameworks may take that room.
         let extra_room = self.room_needed_beyond_predecessor(lane_index, &placement);
         self.cluster.set_aside_all(lane.consumer(role), &extra_room);
         self.withhold_unstored_room(role, &extra_room, stored_room);

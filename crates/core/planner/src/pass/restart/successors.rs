@@ -1,5 +1,7 @@
-//! The use of the room that an app has kept for restarting instances: successors that are due
-//! launch, and the rest of the room is stored as a claim.
+//! The use of the room that an app has kept for restarting instances.
+//!
+//! When an instance ends, its resources are kept for the *successor* that replaces it. Successors that are due launch
+//! now. The rest of the room is stored in the replicated state as a *claim*, so that nothing else is offered it.
 //!
 //! The app's *lane* is its entry in the queue of the pass.
 
@@ -13,8 +15,10 @@ use crate::ranking::NodeRank;
 use crate::room_rules::RoomRules;
 
 impl<'a> Pass<'_, 'a> {
-    /// Launches each due instance in its kept room, or on a better agent. The room of the other instances
-    /// stays set aside, since the state would rescind an offer that cuts into it.
+    /// Launches each due successor in its kept room, or on a better agent.
+    ///
+    /// The room is released for one successor at a time, and set aside again if none launches. Otherwise a launch could
+    /// overlap the room that stays claimed, and the state would rescind its offer.
     pub(super) fn launch_successors(&mut self, lane_index: LaneIndex, role: &'a str) {
         let consumer = self.queue.lanes[lane_index].consumer(role);
         for (node_index, room) in std::mem::take(&mut self.queue.lanes[lane_index].kept_room) {
@@ -39,7 +43,7 @@ impl<'a> Pass<'_, 'a> {
     }
 
     /// The best node on which one successor can launch now, and the resources that it takes there.
-    /// The successor of an app on every agent stays on the node of its room.
+    /// `entitlement` is its kept room. If the app runs on every agent, the successor must stay on that node.
     fn best_node_for_successor(
         &self,
         lane_index: LaneIndex,
@@ -67,7 +71,8 @@ impl<'a> Pass<'_, 'a> {
         })
     }
 
-    /// Makes the rest of an app's kept room its claim, and leaves its other instances to their turn.
+    /// Makes the rest of an app's kept room its claim. Only the instances without kept room remain in its demand, and
+    /// compete with other work later in the pass. `stored_room` is what the state already has of this claim.
     pub(super) fn record_kept_room(
         &mut self,
         lane_index: LaneIndex,

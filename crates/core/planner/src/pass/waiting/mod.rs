@@ -6,7 +6,8 @@
 //! goes to the next small task. With a claim on one agent, its cpus stay idle until four are free.
 //! Idle room is costly, so a pool has one such claim at most.
 //!
-//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks. A claim is *stored*
+//! once it is in the replicated state.
 
 mod other_pools;
 mod readiness;
@@ -42,6 +43,7 @@ impl<'a> Pass<'_, 'a> {
         let Some(request) = lane.placement_request(role) else {
             return;
         };
+        // Nothing is claimed in a cluster without pools, or before all waiting runs are known.
         if !self.may_claim {
             return;
         }
@@ -56,6 +58,7 @@ impl<'a> Pass<'_, 'a> {
         };
         // A waiting claim covers only the fewest tasks with which the demand can start.
         let wants_more = request.wanted > request.required || lane.has_further_demands();
+        // In a pool with a price, the bid of a demand that has to wait can raise that price.
         if let BidStatus::Priced(bid) = lane.bid_in(role)
             && let Some(demand) = &lane.current_demand
         {

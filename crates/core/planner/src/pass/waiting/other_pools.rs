@@ -3,6 +3,8 @@
 //! A *waiting claim* keeps resources idle for one app or run until enough tasks of jobs have ended.
 //! *Outside* frameworks are those that are not built in.
 
+use std::cmp::Reverse;
+
 use regency_resources::Quantities;
 use regency_state::quota_amounts;
 
@@ -12,7 +14,7 @@ use crate::pass::{Pass, UnservedDemand};
 
 impl<'a> Pass<'_, 'a> {
     /// Whether the claim leaves enough free for the guarantees of the other pools in which outside frameworks want
-    /// offers. Unlike runs and apps, these cannot take from a claim.
+    /// offers. Unlike runs and apps, outside frameworks can never use room that a claim keeps.
     pub(super) fn spares_guarantees(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
         let cluster = &self.cluster;
         let mut owed = Quantities::new();
@@ -34,6 +36,7 @@ impl<'a> Pass<'_, 'a> {
         if cluster.precedence_of_claim(pool, claim).is_below_guarantee {
             return true;
         }
+        // If the guarantees already exceed what is free, the claim only must not make that worse.
         let owed_and_free = owed.least(&free);
         let free_beside_claim = free.less(&self.idle_amounts(claim));
         free_beside_claim.contains(&owed_and_free)
@@ -51,13 +54,16 @@ impl<'a> Pass<'_, 'a> {
 
     /// The unserved work of pools that rank before this one. A new claim avoids the nodes that such
     /// work could use; otherwise pools would alternate regardless of their weights and priorities.
+    ///
+    /// There is one exception, so that a stream of small tasks cannot block a large one forever. A claimant that has
+    /// waited too long (`is_starving`) overtakes work that needs less than its `amounts` and is ahead only by share.
     pub(super) fn unserved_work_ahead_of(
         &self,
         pool: PoolName<'_>,
         amounts: &Quantities,
         is_starving: bool,
     ) -> Vec<&UnservedDemand<'a>> {
-        let (precedence, share) = self.cluster.pool_rank(pool);
+        let (precedence, Reverse(share)) = self.cluster.pool_rank(pool);
         let mut rivals = Vec::new();
         for (rival_pool, progress) in &self.pools {
             let Some(rival) = &progress.unserved else {
@@ -71,9 +77,8 @@ impl<'a> Pass<'_, 'a> {
                 } => !rival_amounts.contains(amounts),
             };
             let may_overtake = is_starving && is_larger_than_rival;
-            // Shares are ranked in reverse, so the greater one belongs to the pool that uses less.
-            let (rival_precedence, rival_share) = self.cluster.pool_rank(*rival_pool);
-            let is_ahead_by_share = rival_precedence == precedence && rival_share > share;
+            let (rival_precedence, Reverse(rival_share)) = self.cluster.pool_rank(*rival_pool);
+            let is_ahead_by_share = rival_precedence == precedence && rival_share < share;
             if rival_precedence > precedence || (is_ahead_by_share && !may_overtake) {
                 rivals.push(rival);
             }

@@ -23,6 +23,7 @@ const ALREADY: ClusterTime = ClusterTime(0);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeOrder {
     ReadiestFirst,
+    /// The fallback if a claim on the readiest nodes would keep too much free room idle while it waits.
     ReadiestLast,
 }
 
@@ -74,6 +75,7 @@ impl<'a> Pass<'_, 'a> {
             rules.for_waiting_claim(),
             |node_index, _| positions[node_index],
         );
+        // An instance that replaces another need not claim what the old one will free.
         let parts = self.room_needed_beyond_predecessor(lane_index, &placement.ok()?);
         if parts.is_empty() { None } else { Some(parts) }
     }
@@ -87,15 +89,15 @@ impl<'a> Pass<'_, 'a> {
     ) -> Option<Readiness> {
         let cluster = &self.cluster;
         let pool = request.pool();
-        let room = cluster.usable_room(node_index, pool, rules.for_waiting_claim());
+        let room_after_jobs = cluster.usable_room(node_index, pool, rules.for_waiting_claim());
         let task_resources = cluster
-            .fit(node_index, request.shape, &room, request.seed)
+            .fit(node_index, request.shape, &room_after_jobs, request.seed)
             .ok()?;
-        let free = Quantities::from(&cluster.usable_room(node_index, pool, rules));
+        let free_now = Quantities::from(&cluster.usable_room(node_index, pool, rules));
         let wanted = Quantities::from(&task_resources);
         let free_thousandths = wanted
             .iter()
-            .map(|(name, amount)| free.get(name).0.saturating_mul(1000) / amount.0);
+            .map(|(name, amount)| free_now.get(name).0.saturating_mul(1000) / amount.0);
         Some(Readiness {
             ready_time: self.ready_time(node_index, &task_resources, pool, rules),
             free_thousandths: Reverse(free_thousandths.min()),

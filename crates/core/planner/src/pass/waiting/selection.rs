@@ -29,7 +29,8 @@ impl<'a> Pass<'_, 'a> {
         required_amounts: &Quantities,
         old_claim: Option<WaitingClaim>,
     ) -> Option<WaitingClaim> {
-        // If the end of any one task makes room, nothing can starve the demand.
+        // A claim collects the room of several ending tasks. That is needless if even the smallest
+        // running task of a job frees enough.
         if let Some(freed) = &self.cluster.attempts.least_freed_by_one
             && freed.contains(required_amounts)
         {
@@ -48,6 +49,7 @@ impl<'a> Pass<'_, 'a> {
         let is_starving = wait_time >= STARVATION;
         let pool = PoolName::from_role(role);
         let work_ahead = self.unserved_work_ahead_of(pool, required_amounts, is_starving);
+        // Pools that rank before this one keep the nodes that their waiting work could use.
         let may_claim_node = |node_index: NodeIndex| {
             let is_claimed_already = old_claim
                 .as_ref()
@@ -61,18 +63,21 @@ impl<'a> Pass<'_, 'a> {
 
         let rules = self.room_rules(lane_index);
         let valid_old_claim = old_claim.filter(|claim| {
-            self.may_claim_stay(pool, claim, rules) && self.matches_shape(lane_index, role, claim)
+            self.may_claim_stay(pool, claim, rules)
+                && self.still_matches_demand(lane_index, role, claim)
         });
         // On a tie the old claim wins, because it comes first.
         let candidates = valid_old_claim.into_iter().chain(new_claims);
         candidates.min_by_key(|claim| {
             let ready_time = self.claim_ready_time(claim, pool, rules);
-            (self.idles_above_limit(pool, claim), ready_time)
+            let is_last_resort = self.idles_above_limit(pool, claim);
+            (is_last_resort, ready_time)
         })
     }
 
-    /// A claim on the nodes that are ready soonest. The opposite order is the fallback: it keeps the
-    /// least room idle, which spares guarantees and limits.
+    /// Up to two claims. The first is on the nodes that are ready soonest. It may keep so much room
+    /// idle that it breaks its pool's limit or another pool's guarantee. Then the nodes that are ready
+    /// last are tried too, where the least room is idle.
     fn propose_claims(
         &self,
         lane_index: LaneIndex,
@@ -90,16 +95,16 @@ impl<'a> Pass<'_, 'a> {
             if !self.spares_guarantees(pool, &claim) {
                 continue;
             }
-            let needs_fallback = self.idles_above_limit(pool, &claim);
+            let is_within_limit = !self.idles_above_limit(pool, &claim);
             claims.push(claim);
-            if !needs_fallback {
+            if is_within_limit {
                 break;
             }
         }
         claims
     }
 
-    /// Whether a claim keeps more room idle than its pool may use yet. Such a claim is the last resort.
+    /// Whether the pool would exceed its quota limit if it used the room that the claim keeps idle.
     fn idles_above_limit(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
         !self
             .cluster
@@ -127,7 +132,12 @@ impl<'a> Pass<'_, 'a> {
 
     /// Whether a claim is still what a lane's current demand needs. An app may change while it waits; a run
     /// keeps its version.
-    fn matches_shape(&self, lane_index: LaneIndex, role: &str, claim: &WaitingClaim) -> bool {
+    fn still_matches_demand(
+        &self,
+        lane_index: LaneIndex,
+        role: &str,
+        claim: &WaitingClaim,
+    ) -> bool {
         let lane = &self.queue.lanes[lane_index];
         if lane.is_run() {
             return true;
@@ -136,6 +146,7 @@ impl<'a> Pass<'_, 'a> {
             return true;
         };
         claim.parts.iter().all(|(node_index, part)| {
+            // If the new instance replaces one on this node, the claim covers only the difference.
             let mut freed_by_predecessor = Resources::new();
             if let Some(task) = lane.predecessor()
                 && self.cluster.node_index_of(&task.agent) == Some(*node_index)
@@ -149,9 +160,9 @@ impl<'a> Pass<'_, 'a> {
             else {
                 return false;
             };
+            let needed = task_resources.saturating_sub(&freed_by_predecessor);
             // The part must be no larger than the task needs.
-            quota_amounts(&task_resources.saturating_sub(&freed_by_predecessor))
-                .contains(&quota_amounts(part))
+            quota_amounts(&needed).contains(&quota_amounts(part))
         })
     }
 }
