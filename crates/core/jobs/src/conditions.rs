@@ -49,11 +49,11 @@ fn is_clean_up(run: &Run) -> bool {
 /// for A. If B has failed by missing its deadline, C does not wait unless it is a clean-up, so that
 /// it can report the failure.
 pub(crate) fn unfinished_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> Option<&'a Run> {
-    let may_have_ended_early = |ancestor: &Run| match ancestor.end {
+    let also_waits_for_parents_of = |ancestor: &Run| match ancestor.end {
         Some(end) if ancestor.started.is_none() => is_clean_up(run) || !end.outcome.is_failure(),
         _ => false,
     };
-    ancestors(catalog, run, may_have_ended_early)
+    ancestors(catalog, run, also_waits_for_parents_of)
         .into_iter()
         .find(|it| it.end.is_none())
 }
@@ -68,10 +68,12 @@ pub(crate) fn first_failed_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> O
 /// Whether a run continues when its workflow is stopped: it is a clean-up, or waits for one. A run
 /// that is held after a restore does not, since it would block its schedule until it is released.
 pub(crate) fn survives_stop(catalog: &Catalog, run: &Run) -> bool {
-    let mut awaited = ancestors(catalog, run, |it| it.end.is_none());
-    awaited.push(run);
-    awaited.iter().any(|it| it.end.is_none() && is_clean_up(it))
-        && !catalog.is_held_after_restore(run)
+    let mut run_and_awaited = ancestors(catalog, run, |it| it.end.is_none());
+    run_and_awaited.push(run);
+    let has_unfinished_clean_up = run_and_awaited
+        .iter()
+        .any(|it| it.end.is_none() && is_clean_up(it));
+    has_unfinished_clean_up && !catalog.is_held_after_restore(run)
 }
 
 /// Whether a run continues when the policy REPLACE, or the stop of a backfill, ends its workflow. A

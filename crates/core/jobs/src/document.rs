@@ -9,7 +9,7 @@
 //! | `jobs/stderr/ID/RUN` | the end of stderr of a run's failure |
 //! | `jobs/budget/PRINCIPAL` | a budget |
 //! | `jobs/sales/POOL` | the last sales of a pool with a price |
-//! | `jobs/outbox/CLUSTER`, `jobs/inbox/CLUSTER` | the numbers of the placements in a peer cluster, and of those from it |
+//! | `jobs/outbox/CLUSTER`, `jobs/inbox/CLUSTER` | the sequence numbers of the runs that were sent to another cluster, and of those received from it |
 
 use std::fmt;
 
@@ -52,7 +52,7 @@ pub(crate) enum DocumentKey {
 }
 
 impl DocumentKey {
-    /// `None` for documents of others.
+    /// `None` if the key is not in the table above.
     pub(crate) fn parse(key: &str) -> Option<Self> {
         let key = key.strip_prefix(JOBS_PREFIX)?;
         let run = |rest: &str| {
@@ -79,18 +79,23 @@ impl DocumentKey {
         })
     }
 
-    /// The store space that a document of this size is charged. A definition also reserves space
-    /// for its job's record, and an unfinished run `reserved_bytes`. So even a full store can
-    /// record a due time or the end of a run.
+    /// The store space that a document of this size is charged; `bytes` is `None` if it does not exist.
+    ///
+    /// Later growth is paid for in advance, so that even a full store can record a due time or the end
+    /// of a run. `reserved_bytes` is the size to which an unfinished run may grow.
     pub(crate) fn charged_size(&self, bytes: Option<usize>, reserved_bytes: usize) -> StoreSize {
         let Some(bytes) = bytes else {
             return StoreSize::default();
         };
         match self {
-            Self::Job(..) => StoreSize {
-                documents: 2,
-                bytes: bytes + RECORD_BYTES_MAX.min(2 * bytes),
-            },
+            Self::Job(..) => {
+                // A definition also pays for its job's record. Both grow with the number of schedules.
+                let estimated_record_bytes = RECORD_BYTES_MAX.min(2 * bytes);
+                StoreSize {
+                    documents: 2,
+                    bytes: bytes + estimated_record_bytes,
+                }
+            }
             // The job's definition has paid for the record.
             Self::Record(_) => StoreSize::default(),
             Self::Budget(name) => StoreSize::from_document(Some(name.len() + BUDGET_BYTES_MAX)),

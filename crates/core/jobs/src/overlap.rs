@@ -37,12 +37,15 @@ pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey>
     }
     let workflow = JobGraph::from_catalog(catalog).workflow_of_runs(&run.key.id);
     let jobs = || workflow.iter().copied();
+    // Most runs of a schedule that forbids concurrent runs are not exclusive, so its policy counts too.
     let has_forbid_policy = jobs()
         .filter_map(|job| catalog.definition(job))
         .flat_map(|it| &it.job.schedules)
         .any(|it| it.concurrency_policy == ConcurrencyPolicy::Forbid);
-    let is_scheduled_or_retried = run.origin.due.is_some() || run.launches > 0;
-    let must_run_alone = run.origin.is_exclusive || (has_forbid_policy && is_scheduled_or_retried);
+    let is_scheduled = run.origin.due.is_some();
+    let has_launched_before = run.launches > 0;
+    let must_run_alone =
+        run.origin.is_exclusive || (has_forbid_policy && (is_scheduled || has_launched_before));
     if !must_run_alone {
         return None;
     }
@@ -74,6 +77,7 @@ pub(crate) fn rivals_after_restore<'a>(
             || (!run.origin.is_backfill && policy(catalog, run) == Some(ConcurrencyPolicy::Forbid))
     };
     let has_rivals = catalog.is_restored() && forbids_overlap(run);
+    // The runs of one workflow for one due time share their id.
     let workflow = has_rivals.then(|| catalog.workflow_runs(&run.key.id));
     let unfinished = workflow
         .into_iter()

@@ -15,7 +15,8 @@ use crate::{Catalog, JobId, RunKey};
 pub(crate) enum Blocker {
     /// A dependency has ended otherwise than required, so the run is skipped for this reason.
     Unsatisfiable(String),
-    /// The cluster was restored, and the run may have started since the backup.
+    /// The cluster was restored from a backup. The run may have started after that was taken, and
+    /// must not start twice.
     Held,
     /// The cluster was restored, and does not know yet what its agents run.
     AgentsAwaited,
@@ -56,6 +57,7 @@ fn blocker_in_any_cluster(catalog: &Catalog, run: &Run) -> Option<Blocker> {
         return Some(blocker);
     }
     if run.started.is_none() {
+        // In a chain A, B, C, the parent B may have been stopped while A still runs. C then waits for A.
         if let Some(ancestor) = unfinished_ancestor(catalog, run) {
             return Some(Blocker::Dependency(ancestor.key.job.clone()));
         }
@@ -81,12 +83,14 @@ fn blocker_among_parents(catalog: &Catalog, run: &Run) -> Option<Blocker> {
             Condition::Failed => end.outcome.is_failure(),
             Condition::Done => true,
         };
-        if !is_met && run.may_have_tasks() {
-            // A run that may have tasks is only blocked, since skipping it would kill them.
-            pending_dependency.get_or_insert_with(|| Blocker::Dependency(id.clone()));
-        } else if !is_met {
+        if is_met {
+            continue;
+        }
+        if !run.may_have_tasks() {
             return Some(Blocker::Unsatisfiable(describe_unmet(id, end.outcome)));
         }
+        // Skipping the run would kill its tasks, so it only waits.
+        pending_dependency.get_or_insert_with(|| Blocker::Dependency(id.clone()));
     }
     pending_dependency
 }

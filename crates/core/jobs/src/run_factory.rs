@@ -26,15 +26,11 @@ pub(crate) struct RunFactory<'a> {
 impl RunFactory<'_> {
     /// One run for each job, all with the same new id. `draft` is the log entry that is being prepared.
     pub(crate) fn create_runs(&self, draft: &Draft<'_>) -> Vec<Run> {
-        let time = self.origin.due.as_ref().map_or(self.wall, |due| due.time);
-        let mut ids = (0..).map(|n| RunId::new(time, self.id_seed.wrapping_add(n)));
-        let id = ids
-            .find(|id| !draft.has_run_id(id))
-            .expect("the store holds fewer runs than there are ids");
-        let is_started = |job: &JobId| self.jobs.iter().any(|it| it.job.id == *job);
+        let id = self.unused_run_id(draft);
+        let gets_run = |job: &JobId| self.jobs.iter().any(|it| it.job.id == *job);
         let dependencies = self.jobs.iter().flat_map(|it| &it.job.dependencies);
-        let parents: BTreeSet<_> = dependencies.map(|it| &it.id).collect();
-        let run = |definition: &&Definition| {
+        let jobs_with_dependents: BTreeSet<_> = dependencies.map(|it| &it.id).collect();
+        let create_run = |definition: &&Definition| {
             let job = &definition.job;
             let mut run = Run {
                 key: RunKey {
@@ -49,10 +45,10 @@ impl RunFactory<'_> {
                 parents: job
                     .dependencies
                     .iter()
-                    .filter(|dependency| is_started(&dependency.id))
+                    .filter(|dependency| gets_run(&dependency.id))
                     .cloned()
                     .collect(),
-                has_children: parents.contains(&job.id),
+                has_children: jobs_with_dependents.contains(&job.id),
                 // An exclusive backfill (runs for past due times) waits for the earlier runs of its workflow.
                 is_queued_for_backfill: self.origin.is_backfill && self.origin.is_exclusive,
                 created: self.wall,
@@ -60,9 +56,17 @@ impl RunFactory<'_> {
                 pending: IndexSet::below(job.run.n_indexes()),
                 ..Run::default()
             };
+            // This reserves room in the document store, for the run's record to grow into.
             run.set_definition_and_reserve(definition, draft.run_limits(self.limits));
             run
         };
-        self.jobs.iter().map(run).collect()
+        self.jobs.iter().map(create_run).collect()
+    }
+
+    fn unused_run_id(&self, draft: &Draft<'_>) -> RunId {
+        let time = self.origin.due.as_ref().map_or(self.wall, |due| due.time);
+        let mut ids = (0..).map(|n| RunId::new(time, self.id_seed.wrapping_add(n)));
+        ids.find(|id| !draft.has_run_id(id))
+            .expect("the store holds fewer runs than there are ids")
     }
 }

@@ -4,8 +4,9 @@
 //! SIGTERM. A `cmd` that begins with `#!` is a script: the text writes it to a file and starts its
 //! interpreter.
 
-/// A task ends with its shell, whose death by SIGTERM would cut short the grace period of its children. A trap is
-/// taken only when the foreground command has ended (POSIX, Shell Command Language, "Signals and Error Handling").
+/// Keeps the shell alive after SIGTERM until its children have ended. A task ends with its shell, so they would
+/// otherwise lose their grace period. The shell runs a trap only after its foreground command (POSIX, "Signals and
+/// Error Handling"), and `wait` covers those in the background. 143 is the status of a death by SIGTERM.
 const WAIT_ON_SIGTERM: &str = "trap 'wait; exit 143' TERM; ";
 /// The interpreters that understand [`WAIT_ON_SIGTERM`].
 const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
@@ -19,31 +20,19 @@ pub(crate) const COMMAND_BYTES_MAX: usize = 128 * 1024 - 1;
 /// The shell text for `cmd`. A `cmd` that begins with `#!` is written to a file and run by that
 /// interpreter.
 pub(crate) fn shell_command(cmd: &str, is_in_docker: bool) -> String {
-    // Docker signals only the first process, so there the shell must stay free to replace itself.
+    // Docker signals only the first process, and a trap would keep the shell from replacing itself by the command.
     let trap = if is_in_docker { "" } else { WAIT_ON_SIGTERM };
     let Some(line) = interpreter_line(cmd) else {
         return format!("{trap}{cmd}");
     };
-    let mut programs = line
-        .split_whitespace()
-        .filter_map(|it| it.rsplit('/').next());
-    let is_shell_script = programs.any(|program| SHELLS.contains(&program));
-    let has_windows_line_ends = cmd.split('\n').next().is_some_and(|it| it.ends_with('\r'));
-    let cmd = if has_windows_line_ends {
-        cmd.replace("\r\n", "\n")
-    } else {
-        cmd.to_owned()
-    };
-    // A script that does `exec … "$0"` hands its file to another interpreter, so it gets no trap.
-    let is_read_twice = cmd.lines().any(executes_own_file);
-    // The trap shares the second line, so errors have the author's line numbers.
-    let script = if is_shell_script && !is_read_twice {
-        quoted(&cmd.replacen('\n', &format!("\n{trap}"), 1))
-    } else {
-        quoted(&cmd)
-    };
-    // As in Linux, all after the program is one argument (execve(2), "Interpreter scripts"). The program is called by
-    // name, since the sandbox may be on a file system that executes nothing.
+    let mut script = with_unix_line_ends(cmd);
+    if understands_trap(line, &script) {
+        // The trap shares the second line, so errors have the author's line numbers.
+        script = script.replacen('\n', &format!("\n{trap}"), 1);
+    }
+    let script = quoted(&script);
+    // As in Linux, all after the program is one argument (execve(2), "Interpreter scripts"). The file is passed to
+    // the interpreter instead of being executed, since the sandbox may be mounted `noexec`.
     let words: Vec<_> = line
         .splitn(2, [' ', '\t'])
         .map(|it| quoted(it.trim()))
@@ -52,6 +41,24 @@ pub(crate) fn shell_command(cmd: &str, is_in_docker: bool) -> String {
         "{CHOOSE_FILE}; printf %s {script} > {FILE} && command -p chmod u+x {FILE} && exec {} {FILE}",
         words.join(" ")
     )
+}
+
+fn with_unix_line_ends(script: &str) -> String {
+    let first_line = script.split('\n').next().unwrap_or_default();
+    if first_line.ends_with('\r') {
+        script.replace("\r\n", "\n")
+    } else {
+        script.to_owned()
+    }
+}
+
+/// Whether only a shell reads the script. One with a line like `exec tclsh "$0"` begins in a shell, but hands its
+/// file to another interpreter.
+fn understands_trap(interpreter_line: &str, script: &str) -> bool {
+    let mut programs = interpreter_line
+        .split_whitespace()
+        .filter_map(|path| path.rsplit('/').next());
+    programs.any(|program| SHELLS.contains(&program)) && !script.lines().any(executes_own_file)
 }
 
 fn executes_own_file(line: &str) -> bool {

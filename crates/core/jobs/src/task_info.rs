@@ -220,10 +220,8 @@ impl TaskLaunch<'_> {
         template.container_info()
     }
 
-    /// The variables of the task. Later ones override earlier ones: the built-in ones, the job's,
-    /// inherited outputs, upstreams, the submission's, the limit of outputs, and the gang's
-    /// rendezvous.
-    fn environment(&self) -> Environment {
+    /// The variables that describe the attempt, and that its job may override.
+    fn built_in_variables(&self) -> Labels {
         let job = self.job;
         let run = self.run;
         let mut variables = run_variables(job, run, self.failed_run);
@@ -236,16 +234,28 @@ impl TaskLaunch<'_> {
         set("REGENCY_ATTEMPT", &(self.attempt.failures + 1));
         set("REGENCY_POOL", &role::top(self.role));
         if let Some(gang) = self.gang {
-            let count = |agents: &[&str]| agents.iter().filter(|it| **it == self.agent).count();
-            let [rank, size] = LOCAL_GANG_VARIABLES;
-            set(rank, &count(&gang.agents[..self.attempt.index as usize]));
-            set(size, &count(&gang.agents));
+            let n_on_this_agent =
+                |agents: &[&str]| agents.iter().filter(|it| **it == self.agent).count();
+            let agents_of_lower_ranks = &gang.agents[..self.attempt.index as usize];
+            let [local_rank, local_size] = LOCAL_GANG_VARIABLES;
+            set(local_rank, &n_on_this_agent(agents_of_lower_ranks));
+            set(local_size, &n_on_this_agent(&gang.agents));
         }
+        // `{:?}` writes a whole number as `1.0`.
         set("MARATHON_APP_RESOURCE_CPUS", &format!("{:?}", job.run.cpus));
         set("MARATHON_APP_RESOURCE_MEM", &format!("{:?}", job.run.mem));
         set("MARATHON_APP_RESOURCE_DISK", &format!("{:?}", job.run.disk));
         set("MARATHON_APP_RESOURCE_GPUS", &job.run.gpus);
-        let mut variables = Environment::from(variables);
+        variables
+    }
+
+    /// The variables of the task. Later ones override earlier ones: the built-in ones, the job's,
+    /// inherited outputs, upstreams, the submission's, the limit of outputs, and the gang's
+    /// rendezvous.
+    fn environment(&self) -> Environment {
+        let job = self.job;
+        let run = self.run;
+        let mut variables = Environment::from(self.built_in_variables());
         variables.0.extend(job.run.env.0.clone());
         variables.set_all(without_secrets(job, self.inherited_outputs.clone()));
         variables.set_all(template::upstream_variables(self.upstreams));

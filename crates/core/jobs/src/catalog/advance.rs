@@ -36,13 +36,14 @@ impl Catalog {
     /// Like [`Self::advance`], but it also indexes the agents of a cluster without jobs.
     pub(crate) fn advance_even_without_jobs(&mut self, state: &State) {
         let is_restored = state.ancestors().next().is_some();
-        let before = std::mem::replace(&mut self.state, state.clone());
+        let previous_state = std::mem::replace(&mut self.state, state.clone());
         self.awaits_agents_after_restore = restore::awaits_agents(state);
         let mut changed_runs = BTreeSet::new();
-        for Difference { before, after } in state.documents_since(&before) {
+        for Difference { before, after } in state.documents_since(&previous_state) {
             if let Some(document) = after.or(before)
                 && let Some(key) = DocumentKey::parse(&document.key)
             {
+                // The charge of a run is read from the catalog, so the old one is subtracted before the change.
                 self.store_usage.subtract(
                     Owner::from_document(before),
                     self.charged_size(&key, before),
@@ -57,12 +58,12 @@ impl Catalog {
             }
         }
         state
-            .agents_since(&before)
+            .agents_since(&previous_state)
             .for_each(|it| self.hosts.update(it));
         // Ended tasks go first: a task id may move from a framework that was torn down to its
         // successor.
         let (present, ended): (Vec<_>, Vec<_>) = state
-            .tasks_since(&before)
+            .tasks_since(&previous_state)
             .partition(|it| it.after.is_some());
         for change in ended.into_iter().chain(present) {
             let run = self.task_changed(change);
@@ -123,7 +124,7 @@ impl Catalog {
             DocumentKey::Job(id, version) => {
                 // This recovers the write counter if its own document is unreadable.
                 self.write_counter = self.write_counter.max(version);
-                let revision = document.map(|_| match self.read(document) {
+                let content = document.map(|_| match self.read(document) {
                     Some(JobVersion::Defined(decoded)) => {
                         JobVersion::Defined(Arc::new(Definition {
                             author: principal,
@@ -133,7 +134,7 @@ impl Catalog {
                     }
                     other => other.unwrap_or(JobVersion::Unreadable),
                 });
-                self.version_changed(&id, version, revision);
+                self.version_changed(&id, version, content);
             }
             DocumentKey::Record(id) => {
                 let record = self.read(document).unwrap_or_default();
@@ -175,13 +176,13 @@ impl Catalog {
 
     /// Adds or removes a version of a job, and updates the indexes of dependencies, roles and
     /// pools.
-    fn version_changed(&mut self, id: &JobId, version: u64, revision: Option<JobVersion>) {
+    fn version_changed(&mut self, id: &JobId, version: u64, content: Option<JobVersion>) {
         for edge in self.dependency_edges(id) {
             self.children.remove(&edge);
         }
         self.count_roles(id, |n| n - 1);
         self.edit(id, |job| {
-            set_or_remove(&mut job.versions, version, revision);
+            set_or_remove(&mut job.versions, version, content);
         });
         self.count_roles(id, |n| n + 1);
         if self.has_version_with_pools(id) {

@@ -21,6 +21,7 @@ impl Catalog {
         let Some(tasks) = self.tasks.get(key) else {
             return Vec::new();
         };
+        // The attempts of a run whose record cannot be decoded are unknown; any task may be one.
         if self.is_unreadable(&DocumentKey::Run(key.clone())) {
             return Vec::new();
         }
@@ -41,7 +42,9 @@ impl Catalog {
             if task.is_terminal() || attempts.contains(&(index, launch)) {
                 return false;
             }
-            // An attempt that was given up on an unreachable agent is no orphan.
+            // A run that gives up an attempt on an unreachable agent leaves a task whose kill cannot
+            // be delivered. That is no orphan. Launches are numbered upwards, so a number up to
+            // `run.launches` is not from after the backup.
             let has_undelivered_kill = task.kill.is_some() && task.state == TaskState::Unreachable;
             let is_known_launch = run.is_some_and(|run| launch <= run.launches);
             let is_abandoned = has_undelivered_kill && (accepts_overlap || is_known_launch);

@@ -16,7 +16,7 @@ use crate::{Catalog, RunKey};
 
 impl RunUpdate {
     /// Acknowledges the pending updates of a run's tasks, in the log entry that records their effect.
-    /// The update of a newly adopted task stays pending, so that the next round can judge it.
+    /// The update of a newly adopted task stays pending, so that the engine's next round applies it to the new attempt.
     pub(super) fn acknowledge_or_adopt_tasks(&mut self, catalog: &Catalog, stored: &Run) {
         let Some(tasks) = catalog.tasks.get(&stored.key) else {
             return;
@@ -53,9 +53,10 @@ fn unrecorded_attempt(
     orphans: &BTreeSet<&TaskId>,
 ) -> Option<ActiveAttempt> {
     let (_, index, launch) = RunKey::from_task_id(task.as_str())?;
-    // Launches are numbered in order. A low number alone proves nothing, though: agents report in
-    // any order, so a later launch may have been adopted first.
-    if launch <= run.launches && !orphans.contains(task) {
+    // `run.launches` is the highest recorded launch number, but there can be gaps below it: if the agent of launch 5
+    // reports before that of launch 4, launch 5 is adopted first. The task of launch 4 is then among the orphans.
+    let is_unrecorded = launch > run.launches || orphans.contains(task);
+    if !is_unrecorded {
         return None;
     }
     Some(ActiveAttempt {

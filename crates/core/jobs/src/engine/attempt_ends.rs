@@ -60,6 +60,7 @@ fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, 
     match verdict {
         Verdict::Active { .. } => {}
         Verdict::NeverRan => repeat_without_using_retry(run, attempt, now + RELAUNCH_DELAY),
+        // The task's agent has been unreachable for longer than the job waits.
         Verdict::Abandoned(ended) => {
             repeat_without_using_retry(run, attempt, now);
             run.add_to_history(ended);
@@ -70,7 +71,8 @@ fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, 
                 repeat_without_using_retry(run, attempt, now);
                 run.add_to_history(ended);
             }
-            // The task may have ended in any way since the backup, so it counts as no failure.
+            // The cluster was restored from a backup in which this task still ran. It may well have
+            // succeeded since then, so its absence counts as no failure.
             Outcome::Lost if judge.inputs.catalog.is_held_after_restore(judge.run) => {
                 run.pending.insert(ended.index);
                 run.add_to_history(ended);

@@ -28,14 +28,16 @@ impl Engine {
             let Some(run) = new.or(old) else { continue };
             self.runs.due.insert(run.key.clone());
             let new_end = new.and_then(|new| new.end);
-            if old.is_some_and(|old| old.end != new_end) {
+            let has_end_changed = old.is_some_and(|old| old.end != new_end);
+            if has_end_changed {
                 self.mark_unblocked_runs(catalog, &run.key);
             }
         }
         for change in before.tasks.diff(&catalog.tasks) {
             self.runs.due.insert(changed_key(&change).clone());
         }
-        // Orphans, the tasks that a restored backup does not know, can block other runs too.
+        // Orphans, the tasks that a restored backup does not know, can block any run. `ptr_eq` only
+        // saves comparing the contents.
         if !before.orphans.ptr_eq(&catalog.orphans) && before.orphans != catalog.orphans {
             let unfinished = catalog.runs.values().filter(|run| run.end.is_none());
             self.runs.due.extend(unfinished.map(|run| run.key.clone()));
@@ -66,6 +68,7 @@ impl Engine {
             self.lifetimes.due.insert(id.clone());
             let old = before.jobs.get(id);
             let new = catalog.jobs.get(id);
+            // The engine skips a job that has made it panic, until the job has another version.
             let skipped_version = self.skipped_jobs.get(id);
             let is_no_longer_skipped =
                 skipped_version.is_some_and(|skipped| *skipped != newest_version(new));

@@ -1,4 +1,5 @@
-//! Cleanup by the job engine: removes old runs, versions that no run uses, and what is left of removed jobs.
+//! Cleanup by the job engine: removes old runs, versions that no run uses, what is left of removed jobs, and the
+//! price history of pools that no longer have a price.
 //!
 //! A job normally keeps its newest `runs_kept` finished runs. When the document store is nearly
 //! full, that number is lowered step by step, down to 1, until there is room. The removal of a job
@@ -26,8 +27,8 @@ const SALES_REMOVED_MAX: usize = 100;
 pub(super) struct Cleanup {
     /// Jobs that have changed, or have something that time alone may make removable.
     pub(super) candidates: BTreeSet<JobId>,
-    /// The number of runs that each job was sure to keep at the last cleanup.
-    n_kept: usize,
+    /// At the last cleanup, a job with no more finished runs than this had none to remove.
+    runs_kept_min: usize,
 }
 
 impl Cleanup {
@@ -36,14 +37,14 @@ impl Cleanup {
         let catalog = inputs.catalog;
         let capacity = draft.capacity(inputs.limits);
         let is_nearly_full = catalog.store_usage().is_tight(capacity);
-        let n_kept = if is_nearly_full {
+        let runs_kept_min = if is_nearly_full {
             1
         } else {
             inputs.limits.runs_kept
         };
-        let n_kept_before = std::mem::replace(&mut self.n_kept, n_kept);
-        // With a lower bound, any job may have runs to remove again.
-        if n_kept < n_kept_before {
+        let previous_min = std::mem::replace(&mut self.runs_kept_min, runs_kept_min);
+        // When the store becomes nearly full, jobs whose short histories were safe so far may lose runs too.
+        if runs_kept_min < previous_min {
             self.candidates.extend(catalog.jobs.keys().cloned());
         }
         prune_sales(inputs, draft);
@@ -55,8 +56,9 @@ impl Cleanup {
                 prune_runs(inputs, id, job, PruneReason::Age, draft);
                 prune_versions(inputs, id, job, draft);
             }
-            // A job stays a candidate while it has anything that may be removed later.
-            job.finished.len() > n_kept || job.versions.len() > 1 || job.definition().is_none()
+            let has_spare_runs = job.finished.len() > runs_kept_min;
+            let has_older_versions = job.versions.len() > 1;
+            has_spare_runs || has_older_versions || job.definition().is_none()
         });
         if !is_nearly_full {
             return false;
@@ -87,7 +89,7 @@ impl Cleanup {
     }
 }
 
-/// Removes the sales histories of pools that no longer have a price.
+/// Removes the records of sales (launches at a price) of the pools that no longer have a price.
 fn prune_sales(inputs: Inputs<'_>, draft: &mut Draft<'_>) {
     let catalog = inputs.catalog;
     let pools = catalog.sales.keys();
@@ -111,10 +113,12 @@ fn prune_versions(inputs: Inputs<'_>, id: &JobId, job: &Job, draft: &mut Draft<'
                 let has_newer_version = index + 1 < job.versions.len();
                 has_newer_version && !job.versions_in_use.contains_key(version)
             }
-            // The marker of a removal goes last, since it hides the older versions and runs.
+            // Without the marker, older versions and runs would appear again. It also stays for a short time, so that
+            // a repeated request to remove the job is recognized.
             JobVersion::Removed { at, .. } => {
-                let hides_nothing = index == 0 && oldest_run.is_none_or(|it| it > *version);
-                hides_nothing && inputs.now.since(*at) >= SHORT_RETENTION
+                let is_oldest_version = index == 0;
+                let has_no_older_run = oldest_run.is_none_or(|it| it > *version);
+                is_oldest_version && has_no_older_run && inputs.now.since(*at) >= SHORT_RETENTION
             }
             JobVersion::Unreadable => false,
         };

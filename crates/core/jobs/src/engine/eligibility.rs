@@ -84,6 +84,7 @@ impl RunUpdate {
 
 /// The earlier of a run's deadline for ending and, until it starts, its deadline for starting.
 fn deadline(spec: &RunSpec, run: &Run) -> Option<ClusterTime> {
+    // A backfill runs past due times of a schedule in turn. Deadlines begin only when a run's turn has come.
     if run.is_queued_for_backfill {
         return None;
     }

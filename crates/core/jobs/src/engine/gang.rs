@@ -2,7 +2,7 @@
 //!
 //! A member that fails, is lost or does not start in time *aborts* the gang: the other members are
 //! killed, and the next attempt begins when all have ended. An abort normally keeps its first
-//! cause.
+//! cause. The cause decides whether the next attempt uses up one of the job's retries.
 
 use regency_types::{ClusterTime, TaskState};
 
@@ -33,8 +33,8 @@ pub(super) fn record_member_end(
             uses_no_retry: true,
         },
         Verdict::Abandoned(ended) => {
-            // When the member's agent became unreachable, an abort began that would use a retry.
-            // Giving up on the member uses none, so that abort is replaced.
+            // The member's agent has been unreachable for longer than the job waits. Giving up on the member uses no
+            // retry, so this replaces the abort that `advance` began when the agent became unreachable.
             if let Some(abort) = &run.gang_abort
                 && abort.cause.outcome == Outcome::Lost
             {
@@ -106,11 +106,12 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
     let Some(abort) = run.gang_abort.take() else {
         return;
     };
+    let uses_retry = !abort.uses_no_retry;
     let cause = abort.cause;
     let now = judge.inputs.now;
     let mut failures = cause.n_earlier_failures();
     let mut retry_delay = Some(RELAUNCH_DELAY);
-    if !abort.uses_no_retry {
+    if uses_retry {
         failures += 1;
         let run_age = now.since(run.submitted);
         retry_delay = judge.spec.retry_delay(failures, cause.status, run_age);
@@ -120,7 +121,7 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
         && run.stop_request.is_none()
     {
         // A preempted run may not preempt others. Using a retry lifts that ban.
-        if !abort.uses_no_retry {
+        if uses_retry {
             run.is_preempted = false;
         }
         let at = now + delay;

@@ -50,8 +50,10 @@ pub(super) fn prune_runs(
     reason: PruneReason,
     draft: &mut Draft<'_>,
 ) {
-    // A job that this draft removes must not get its totals written again.
-    let is_being_removed = draft.is_changed(&DocumentKey::Job(id.clone(), draft.next_sequence()));
+    // A job is removed by writing a marker as its next version. If this draft does so, the job's
+    // totals must not be written again.
+    let removal_marker = DocumentKey::Job(id.clone(), draft.next_sequence());
+    let is_being_removed = draft.is_changed(&removal_marker);
     if is_being_removed {
         return;
     }
@@ -72,7 +74,8 @@ pub(super) fn prune_runs(
             continue;
         };
         let Some(end) = run.end else { continue };
-        // A run from before the last removal of its job is no part of the job's history.
+        // If a job was removed and perhaps created again, its runs from before the removal are not
+        // kept as history, nor added to its totals.
         let is_in_history = *sequence > removal_sequence;
         if is_in_history {
             // `job.finished` has the oldest run first.

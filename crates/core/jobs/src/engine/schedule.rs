@@ -34,7 +34,8 @@ impl Engine {
                 Some(definition) if inputs.is_wall_agreed => {
                     self.current_job = Some(id.clone());
                     let next = handle_due_times(inputs, definition, inputs.wall, draft);
-                    // The job's record holds the state of its schedules. If it is unchanged, nothing fired.
+                    // The job's record holds the state of its schedules. If it is unchanged, nothing fired, and the
+                    // job sleeps until its next due time. Otherwise it stays due, and the next round looks again.
                     if !draft.is_changed(&DocumentKey::Record(id.clone())) {
                         self.schedules.postpone(&id, next);
                     }
@@ -47,7 +48,8 @@ impl Engine {
         self.current_job = None;
     }
 
-    /// The definition of a job that has an enabled schedule, and is neither skipped nor paused.
+    /// The definition of a job that has an enabled schedule, unless the job is paused, or skipped because it has
+    /// caused a panic.
     fn scheduled_definition<'a>(&self, catalog: &'a Catalog, id: &JobId) -> Option<&'a Definition> {
         let definition: &Definition = catalog.definition(id)?.as_ref();
         if self.skipped_jobs.contains_key(id) || catalog.paused_since(id).is_some() {

@@ -24,8 +24,8 @@ use crate::{Catalog, Definition, JobId};
 pub(super) enum StartResult {
     Started,
     Missed(MissCause),
-    /// The stops of the runs to replace did not all fit into this log entry. The cursor stays, so the next round tries
-    /// again.
+    /// The stops of the runs to replace did not all fit into this log entry. The due time stays pending, so the engine's
+    /// next round tries again.
     NextRound,
 }
 
@@ -42,12 +42,10 @@ pub(super) fn start_workflow(
     let policy = schedule.concurrency_policy;
     let workflow = JobGraph::from_catalog(catalog).workflow(job);
     let all_unfinished = || workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
-    // Runs of a backfill are neither replaced nor counted as an overlap. Unless the policy is `Allow`, new
-    // runs wait for them.
-    let unfinished = all_unfinished().filter(|it| !it.origin.is_backfill);
     if policy == ConcurrencyPolicy::Forbid && would_overlap(catalog, &workflow, draft) {
         return StartResult::Missed(MissCause::Overlap);
     }
+    // Runs of a backfill are neither replaced nor counted as an overlap. New runs wait for them instead.
     let follows_backfill =
         policy != ConcurrencyPolicy::Allow && all_unfinished().any(|it| it.origin.is_backfill);
     // An exclusive run waits for the end of all earlier runs of its workflow.
@@ -82,17 +80,19 @@ pub(super) fn start_workflow(
         return StartResult::Missed(MissCause::StoreFull);
     }
     if policy == ConcurrencyPolicy::Replace {
-        let replaced = unfinished.filter(|it| !survives_replacement(catalog, it));
+        let replaced = all_unfinished()
+            .filter(|it| !it.origin.is_backfill && !survives_replacement(catalog, it));
         let stopped = draft.stop_runs(replaced, REPLACED_REASON);
         if stopped.remaining > 0 {
             return StartResult::NextRound;
         }
     }
     for mut run in runs {
-        // The deadlines of a run behind a backfill count only from its turn.
+        // While a run is queued behind a backfill, the time does not count towards its deadlines.
         run.is_queued_for_backfill = follows_backfill;
         let waits_for_no_run = run.parents.is_empty() && !is_exclusive;
-        // In Metronome's dialect, the deadline also ends a run that was created in time but has launched nothing.
+        // A schedule's starting deadline limits how late a run is created. In Metronome it also limits how late the run
+        // launches its first task, so the run gets a copy.
         if schedule.dialect == Dialect::Metronome && waits_for_no_run {
             run.starting_deadline_seconds = Some(schedule.starting_deadline_seconds);
         }
@@ -108,27 +108,22 @@ fn has_store_room(
     policy: ConcurrencyPolicy,
     size: StoreSize,
 ) -> bool {
-    // A workflow whose unfinished runs pile up is refused before the store is so full that other
-    // jobs lose their history.
-    let is_crowding = policy != ConcurrencyPolicy::Replace
-        && !draft.has_room(
-            run_factory.limits,
-            Admission::Backlog,
-            run_factory.submitter,
-            size,
-        )
-        && draft.has_large_backlog(run_factory.limits, workflow, StoreSize::default());
-    !is_crowding
-        && draft.has_room(
-            run_factory.limits,
-            Admission::Schedule,
-            run_factory.submitter,
-            size,
-        )
+    let limits = run_factory.limits;
+    let has_room_for = |admission| draft.has_room(limits, admission, run_factory.submitter, size);
+    // A workflow whose unfinished runs pile up is refused at the lower threshold `Backlog`, before the store is so full
+    // that other jobs lose their history.
+    let can_pile_up = policy != ConcurrencyPolicy::Replace;
+    let extra_size = StoreSize::default();
+    if can_pile_up
+        && !has_room_for(Admission::Backlog)
+        && draft.has_large_backlog(limits, workflow, extra_size)
+    {
+        return false;
+    }
+    has_room_for(Admission::Schedule)
 }
 
-/// Whether a workflow still has work: a run outside a backfill that this round has not ended, tasks
-/// that a restored backup does not know, or a run of a removed job.
+/// Whether earlier work of a workflow is still going on, apart from backfills and the runs that `draft` ends.
 fn would_overlap(catalog: &Catalog, workflow: &BTreeSet<&JobId>, draft: &Draft<'_>) -> bool {
     let has_unfinished_run = workflow
         .iter()
@@ -136,17 +131,18 @@ fn would_overlap(catalog: &Catalog, workflow: &BTreeSet<&JobId>, draft: &Draft<'
         .filter(|run| !run.origin.is_backfill)
         .filter_map(|run| draft.run(&run.key))
         .any(|run| run.end.is_none());
+    // After a restore, agents may run tasks that were launched after the backup, and that no run records.
+    let has_unrecorded_tasks = |id: &JobId| catalog.oldest_run_with_orphans(id).is_some();
     has_unfinished_run
         || workflow
             .iter()
-            .any(|id| catalog.oldest_run_with_orphans(id).is_some() || has_removed_run(catalog, id))
+            .any(|id| has_unrecorded_tasks(id) || has_removed_run(catalog, id))
 }
 
-/// Whether a run of a removed job with this id is still being stopped.
+/// Whether the job was removed and defined again, and a run from before the removal is still being stopped.
 fn has_removed_run(catalog: &Catalog, id: &JobId) -> bool {
     catalog.jobs.get(id).is_some_and(|job| {
-        job.unfinished
-            .get_min()
-            .is_some_and(|(sequence, _)| *sequence < job.last_removal_sequence())
+        let oldest_run = job.unfinished.get_min();
+        oldest_run.is_some_and(|(sequence, _)| *sequence < job.last_removal_sequence())
     })
 }

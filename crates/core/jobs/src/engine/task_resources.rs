@@ -17,7 +17,7 @@ pub(super) struct TaskAllocation {
     pub(super) resources: Resources,
 }
 
-/// Divides the offers into as many allocations as they hold.
+/// Divides the offers into as many allocations as they hold. `None` if a constraint of the job is invalid.
 pub(super) fn divide_offers(
     inputs: Inputs<'_>,
     definition: &Definition,

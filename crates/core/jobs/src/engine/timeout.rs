@@ -46,24 +46,17 @@ impl AttemptJudge<'_> {
         unacked_update: Option<&(TaskState, TaskStatus)>,
     ) -> Option<WallTime> {
         let catalog = self.inputs.catalog;
-        let reported_after_restore = match unacked_update {
-            Some((TaskState::Running, status)) if !catalog.is_held_after_restore(self.run) => {
-                return Some(agent_wall(status));
+        let is_run_from_backup = catalog.is_held_after_restore(self.run);
+        match unacked_update {
+            Some((TaskState::Running, status)) if is_run_from_backup => {
+                start_after_restore(task, status)
             }
-            Some((TaskState::Running, status)) => agent_wall(status),
+            Some((TaskState::Running, status)) => Some(agent_wall(status)),
             // The update may have been acknowledged before the restore, and then never comes again.
             None if task.state == TaskState::Running && catalog.is_restored() => {
-                agent_wall(&decode_status(&task.status))
+                start_after_restore(task, &decode_status(&task.status))
             }
-            _ => return None,
-        };
-        // After a restore, the status may lack a timestamp, or be a repetition with a later one.
-        // The earliest known time therefore counts as the start.
-        let has_timestamp = reported_after_restore.0 > 0;
-        if has_timestamp {
-            earliest(first_seen(task), Some(reported_after_restore))
-        } else {
-            first_seen(task)
+            _ => None,
         }
     }
 
@@ -86,6 +79,7 @@ impl AttemptJudge<'_> {
         {
             return agent_wall(end).0.saturating_sub(start.0) > timeout.0;
         }
+        // Without both times, the only evidence is whether a leader killed it for its timeout.
         attempt.timed_out
     }
 
@@ -118,6 +112,18 @@ impl AttemptJudge<'_> {
         self.spec
             .timeout_seconds
             .map(|it| DurationMs::from_secs(it.into()))
+    }
+}
+
+/// The earliest known time of a running task. After a restore its status cannot be taken for the
+/// start: it may lack a timestamp, or be a repetition with a later one.
+fn start_after_restore(task: &Task, running: &TaskStatus) -> Option<WallTime> {
+    let reported = agent_wall(running);
+    let has_timestamp = reported.0 > 0;
+    if has_timestamp {
+        earliest(first_seen(task), Some(reported))
+    } else {
+        first_seen(task)
     }
 }
 

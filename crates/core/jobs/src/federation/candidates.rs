@@ -34,6 +34,7 @@ pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<R
         .filter(|run| is_movable(catalog, run))
         .collect();
     movable.sort_by_key(|run| (Reverse(run.priority), run.creation_order()));
+    // A what-if copy of the home's free resources, from which each run that fits takes its part.
     let mut home_trial = None;
     let mut classes_full_at_home = BTreeSet::new();
     let mut position_of_class = BTreeMap::new();
@@ -44,15 +45,11 @@ pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<R
         };
         let clusters = &definition.job.run.clusters;
         let class = class_of(definition, run);
-        let prefers_home = clusters
-            .iter()
-            .take_while(|name| *name != peer)
-            .any(|name| definition.is_home(name));
-        let tries_home_first = prefers_home
+        let tries_home_first = prefers_home(definition, peer)
             && !classes_full_at_home.contains(&class)
             && now.since(waiting_since(catalog, run)) < START_TIMEOUT;
         if tries_home_first {
-            // The runs that cannot move take their room at home first.
+            // Runs that name no peer or have started cannot move, so the trial gives them their room first.
             let cannot_move = |other: &Run| other.peer_route.is_none() || other.started.is_some();
             let trial = home_trial.get_or_insert_with(|| RoomTrial::new(view, &cannot_move));
             if view.launch_obstacle(run, definition).is_none() {
@@ -76,7 +73,15 @@ pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<R
     classes
 }
 
-/// Whether a run could start, and certainly has not.
+/// Whether a job lists its home before `peer` in `clusters`, which is in the order of preference.
+fn prefers_home(definition: &Definition, peer: &str) -> bool {
+    let clusters = definition.job.run.clusters.iter();
+    clusters
+        .take_while(|name| *name != peer)
+        .any(|name| definition.is_home(name))
+}
+
+/// Whether a run may go to a peer: it is ready to start, and certainly has not started.
 pub(super) fn is_movable(catalog: &Catalog, run: &Run) -> bool {
     let has_valid_inputs = || {
         catalog.definition_of(run).is_some_and(|definition| {
@@ -86,7 +91,8 @@ pub(super) fn is_movable(catalog: &Catalog, run: &Run) -> bool {
     let is_unstarted = run.started.is_none() && !run.may_have_tasks();
     let wants_to_start =
         run.stop_request.is_none() && run.end.is_none() && !run.is_queued_for_backfill;
-    run.peer_route.is_some()
+    let names_any_peer = run.peer_route.is_some();
+    names_any_peer
         && is_unstarted
         && wants_to_start
         && !catalog.tasks.contains_key(&run.key)

@@ -2,7 +2,8 @@
 //!
 //! A job lists clusters in order of preference. The home probes each peer for room, once for each
 //! *class* of runs with equal requirements. A cluster has its *turn* for a run when all peers
-//! before it are full, do not answer, or have refused that run.
+//! before it are full, do not answer, or have refused that run. Sending a run to a peer is a
+//! numbered *placement*, and the home's stored record of a peer is its *outbox*.
 
 use std::collections::BTreeMap;
 

@@ -16,6 +16,7 @@ impl RequestPlanner<'_> {
         job: &JobId,
         id: Option<&RunId>,
     ) -> Result<ResponseSubject, Error> {
+        // Fails unless the caller has the right to run the job.
         self.runnable_job(job)?;
         let catalog = self.catalog;
         let named = id.map(|id| self.runnable_run(job, id)).transpose()?;
@@ -28,6 +29,7 @@ impl RequestPlanner<'_> {
                 result.remaining += 1;
                 continue;
             }
+            // The run may be of an older version of the job, which needs other rights.
             self.runnable_run(job, &run.key.id)?;
             let mut run = taken_back(run, catalog.restore_epoch());
             run.resubmit_to_peers_as(self.cx.rights.principal());
@@ -57,8 +59,8 @@ pub(super) fn abandon_runs_of_removed_jobs(draft: &mut Draft<'_>, peer: &str) {
     }
 }
 
-/// A run without its placement, ready to start again. Indexes that are known to have succeeded are
-/// not repeated.
+/// A run that is no longer placed in a peer, ready to start again. Array indexes that are known to have succeeded are
+/// not repeated. It gets the current restore `epoch`, since a run from before a restore may launch no tasks.
 fn taken_back(stored: &Run, epoch: u64) -> Run {
     let mut run = Run {
         epoch,

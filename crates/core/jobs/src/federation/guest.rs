@@ -24,6 +24,8 @@ use crate::{Definition, JobId, spec};
 
 const JOB_PREFIX: &str = "peer.";
 const DIGEST_DIGITS: usize = 16;
+/// The part `JOB` of an id is cut to this length.
+const HOME_JOB_ID_CHARS_MAX: usize = 100;
 /// For how long the job of a guest stays after its last run.
 const JOB_LIFETIME_SECONDS: u32 = 3600;
 
@@ -148,6 +150,7 @@ impl GuestJob {
         run_factory.submitter = self.submitter.as_deref();
         run_factory.origin.env.clone_from(&start.env);
         let mut run = run_factory.create_runs(&planner.draft).remove(0);
+        // A new run has all indexes of the job's array pending, but the home may ask for only some of them.
         let omits_indexes = start.indexes != run.pending;
         run.selection = omits_indexes.then(|| start.indexes.clone());
         run.pending = start.indexes.clone();
@@ -215,7 +218,7 @@ impl GuestJob {
 /// The id `peer.HOME.JOB.DIGEST` under which a job of `home` is stored here.
 fn guest_job_id(job: &spec::JobSpec, home: &str, author: Option<&str>) -> Result<JobId, Error> {
     let digest = xxh3_64(json!([job, author]).to_string().as_bytes());
-    let stem = format!("{:.100}", job.id.as_str());
+    let stem = format!("{:.HOME_JOB_ID_CHARS_MAX$}", job.id.as_str());
     let id = format!(
         "{JOB_PREFIX}{home}.{}.{digest:0DIGEST_DIGITS$x}",
         stem.trim_end_matches(['.', '-'])

@@ -74,7 +74,7 @@ impl GuestHost<'_> {
         let existing = inboxes.extract_if(.., |it| it.pair == pair).next();
         // After a restore of either cluster a new inbox is stored even if it is empty, because that
         // marks the guests of the earlier inboxes as abandoned.
-        let is_successor = existing.is_none() && !inboxes.is_empty();
+        let is_first_after_restore = existing.is_none() && !inboxes.is_empty();
         let stored = existing.unwrap_or(Inbox {
             pair,
             ..Inbox::default()
@@ -103,7 +103,7 @@ impl GuestHost<'_> {
             reports,
             probe_answers: session.answer_probes(request),
         };
-        if session.inbox != stored || is_successor {
+        if session.inbox != stored || is_first_after_restore {
             inboxes.push(session.inbox);
             inboxes.drain(..inboxes.len().saturating_sub(INBOXES_MAX));
             session

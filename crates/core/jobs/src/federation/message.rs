@@ -4,9 +4,8 @@
 //! Clusters of different releases exchange them, so they must stay compatible. A request with an
 //! unknown field is refused.
 //!
-//! A *placement* is the numbered handover of one run to the peer, where that run is a *guest*. A
-//! request has an *order* for each open placement, and *probes* that ask for room. Both name a job
-//! by its position among the request's *templates*. A *revision* is the digest of a report.
+//! The *home* cluster, where a run was submitted, can hand it to a *peer* cluster that has room. Each such handover is a
+//! numbered *placement*, and at the peer the run is a *guest*.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +38,7 @@ pub struct PeerRequest {
     /// All open placements, by number.
     pub(super) orders: BTreeMap<u64, PlacementOrder>,
     pub(super) probes: Vec<Probe>,
+    /// The jobs that the orders and probes are about. Their field `template` is an index into this list.
     pub(super) templates: Vec<JobTemplate>,
 }
 
@@ -111,7 +111,7 @@ pub struct PeerResponse {
 pub(super) enum PlacementReport {
     /// No attempt has started, and none will, for this reason.
     Refused(String),
-    /// It was accepted, but its record is gone.
+    /// The peer accepted the run, but no longer has a record of it.
     Lost,
     Progress(GuestProgress),
 }
@@ -119,6 +119,7 @@ pub(super) enum PlacementReport {
 /// The state of a guest, which its home copies into its own record of the run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct GuestProgress {
+    /// A digest of this report. The home returns it in its next order, so that an unchanged report is not sent again.
     pub(super) revision: u64,
     pub(super) guest: GuestId,
     /// A reason for waiting that needs an operator of the peer.
@@ -151,6 +152,7 @@ pub(super) struct GuestEnd {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct ProbeAnswer {
+    /// How many of the probe's runs would start now.
     pub(super) count: usize,
     /// Whether the obstacle is something other than lack of room, and so needs an operator.
     #[serde(default)]

@@ -2,7 +2,7 @@
 //!
 //! A *placement* is the numbered record that this cluster has handed a run to the peer. It keeps
 //! the *revision*, a digest, of the last report. A report that cannot be true marks the placement
-//! as lost.
+//! as lost. The peer's copy of the run is its *guest*.
 
 use regency_types::ClusterTime;
 use regency_workload::store::StoreSize;
@@ -26,12 +26,7 @@ pub(super) fn apply_reports(
 ) {
     for (stored, placement) in draft.catalog.placed_runs(&request.peer) {
         let number = placement.id.number;
-        // A report may be outdated if, since the request, the placement got another revision or either cluster was
-        // restored, which changes the `pair`.
-        let order = request.orders.get(&number);
-        let has_same_revision = order.is_some_and(|order| order.revision == placement.revision);
-        let is_current = placement.id.pair == request.pair && has_same_revision;
-        if !is_current || draft.is_full() {
+        if !is_unchanged_since(request, placement) || draft.is_full() {
             continue;
         }
         let Some(report) = response.reports.get(&number) else {
@@ -50,6 +45,7 @@ pub(super) fn apply_reports(
                 keep_stderr(draft, &run, progress, limits);
                 Some(copy_progress(&mut run, placement, progress.clone(), now))
             }
+            // The peer refuses a run that has already started, reports impossible progress, or has lost the run.
             PlacementReport::Refused(_) | PlacementReport::Progress(_) | PlacementReport::Lost => {
                 Some(Placement {
                     is_lost: true,
@@ -62,6 +58,15 @@ pub(super) fn apply_reports(
             draft.put_run(run);
         }
     }
+}
+
+/// Whether a placement is still as it was when `request` was sent. Otherwise the report about it may be outdated.
+fn is_unchanged_since(request: &PeerRequest, placement: &Placement) -> bool {
+    let as_sent = request.orders.get(&placement.id.number);
+    let has_same_revision = as_sent.is_some_and(|sent| sent.revision == placement.revision);
+    // A pair holds the epochs of both clusters, and a restore from a backup changes an epoch.
+    let was_either_cluster_restored = placement.id.pair != request.pair;
+    has_same_revision && !was_either_cluster_restored
 }
 
 /// Copies a checked report into the run, and returns its new placement. Invalid outputs fail the run.
@@ -98,8 +103,7 @@ fn copy_progress(
             ..end
         });
     } else {
-        // The indexes are copied only with valid outputs, since none may count as succeeded without
-        // them.
+        // A task that is neither pending nor failed counts as succeeded, which it must not without valid outputs.
         run.pending = progress.unfinished;
         run.failed = progress.failed;
     }

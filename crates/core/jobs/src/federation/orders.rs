@@ -1,4 +1,5 @@
-//! The request of a run's home cluster to one peer.
+//! The request of a run's *home*, the cluster that owns the run, to one *peer*: another cluster that
+//! executes runs for which the home has no room.
 //!
 //! It has an *order* for each run that is placed in the peer, under the number of that placement,
 //! and a *probe* for room for each class of equal runs that could move there. Both name their job
@@ -98,6 +99,8 @@ impl Exchange {
         self.candidates = candidates;
     }
 
+    /// Adds an order for each run in the peer: to stop it, to give it back (`Recall`) because it has
+    /// not started in time, to start it, or else only to report its state.
     fn add_orders(&mut self, catalog: &Catalog, peer: &str, now: ClusterTime) {
         let mut open: Vec<_> = catalog
             .placed_runs(peer)
@@ -113,6 +116,7 @@ impl Exchange {
             } else if run.started.is_none() && now.since(placement.since) >= START_TIMEOUT {
                 OrderAction::Recall
             } else if is_unconfirmed {
+                // If this request is full, a later one carries the start.
                 self.add_start_order(catalog, run)
                     .map_or(OrderAction::Report, OrderAction::Start)
             } else {
@@ -157,6 +161,7 @@ impl Exchange {
             return Some(*position);
         }
         let mut job = definition.job.clone();
+        // The home alone decides when and where the job runs.
         job.schedules.clear();
         job.dependencies.clear();
         job.run.clusters.clear();

@@ -25,6 +25,28 @@ const ERROR_REPORT_DELAY: DurationMs = DurationMs::from_secs(10);
 /// The least time between two writes that only change the reasons for waiting.
 const OBSTACLE_INTERVAL: DurationMs = DurationMs::from_secs(2);
 
+/// Records that the peer answers, its epoch, and the highest placement number in use. A cluster's
+/// epoch changes when it is restored from a backup.
+fn record_response_in_outbox(
+    outbox: &mut Outbox,
+    catalog: &Catalog,
+    exchange: &Exchange,
+    response: &PeerResponse,
+) {
+    let request = &exchange.request;
+    outbox.request_error = None;
+    outbox.pair = ClusterPair {
+        peer_epoch: response.epoch,
+        ..request.pair.clone()
+    };
+    // A placement number must not be issued twice.
+    outbox.last_issued_number = outbox.last_issued_number.max(response.highest_seen_number);
+    // The placed runs count too, in case an operator has removed the outbox document.
+    for (_, placement) in catalog.placed_runs(&request.peer) {
+        outbox.last_issued_number = outbox.last_issued_number.max(placement.id.number);
+    }
+}
+
 impl Dispatcher {
     /// The writes for what [`Self::receive`] has returned. They are refused if another write of
     /// jobs is committed after `catalog`.
@@ -52,20 +74,10 @@ impl Dispatcher {
         let mut draft = Draft::new(catalog, &catalog.state);
         match result {
             Ok(response) => {
-                outbox.request_error = None;
-                outbox.pair = ClusterPair {
-                    peer_epoch: response.epoch,
-                    ..request.pair.clone()
-                };
-                outbox.last_issued_number =
-                    outbox.last_issued_number.max(response.highest_seen_number);
-                // The placed runs count too, in case an operator has removed the outbox document.
-                for (_, placement) in catalog.placed_runs(&request.peer) {
-                    outbox.last_issued_number = outbox.last_issued_number.max(placement.id.number);
-                }
-                // The pairs differ if the request did not name the peer's current epoch, as after a
-                // restore of the peer. It has then ignored the orders.
-                if outbox.pair == request.pair {
+                record_response_in_outbox(&mut outbox, catalog, exchange, response);
+                // A peer ignores the orders of a request that does not name its current epoch.
+                let request_named_current_epoch = outbox.pair == request.pair;
+                if request_named_current_epoch {
                     mirror::apply_reports(&mut draft, request, response, limits, now);
                 }
                 self.place(&mut draft, &mut outbox, exchange, response, now);
@@ -92,6 +104,7 @@ impl Dispatcher {
     ) {
         let catalog = draft.catalog;
         let peer = &exchange.request.peer;
+        // The request asked about each class of similar runs. Each answer says how many of them fit.
         for ((_, keys), answer) in exchange.candidates.iter().zip(&response.probe_answers) {
             let runs = keys.iter().filter_map(|key| catalog.runs.get(key));
             let ready = runs
@@ -118,7 +131,8 @@ impl Dispatcher {
         }
     }
 
-    /// Lets the runs start at home whose earlier clusters have had their turn.
+    /// Lets runs start in the home cluster once it has its turn. A job lists clusters in order of
+    /// preference, and a cluster has its turn when no peer before it would take the run.
     fn allow_starts_at_home(&self, draft: &mut Draft<'_>, now: ClusterTime) {
         let catalog = draft.catalog;
         for stored in catalog

@@ -2,7 +2,8 @@
 //!
 //! A *guest* is a run that another cluster, its *home*, has placed here. An *inbox* lists the
 //! guests of one home whose end that home has not committed yet; a restore of either cluster begins
-//! a new inbox.
+//! a new inbox. An inbox is identified by its `pair`: the home's name and the *epochs* of both clusters, which a
+//! restore changes.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,9 @@ impl Catalog {
     pub(crate) fn home_before_restore<'a>(&self, run: &'a Run) -> Option<&'a str> {
         let pair = &run.guest_placement.as_ref()?.pair;
         let newest = self.inboxes.get(&pair.home)?.last()?;
-        (pair.peer_epoch != self.restore_epoch() || newest.pair != *pair).then_some(&pair.home)
+        let was_this_cluster_restored = pair.peer_epoch != self.restore_epoch();
+        let has_newer_inbox = newest.pair != *pair;
+        (was_this_cluster_restored || has_newer_inbox).then_some(&pair.home)
     }
 
     /// The unfinished runs that may go to a peer, or have.

@@ -1,4 +1,4 @@
-//! The stored records of federation.
+//! The stored records of federation, by which a job of one cluster runs in another.
 //!
 //! A *placement* hands a run from its *home* cluster to a *peer*, where it is a *guest*. The home
 //! stores a [`Route`] in the run and an [`Outbox`] for each peer. The peer stores an [`Inbox`].
@@ -12,7 +12,7 @@ use crate::run::Run;
 use crate::spec::is_default;
 use crate::{Definition, RunKey};
 
-/// The running attempts that a placement lists.
+/// The most running attempts that a placement lists.
 pub(super) const ATTEMPTS_MAX: usize = 10;
 /// Upper bounds of the JSON of a [`Route`], of each of its refusals and attempts.
 const ROUTE_BYTES: usize = 1_800;
@@ -70,8 +70,9 @@ pub(crate) struct Placement {
     /// The reason why the peer has no room for the run.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) shortage: Option<String>,
-    /// The attempts that run in the peer. Their indexes count as pending at home.
+    /// The number of attempts that run in the peer. The home's own record of the run counts their tasks as pending.
     pub(crate) n_running: u32,
+    /// The first `ATTEMPTS_MAX` of them.
     pub(crate) running: Vec<GuestAttempt>,
 }
 
@@ -85,8 +86,11 @@ pub(crate) struct GuestId {
 /// An attempt that runs in a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GuestAttempt {
+    /// Which of the run's tasks it is.
     pub(crate) index: u32,
+    /// Its number among the launches of the run.
     pub(crate) launch: u64,
+    /// One more than the failures of this task so far.
     pub(crate) attempt: u32,
     pub(crate) agent: Option<String>,
     pub(crate) started: Option<WallTime>,

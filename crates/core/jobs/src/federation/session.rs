@@ -42,7 +42,8 @@ pub(super) struct RequestSession<'a> {
     pub(super) planner: RequestPlanner<'a>,
     pub(super) inbox: Inbox,
     pub(super) guests_max: usize,
-    /// The unfinished guests that this home has placed before a restore.
+    /// The unfinished guests that this home placed before either cluster was restored from a backup.
+    /// They belong to earlier inboxes, and still count against `guests_max`.
     pub(super) n_abandoned: usize,
     /// The job of each run that it has accepted.
     pub(super) accepted: Vec<&'a GuestJob>,
@@ -93,11 +94,11 @@ impl<'a> RequestSession<'a> {
         {
             return self.update_guest(number, order, run);
         }
-        // The guest is lost if either side knows that it existed: this cluster has its number open,
-        // or the home has a report on a number that this cluster has never seen.
-        let was_reported_before =
-            number > self.inbox.highest_seen_number && order.revision.is_some();
-        if self.inbox.open.contains(&number) || was_reported_before {
+        // The guest is missing or recalled. It is lost if either cluster knows that it existed.
+        let is_open_here = self.inbox.open.contains(&number);
+        let home_has_report = order.revision.is_some();
+        let is_known_only_at_home = home_has_report && number > self.inbox.highest_seen_number;
+        if is_open_here || is_known_only_at_home {
             return Some(PlacementReport::Lost);
         }
         // The texts are displayed at the home, so "there" is this cluster.
@@ -138,10 +139,10 @@ impl<'a> RequestSession<'a> {
         run: &Run,
     ) -> Option<PlacementReport> {
         self.inbox.highest_seen_number = self.inbox.highest_seen_number.max(number);
+        let awaits_first_launch =
+            run.launches == 0 && run.stop_request.is_none() && run.end.is_none();
         match order.action {
-            OrderAction::Recall
-                if run.launches == 0 && run.stop_request.is_none() && run.end.is_none() =>
-            {
+            OrderAction::Recall if awaits_first_launch => {
                 self.close(number, Outcome::Skipped, "its home has taken it back");
                 return Some(PlacementReport::Refused(
                     "it did not start there within a minute".to_owned(),
@@ -207,6 +208,7 @@ impl<'a> RequestSession<'a> {
                 Ok(job) => job,
                 Err(refusal) => {
                     answer.obstacle = Some(refusal.to_string());
+                    // A rejected job needs an operator, whereas the limit of guests is only a lack of room.
                     answer.is_refusal = self.job(probe.template).is_err();
                     break;
                 }

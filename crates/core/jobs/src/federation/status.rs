@@ -28,6 +28,7 @@ impl Catalog {
         if outbox.pair.peer_epoch != pair_at_placement.peer_epoch {
             Some("that cluster was restored or replaced since".to_owned())
         } else if outbox.pair != *pair_at_placement {
+            // Besides the two epochs, a pair has only the name of the home.
             Some("this cluster was renamed since".to_owned())
         } else if placement.is_lost {
             Some("that cluster has lost its record, or reports what cannot be true".to_owned())
@@ -65,7 +66,8 @@ impl View<'_> {
         }
     }
 
-    /// The reasons, if none of its clusters would start a run even with room.
+    /// Each cluster's reason, if no cluster that the job lists would start the run even with free
+    /// resources.
     pub(crate) fn refusals_of_all_clusters(
         &self,
         run: &Run,
@@ -75,14 +77,16 @@ impl View<'_> {
             if definition.is_home(name) {
                 self.launch_obstacle(run, definition).is_some()
             } else {
-                self.catalog.outboxes.get(name).is_some_and(|it| {
-                    it.request_error.is_some() || it.refused.contains(&class_of(definition, run))
+                // A peer answers once for each class of similar runs, and not for each run.
+                self.catalog.outboxes.get(name).is_some_and(|outbox| {
+                    outbox.request_error.is_some()
+                        || outbox.refused.contains(&class_of(definition, run))
                 })
             }
         };
-        let at_home = || self.launch_obstacle(run, definition).unwrap_or_default();
+        let reason_at_home = || self.launch_obstacle(run, definition).unwrap_or_default();
         let is_refused_by_all = definition.job.run.clusters.iter().all(is_refused_by);
-        is_refused_by_all.then(|| self.reasons_by_cluster(run, definition, &at_home))
+        is_refused_by_all.then(|| self.reasons_by_cluster(run, definition, &reason_at_home))
     }
 
     /// The reason of each of its clusters why a run has not started there.
@@ -90,7 +94,7 @@ impl View<'_> {
         &self,
         run: &Run,
         definition: &Definition,
-        at_home: &dyn Fn() -> String,
+        reason_at_home: &dyn Fn() -> String,
     ) -> String {
         let reasons = definition.job.run.clusters.iter().map(|name| {
             if !definition.is_home(name) {
@@ -99,7 +103,7 @@ impl View<'_> {
             } else if run.is_left_to_peers() {
                 format!("{name}: waits for the answers of the clusters before it")
             } else {
-                format!("{name}: {}", at_home())
+                format!("{name}: {}", reason_at_home())
             }
         });
         reasons.collect::<Vec<_>>().join(". ")

@@ -2,7 +2,7 @@
 //!
 //! A trial places tasks in the planner's model of the cluster, and launches nothing. Each run that
 //! fits takes its room in that model, so later ones see what is left. A cluster uses it to decide
-//! whether to offer its own runs to a peer, and how many of a peer's runs it could take.
+//! whether to offer its own runs to a peer cluster, and how many of a peer's runs it could take.
 
 use regency_planner::{Node, PendingTasks, Trial};
 
@@ -40,10 +40,11 @@ impl<'v, 'a> RoomTrial<'v, 'a> {
         fits
     }
 
-    /// The reason why a run does not fit. It names no other work.
+    /// The reason why a run does not fit. It does not reveal the names of other apps or runs.
     pub(super) fn obstacle(&mut self, definition: &'a Definition) -> String {
         let tasks = self.first_tasks(definition);
         let cause = self.trial.preview_and_roll_back(&tasks, &|_rival| false);
+        // Unlike `place`, the preview also uses agents that are not attached. If it finds room, that is the difference.
         cause.unwrap_or_else(|| "the agents with room are not attached".to_owned())
     }
 

@@ -1,4 +1,4 @@
-//! Backfills: one write creates the runs of a workflow for a range of past due times.
+//! Backfills: one log entry creates the runs of a workflow for a range of past due times.
 //!
 //! A *due time* is a time at which a schedule fires, and a *workflow* is the jobs that it starts. A
 //! due time is left out if it has an unfinished run, or if the schedule itself is about to start
@@ -17,7 +17,7 @@ use crate::draft::reserved_size;
 use crate::run::{ScheduledTime, short_message};
 use crate::spec::{ConcurrencyPolicy, JobSpec, Schedule};
 
-/// Most runs of one backfill; each takes one write.
+/// Most runs of one backfill; each is one document in its log entry.
 const RUNS_MAX: usize = 4_000;
 
 impl RequestPlanner<'_> {
@@ -34,14 +34,15 @@ impl RequestPlanner<'_> {
             env: request.env.clone(),
             ..Submission::default()
         };
-        let workflow_number = 0;
-        let mut run_factory = self.run_factory(jobs, &submission, workflow_number)?;
+        let run_id_seed_offset = 0;
+        let mut run_factory = self.run_factory(jobs, &submission, run_id_seed_offset)?;
         self.require_pipelines_level("a backfill")?;
         let schedule = named_schedule(job, request.schedule.as_deref())?;
         let timetable = schedule
             .timetable()
             .map_err(|error| Error::Conflict(error.to_string()))?;
-        let in_range = self.due_times(&timetable, request, RUNS_MAX / ids.len())?;
+        let due_times_max = RUNS_MAX / ids.len();
+        let in_range = self.due_times(&timetable, request, due_times_max)?;
         let busy_times = self.busy_times(id, &ids, schedule);
         let times: Vec<_> = in_range
             .iter()
@@ -53,8 +54,8 @@ impl RequestPlanner<'_> {
                 in_range.len()
             )));
         };
-        // Other runs carry a digest of their request, to recognize its repetition. A backfill needs none: its stored
-        // result, the receipt, serves that purpose.
+        // Other runs carry a digest of their request, by which a client's retry is recognized. These need none, because
+        // the response to a backfill is stored for its retries.
         run_factory.origin.request = None;
         run_factory.origin.is_backfill = true;
         run_factory.origin.is_exclusive = schedule.concurrency_policy != ConcurrencyPolicy::Allow;
@@ -69,6 +70,7 @@ impl RequestPlanner<'_> {
             }
             self.check_fits()?;
         }
+
         let size = reserved_size(self.draft.changed_runs());
         if self.draft.has_large_backlog(self.cx.limits, &ids, size) {
             return Err(Error::Forbidden(format!(
@@ -102,7 +104,10 @@ impl RequestPlanner<'_> {
             Some(text) => parse("/to", text, RangeEnd::Last)?,
             None => self.cx.wall,
         };
-        let local = |time: WallTime| timetable.describe(WallTime(time.0 / 1000 * 1000)).local;
+        let local = |time: WallTime| {
+            let whole_seconds = WallTime(time.0 / 1000 * 1000);
+            timetable.describe(whole_seconds).local
+        };
         // The timetable gives the times after its argument, and `from` itself is to be included.
         let candidates = timetable.due_times(WallTime(from.0 - 1));
         let times: Vec<_> = candidates

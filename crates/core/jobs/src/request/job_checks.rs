@@ -13,7 +13,8 @@ use crate::spec::{self, JobSpec};
 use crate::workflow::JobGraph;
 
 impl RequestPlanner<'_> {
-    /// Checks the jobs of one request: their patterns, then each job, then their workflows.
+    /// Checks the jobs of one request: the cost of the regular expressions in their constraints, then each job, then
+    /// their workflows. `locate` adds a job's position in the request to its error.
     pub(super) fn check_jobs(
         &self,
         jobs: &[JobSpec],
@@ -54,7 +55,8 @@ impl RequestPlanner<'_> {
         spec::validate(job, before.map(|it| &it.job), self.cx.wall)?;
         rights.authorize(Some(&job.run.run_as()))?;
         self.cx.clusters.check(job, self.cx.state.feature_level())?;
-        if self.cx.clusters.includes_home(job) {
+        let may_run_in_this_cluster = self.cx.clusters.includes_home(job);
+        if may_run_in_this_cluster {
             spec::validate_pools(job, self.cx.state)?;
         }
         self.check_feature_levels(job)?;

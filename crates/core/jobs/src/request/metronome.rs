@@ -48,14 +48,7 @@ impl RequestPlanner<'_> {
         let before = &self.runnable_job(id)?.job;
         let fields = with_stored_fields(body, id, before)?;
         let mut job = spec::read(&fields, self.cx.defaults)?;
-        for (n, dependency) in job.dependencies.iter_mut().enumerate() {
-            let previous = before.dependencies.iter().find(|it| it.id == dependency.id);
-            if let Some(previous) = previous
-                && fields["dependencies"][n].get("condition").is_none()
-            {
-                dependency.condition = previous.condition;
-            }
-        }
+        keep_dependency_conditions(&mut job, &fields, before);
         for (n, schedule) in job.schedules.iter_mut().enumerate() {
             keep_policies(schedule, schedule_json(&fields, n), before);
             self.choose_dialect(schedule, schedule_json(&fields, n), &before.schedules);
@@ -95,6 +88,7 @@ impl RequestPlanner<'_> {
         id: &JobId,
         body: Option<&Value>,
     ) -> Result<ResponseSubject, Error> {
+        // The right to stop the job is enough to switch a schedule off. `store` checks other changes.
         let before = self.stoppable_job(job)?;
         let mut job = before.job.clone();
         if self.is_repetition_of(before.request.as_ref()) {
@@ -120,23 +114,24 @@ impl RequestPlanner<'_> {
 
     /// Sets the cron dialect of a schedule that names none. The dialects differ in days if both the
     /// day of month and the day of week are restricted (*ambiguous days*).
-    ///
-    /// A stored schedule keeps its dialect unless it gets new ambiguous days. A new one gets
-    /// Metronome's. Below `FEATURE_LEVEL_PIPELINES`, which adds that dialect, it gets cron's, unless its days are
-    /// ambiguous; it is then refused by the later check of feature levels.
     fn choose_dialect(&self, schedule: &mut Schedule, fields: &Value, stored: &[Schedule]) {
         if !fields["dialect"].is_null() {
             return;
         }
-        let is_supported = self.cx.state.feature_level() >= FEATURE_LEVEL_PIPELINES;
+        let can_store_metronome_dialect = self.cx.state.feature_level() >= FEATURE_LEVEL_PIPELINES;
         let days = ambiguous_days(&schedule.cron);
-        let previous_schedule = stored.iter().find(|it| {
-            it.id == schedule.id && (days.is_none() || days == ambiguous_days(&it.cron))
-        });
-        schedule.dialect = match previous_schedule {
-            Some(previous_schedule) => previous_schedule.dialect,
-            None if is_supported || days.is_some() => Dialect::Metronome,
-            None => Dialect::Cron,
+        let gets_new_ambiguous_days =
+            |old: &Schedule| days.is_some() && days != ambiguous_days(&old.cron);
+        let previous = stored
+            .iter()
+            .find(|old| old.id == schedule.id && !gets_new_ambiguous_days(old));
+        schedule.dialect = match previous {
+            Some(previous) => previous.dialect,
+            // Cron's dialect can stand in, because both mean the same days.
+            None if !can_store_metronome_dialect && days.is_none() => Dialect::Cron,
+            // If the cluster cannot store this yet, the later check of feature levels refuses the
+            // request, so that the job does not run on the wrong days.
+            None => Dialect::Metronome,
         };
     }
 
@@ -165,6 +160,18 @@ fn with_stored_fields(body: &Value, id: &JobId, before: &JobSpec) -> Result<Valu
         }
     }
     Ok(Value::Object(fields))
+}
+
+/// Keeps the stored `condition` of each dependency for which the request's `fields` name none.
+fn keep_dependency_conditions(job: &mut JobSpec, fields: &Value, before: &JobSpec) {
+    for (n, dependency) in job.dependencies.iter_mut().enumerate() {
+        let previous = before.dependencies.iter().find(|it| it.id == dependency.id);
+        if let Some(previous) = previous
+            && fields["dependencies"][n].get("condition").is_none()
+        {
+            dependency.condition = previous.condition;
+        }
+    }
 }
 
 /// The JSON of a job's schedule. A single object is accepted in place of the list.

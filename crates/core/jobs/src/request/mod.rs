@@ -45,7 +45,7 @@ pub enum Request {
     ApplyAndStart(Value),
     /// Creates a job that must not exist.
     Create(Value),
-    /// Replaces the fields of an existing job that Metronome has.
+    /// Replaces the fields of an existing job that exist in Metronome, the job scheduler of DC/OS.
     Update(JobId, Value),
     /// Like `Update`, and also replaces its schedules.
     UpdateScheduled(JobId, Value),
@@ -76,9 +76,9 @@ pub enum Request {
     Stop(JobId, RunId),
     /// Repeats what did not succeed in the workflow of a run.
     Retry(JobId, RunId),
-    /// Lets the held runs in the workflow of a run go on.
+    /// Lets the runs of a workflow go on that were held for an operator after a restore from a backup.
     Release(JobId, RunId),
-    /// Takes back one run of a job that is unknown in a peer cluster, or all.
+    /// Takes back a run that was sent to another cluster, and whose state there is unknown; `None` for all such runs.
     GiveUp(JobId, Option<RunId>),
     /// Creates or changes the budget of a principal.
     SetBudget(String, BudgetSettings),
@@ -114,7 +114,7 @@ pub struct Context<'a> {
     pub is_wall_agreed: bool,
 }
 
-/// The subject of the response to a request. Receipts store it.
+/// The subject of the response to a request. It is stored, so that a repeated request gets the same response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ResponseSubject {
     /// These jobs were stored.
@@ -269,6 +269,7 @@ impl Request {
                 Value::Null
             }
             Self::Backfill(_, backfill) => json!(backfill),
+            // `indexes` is left out unless it is set, so that digests stored without that field still match.
             Self::Submit(_, it) if it.indexes.is_some() => {
                 json!([it.only, it.priority, it.env, it.indexes])
             }
@@ -330,7 +331,8 @@ impl<'a> RequestPlanner<'a> {
     }
 }
 
-/// Refuses a client's request that would define or start the job of an app or of a peer cluster.
+/// Refuses the id of a job that the masters define themselves: for an app's `beforeDeploy` command, or for runs that
+/// another cluster has sent here. Clients may not define it, start it, or depend on it.
 fn refuse_reserved(id: &JobId) -> Result<(), Error> {
     let owner = if regency_workload::before_deploy::is_job(id.as_str()) {
         "an app's beforeDeploy; apply that app"

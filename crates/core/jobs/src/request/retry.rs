@@ -2,6 +2,8 @@
 //!
 //! A *workflow* is the runs that were started together and share one id. A retry creates no new
 //! runs: it *reopens* the unsuccessful ones and their *followers*, the runs that depend on them.
+//!
+//! Runs that were unfinished in a backup are *held* after its restore, until a user releases them.
 
 use std::collections::BTreeSet;
 
@@ -44,11 +46,7 @@ impl RequestPlanner<'_> {
         }
         self.refuse_overlap(&key.id)?;
         let followers = followers(&runs, failed.clone());
-        let is_running = |run: &Run| {
-            let may_have_started = run.started.is_some() || run.peer_placement().is_some();
-            may_have_started && run.end.is_none()
-        };
-        if let Some(run) = followers.iter().find(|run| is_running(run)) {
+        if let Some(run) = followers.iter().find(|run| may_be_running(run)) {
             return Err(Error::Conflict(format!(
                 "'{}' follows the failure and is running; retry when it has ended",
                 run.key.job
@@ -110,8 +108,7 @@ impl RequestPlanner<'_> {
         }
     }
 
-    /// The reopened record of an ended run. A run that `follows_failure` repeats all its indexes,
-    /// since they may get other inputs.
+    /// The reopened record of an ended run.
     fn reopened(&self, ended: &Run, follows_failure: bool) -> Result<Run, Error> {
         let definition = self.runnable_job(&ended.key.job)?;
         let mut run = Run {
@@ -142,16 +139,7 @@ impl RequestPlanner<'_> {
                 "The indexes of this run no longer fit: {why}; start a new run"
             )));
         }
-        run.pending.append(&mut run.failed);
-        let is_resized = run.count != definition.job.run.n_indexes();
-        if is_resized || run.pending.is_empty() || follows_failure {
-            run.count = definition.job.run.n_indexes();
-            run.pending = run
-                .selection
-                .clone()
-                .unwrap_or_else(|| IndexSet::below(run.count));
-            run.outputs.clear();
-        }
+        reopen_indexes(&mut run, definition.job.run.n_indexes(), follows_failure);
         if let Some(failure) = run.first_failure.take() {
             run.add_to_history(failure);
         }
@@ -160,8 +148,8 @@ impl RequestPlanner<'_> {
         Ok(run)
     }
 
-    /// Drops the dependencies whose runs cleanup has removed. That is refused for a run that has
-    /// never launched a task.
+    /// Drops the dependencies on runs that are no longer stored. A run that has launched a task has already got past
+    /// its dependencies. Any other run still needs their outcomes, so its retry is refused.
     fn drop_removed_parents(&self, run: &mut Run) -> Result<(), Error> {
         let key = &run.key;
         let is_kept = |parent: &JobId| self.catalog.runs.contains_key(&key.sibling(parent));
@@ -175,5 +163,26 @@ impl RequestPlanner<'_> {
         }
         run.parents.retain(|parent| is_kept(&parent.id));
         Ok(())
+    }
+}
+
+/// Whether an unfinished run has started here, or was handed to a peer cluster, which may have started it.
+fn may_be_running(run: &Run) -> bool {
+    let may_have_started = run.started.is_some() || run.peer_placement().is_some();
+    may_have_started && run.end.is_none()
+}
+
+/// Makes the failed indexes of a run pending again; an index is the number of one task of the run. All indexes are
+/// repeated if the job now has another number of them, if none would be pending, or if the run follows the failure and
+/// so may get other inputs.
+fn reopen_indexes(run: &mut Run, n_indexes: u32, follows_failure: bool) {
+    run.pending.append(&mut run.failed);
+    if run.count != n_indexes || run.pending.is_empty() || follows_failure {
+        run.count = n_indexes;
+        run.pending = run
+            .selection
+            .clone()
+            .unwrap_or_else(|| IndexSet::below(n_indexes));
+        run.outputs.clear();
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A *submission* starts a job together with the jobs that depend on it; their runs share one id
 //! and form a *workflow*. A request collects its writes in a *draft*.
+//!
+//! A client that gets no response sends its request again. Runs store a digest of their request, so the repetition
+//! is answered with the runs of the *first copy*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +58,6 @@ impl<'a> RequestPlanner<'a> {
 
     /// Starts exactly the jobs of the request. Those that dependencies join share the id of their runs.
     pub(super) fn apply_and_start(&mut self, body: &Value) -> Result<ResponseSubject, Error> {
-        // A repeated request starts nothing, and is answered with the runs of its first copy.
         let existing_runs: Vec<_> = self.runs_of_first_copy().cloned().collect();
         let n_jobs = body.as_array().map_or(1, Vec::len);
         if !existing_runs.is_empty() && existing_runs.len() < n_jobs {
@@ -144,14 +146,18 @@ impl<'a> RequestPlanner<'a> {
                 ..Origin::default()
             },
             submitter: self.cx.rights.principal(),
-            id_seed: xxh3_64(
-                format!("{}/{}", self.draft.epoch(), self.draft.next_sequence()).as_bytes(),
-            )
-            .wrapping_add(number),
+            id_seed: self.run_id_seed(number),
             limits: self.cx.limits,
             now: self.cx.now,
             wall: self.cx.wall,
         })
+    }
+
+    /// The seed of the suffix of a run id. It includes the epoch, which changes at each restore, because a cluster that
+    /// was restored from a backup repeats sequence numbers.
+    fn run_id_seed(&self, workflow_number: u64) -> u64 {
+        let write_id = format!("{}/{}", self.draft.epoch(), self.draft.next_sequence());
+        xxh3_64(write_id.as_bytes()).wrapping_add(workflow_number)
     }
 
     /// The runs that an earlier copy of this request has created.

@@ -41,6 +41,7 @@ impl<'a> RequestPlanner<'a> {
             return Ok(ResponseSubject::Job(self.applied_job(job, "unchanged")));
         }
         self.draft.put_job_record(id, record);
+        // All schedules count as new, so that none catches up on the due times of the pause.
         self.reset_schedule_cursors(job, &[]);
         Ok(ResponseSubject::Job(self.applied_job(job, "changed")))
     }
@@ -107,13 +108,15 @@ impl<'a> RequestPlanner<'a> {
                 continue;
             }
             let cursor = record.schedules.entry(schedule.id.clone()).or_default();
-            // Without agreed clocks the engine sets the beginning later. Keeping the old cursor
-            // would make it catch up on the due times before this request.
+            // If no majority of the masters agrees with this clock, the cursor is cleared, and the
+            // engine sets it once they agree. The old cursor would catch up on earlier due times.
             cursor.handled_until = if self.cx.is_wall_agreed {
                 cursor.handled_until.max(Some(self.cx.wall))
             } else {
                 None
             };
+            // The epoch changes at each restore from a backup. With an older one, the engine would
+            // skip due times as possibly run before the restore.
             cursor.epoch = self.draft.epoch();
         }
         if record != stored {

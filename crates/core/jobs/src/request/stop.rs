@@ -23,6 +23,7 @@ impl RequestPlanner<'_> {
         let is_in_backfill = |run: &Run| {
             run.origin.is_backfill && run.origin.due.as_ref().is_some_and(|it| it.job == *id)
         };
+        // The clean-up steps of a backfill go on if their workflow has launched anything, as with the policy REPLACE.
         let mut runs: Vec<_> = workflow
             .iter()
             .flat_map(|job| self.catalog.unfinished_runs(job))
@@ -71,19 +72,21 @@ impl RequestPlanner<'_> {
             .filter(|it| it.end.is_none() && !self.catalog.is_job_removed(it))
             .map(|it| self.stoppable_run(&it.key.job, &it.key.id))
             .collect::<Result<Vec<_>, _>>()?;
-        let (survivors, others): (Vec<_>, Vec<_>) = unfinished
+        let (clean_ups, stoppable): (Vec<_>, Vec<_>) = unfinished
             .into_iter()
             .partition(|it| survives_stop(self.catalog, it));
-        let is_stopped = workflow
+        let was_stopped_before = workflow
             .iter()
             .filter_map(|run| run.stop_request.as_ref())
             .any(|stop| stop.outcome == Outcome::Stopped);
-        match survivors.iter().find(|it| it.stop_request.is_none()) {
-            Some(survivor) if others.is_empty() && !is_stopped => Err(Error::Conflict(format!(
-                "Only steps that outlast a stop by the condition 'done' are left; stop one by name: 'regency job stop {} {}'",
-                survivor.key.job, survivor.key.id
-            ))),
-            _ => Ok(others),
+        match clean_ups.iter().find(|it| it.stop_request.is_none()) {
+            Some(clean_up) if stoppable.is_empty() && !was_stopped_before => {
+                Err(Error::Conflict(format!(
+                    "Only steps that outlast a stop by the condition 'done' are left; stop one by name: 'regency job stop {} {}'",
+                    clean_up.key.job, clean_up.key.id
+                )))
+            }
+            _ => Ok(stoppable),
         }
     }
 

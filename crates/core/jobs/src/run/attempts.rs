@@ -61,7 +61,7 @@ pub(crate) struct EndedAttempt {
     /// Its number among the attempts of its index, from 1.
     pub(crate) attempt: u32,
     pub(crate) outcome: Outcome,
-    /// `None` if its command did not exit by itself and did not time out.
+    /// The exit status, if its command exited by itself or timed out.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) status: Option<u8>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -80,14 +80,12 @@ impl EndedAttempt {
 
 impl Run {
     /// The number of attempts that may start at `now`: retries that are due, and pending indexes.
-    ///
-    /// Up to `delayed_indexes` indexes wait for a retry without taking a slot. For example, with 4
-    /// free slots, a limit of 2, and 3 retries that are not due, 4 + 2 - 3 = 3 pending indexes may
-    /// start.
     pub(crate) fn n_startable(&self, slots: u32, now: ClusterTime) -> usize {
         let n_free = (slots as usize).saturating_sub(self.active.len());
-        let n_new_max =
-            (n_free + self.limits.delayed_indexes as usize).saturating_sub(self.retrying.len());
+        // An index that waits for a retry keeps a slot from new indexes, except for the first
+        // `delayed_indexes` of them. If 3 wait and 2 are exempt, 4 free slots take 3 new indexes.
+        let n_exempt = self.limits.delayed_indexes as usize;
+        let n_new_max = (n_free + n_exempt).saturating_sub(self.retrying.len());
         let n_due = self.retrying.iter().filter(|retry| retry.at <= now).count();
         let n_new = n_new_max.min(self.pending.len() as usize);
         n_free.min(n_due + n_new)
@@ -112,6 +110,7 @@ impl Run {
 
     /// Whether no attempt is active, although one is ready to start.
     pub(crate) fn is_idle_with_attempt_ready(&self, now: ClusterTime) -> bool {
+        // A single slot is free only if no attempt is active.
         let slots = 1;
         self.next_attempt(slots, now).is_some()
     }
@@ -141,8 +140,8 @@ impl Run {
             || self.gang_abort.is_some()
     }
 
-    /// Adds an ended attempt to the short history. Successes are evicted before failures, and only
-    /// the last drained attempt is kept.
+    /// Adds an ended attempt to the short history. Successes are evicted before failures, and of
+    /// the attempts that the drain of an agent ended, only the last is kept.
     pub(crate) fn add_to_history(&mut self, ended: EndedAttempt) {
         if ended.message == DRAINED_MESSAGE {
             self.recent_attempts
@@ -161,7 +160,8 @@ impl Run {
         self.recent_attempts.push(ended);
     }
 
-    /// The attempt whose stderr is kept: the first failure, or else the last one that was retried.
+    /// The attempt whose stderr is kept: the first failure that was not retried, or else the last
+    /// failure.
     pub(crate) fn reported_failure(&self) -> Option<&EndedAttempt> {
         let has_failed = |it: &&EndedAttempt| it.outcome.is_failure();
         self.first_failure

@@ -1,8 +1,8 @@
-//! The parts of a run's record that concern preemption, gangs and claims.
+//! The parts of a run's record that concern preemption, gangs, claims and payments.
 //!
 //! A *preemption* kills attempts to make room for other work. A *gang* is a run whose tasks, its
 //! *members*, start together and are all ended if one fails. A *claim* keeps room on agents for a
-//! run or app that waits.
+//! run or app that waits. In a pool that has a price, each attempt pays a deposit.
 
 use regency_types::WallTime;
 use serde::{Deserialize, Serialize};

@@ -33,8 +33,9 @@ pub(crate) struct RunLimits {
 }
 
 impl Run {
-    /// Whether the run has reserved the space to record an attempt that a drain has ended, beside
-    /// its repetition. Runs that were created below feature level 15, whose limits are 0, have not.
+    /// Whether the run has the space to record both an attempt that was killed by the drain of its
+    /// agent, and the attempt that replaces it. Runs reserve that from feature level 15 on. Older
+    /// runs are recognized by their limits, which are 0.
     pub(crate) fn has_space_for_drained_attempt(&self) -> bool {
         self.limits != RunLimits::default()
     }
@@ -50,6 +51,8 @@ impl Run {
         self.is_gang = spec.gang.is_some();
         self.user = definition.run_as().user;
         self.priority = self.origin.priority.unwrap_or(spec.priority);
+        // A run that was handed to another cluster (a peer) loses that placement below. Its
+        // attempts go too, because their task ids are those of the other cluster.
         if self.peer_placement().is_some() {
             self.forget_attempts();
         }
@@ -82,13 +85,14 @@ impl Run {
         let has_single_attempt =
             self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0;
         let attempt_bytes = if has_single_attempt {
-            // Its active attempt is smaller than the ended one that replaces it.
+            // One attempt that a drain killed, and the final one, which is largest once it has ended.
             DRAINED_BYTES + ENDED_BYTES
         } else {
+            // The running attempts, the recently ended ones, and the first failure.
             n_slots as usize * ACTIVE_BYTES + (RECENT_MAX + 1) * ENDED_BYTES
         };
-        // Only a run that others depend on keeps outputs. Their limit counts the bytes of their lines, of which the
-        // shortest grows most: `A=` and a newline are 3 bytes, and `"A":"",` in JSON is 7.
+        // Outputs are `NAME=value` lines, kept only if other runs depend on this one. The shortest
+        // line grows most in JSON: `A=` and a newline are 3 bytes, and `"A":"",` is 7.
         let output_bytes = if self.has_children {
             self.limits.output_bytes * 7 / 3
         } else {
@@ -99,15 +103,18 @@ impl Run {
         } else {
             0
         };
+        let is_placed_here_by_peer = self.guest_placement.is_some();
+        let placement_bytes = if is_placed_here_by_peer {
+            PLACEMENT_ID_BYTES
+        } else {
+            0
+        };
         self.reserved_bytes = FIXED_BYTES
             + variable_fields.to_string().len()
             + attempt_bytes
             + output_bytes
             + route_bytes
-            + self
-                .guest_placement
-                .as_ref()
-                .map_or(0, |_| PLACEMENT_ID_BYTES)
+            + placement_bytes
             + self.limits.delayed_indexes as usize * RETRY_BYTES
             + self.count as usize * INDEX_BYTES
             + self.reserved_for_pools(spec);

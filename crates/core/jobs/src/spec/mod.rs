@@ -345,6 +345,7 @@ impl RunSpec {
         }
     }
 
+    /// The number of tasks of one run, without retries. Each has an *index*, from 0.
     pub(crate) fn n_indexes(&self) -> u32 {
         self.gang.unwrap_or(self.count)
     }

@@ -33,7 +33,8 @@ impl RunSpec {
         !self.pools.is_empty() || self.preemptible || self.gang.is_some() || self.bid.is_some()
     }
 
-    /// Whether its tasks can be placed on ordinary offers. The others start only out of claims.
+    /// Whether its tasks can be placed on ordinary offers. A run needs a claim first if it is a gang, has a choice of
+    /// pools, or must pay a price.
     pub(crate) fn can_launch_without_claim(&self, state: &State) -> bool {
         self.gang.is_none()
             && matches!(self.roles(), [role] if state.policy_of(role).pricing.is_none())
@@ -93,8 +94,10 @@ pub(super) fn check(run: &RunSpec, violations: &mut Violations) {
 }
 
 fn check_gang(run: &RunSpec, size: u32, violations: &mut Violations) {
+    // A count of 1 is the default, and cannot be told from one that was left out.
+    let explicit_count = (run.count != 1).then_some(run.count);
     for (path, value) in [
-        ("/count", Some(run.count).filter(|it| *it != 1)),
+        ("/count", explicit_count),
         ("/parallelism", run.parallelism),
     ] {
         if let Some(value) = value.filter(|it| *it != size) {
@@ -141,6 +144,15 @@ pub(crate) fn check_in_cluster(job: &JobSpec, state: &State) -> Result<(), Error
             );
         }
     }
+    check_bid(run, state, &mut violations);
+    if let Err(why) = check_gang_bytes(job, &Labels::new()) {
+        violations.add("/run/gang", why);
+    }
+    violations.into_result()
+}
+
+/// Checks that a job bids only if one of its pools has a price, and that its bid per cpu reaches each pool's floor.
+fn check_bid(run: &RunSpec, state: &State, violations: &mut Violations) {
     let pricing =
         |role: &'_ String| Some((role::top(role).to_owned(), state.policy_of(role).pricing?));
     let priced: Vec<(String, Pricing)> = run.roles().iter().filter_map(pricing).collect();
@@ -168,10 +180,6 @@ pub(crate) fn check_in_cluster(job: &JobSpec, state: &State) -> Result<(), Error
             );
         }
     }
-    if let Err(why) = check_gang_bytes(job, &Labels::new()) {
-        violations.add("/run/gang", why);
-    }
-    violations.into_result()
 }
 
 /// A gang whose tasks do not fit into one log entry.

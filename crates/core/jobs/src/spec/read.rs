@@ -72,7 +72,7 @@ fn read_as<T: DeserializeOwned>(field_type: &FieldType, mut document: Value) -> 
     let mut violations = Violations::default();
     find_unknown(field_type, &document, "", &mut violations);
     violations.into_result()?;
-    // Metronome answers 422 to all that its schema does not allow.
+    // Metronome answers a field of the wrong type with 422, which is the status of `Error::Invalid`.
     deserialize_with_path(&document).map_err(|error| match error {
         Error::Malformed(field) => Error::Invalid(vec![field]),
         other => other,
@@ -110,8 +110,9 @@ fn unknown_field(key: &str, fields: &BTreeMap<String, FieldType>) -> String {
         .collect();
     let is_similar = |name: &&str| {
         let name = name.to_lowercase();
-        strsim::osa_distance(&normalized, &name) <= name.len() / 4
-            || (normalized.len() > 3 && name.starts_with(&normalized))
+        let is_misspelled = strsim::osa_distance(&normalized, &name) <= name.len() / 4;
+        let is_abbreviated = normalized.len() > 3 && name.starts_with(&normalized);
+        is_misspelled || is_abbreviated
     };
     let names: Vec<&str> = fields.keys().map(String::as_str).collect();
     match names.iter().copied().find(is_similar) {

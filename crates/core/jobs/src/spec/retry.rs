@@ -26,6 +26,17 @@ enum RestartPolicy {
     OnFailure,
 }
 
+impl Restart {
+    /// Whether an attempt after `delay` would start before the run's deadline, if there is one.
+    fn is_before_deadline(&self, run_age: DurationMs, delay: DurationMs) -> bool {
+        match self.active_deadline_seconds {
+            // Metronome's clients send 0 for none.
+            None | Some(0) => true,
+            Some(seconds) => run_age.0 + delay.0 < u64::from(seconds) * 1000,
+        }
+    }
+}
+
 /// The retries of each index.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -92,13 +103,8 @@ impl RunSpec {
         let seconds_max = f64::from(self.max_launch_delay).max(first_delay);
         let seconds = (first_delay * growth).min(seconds_max);
         let delay = DurationMs((seconds * 1000.0) as u64);
-        // Metronome's clients send 0 for none.
-        let deadline = self.restart.active_deadline_seconds.filter(|it| *it > 0);
-        if let Some(seconds) = deadline
-            && run_age.0 + delay.0 >= u64::from(seconds) * 1000
-        {
-            return None;
-        }
-        Some(delay)
+        self.restart
+            .is_before_deadline(run_age, delay)
+            .then_some(delay)
     }
 }

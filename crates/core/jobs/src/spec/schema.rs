@@ -24,6 +24,7 @@ pub(super) static SCHEDULE: LazyLock<FieldType> = LazyLock::new(|| {
 pub static JOB: LazyLock<FieldType> = LazyLock::new(|| {
     let mut job = FieldType::from_struct::<JobSpec>();
     job.insert("schedules", List(SCHEDULE.clone().into()));
+    // An alias of `maxLaunchDelay`, which the derived schema lacks.
     job.insert("run/maxLaunchDelaySeconds", Number);
     for response_field in ["activeRuns", "history", "historySummary"] {
         job.insert(response_field, Any);

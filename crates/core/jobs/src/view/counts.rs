@@ -37,6 +37,7 @@ impl Catalog {
         for job in self.jobs.values().filter(|it| it.definition().is_some()) {
             counts.jobs += 1;
             counts.paused += usize::from(job.record.paused.is_some());
+            // These are the runs that are no longer kept. The kept ones are added below.
             counts.succeeded += job.record.pruned_totals.succeeded;
             counts.failed += job.record.pruned_totals.failed;
             counts.missed += job
@@ -46,11 +47,11 @@ impl Catalog {
                 .map(|schedule| schedule.missed)
                 .sum::<u64>();
         }
-        for run in self
-            .runs
-            .values()
-            .filter(|it| it.end.is_none() || !self.is_job_removed(it))
-        {
+        for run in self.runs.values() {
+            let is_history_of_removed_job = run.end.is_some() && self.is_job_removed(run);
+            if is_history_of_removed_job {
+                continue;
+            }
             counts.attempts += run.active.len();
             counts.largest_outputs = counts.largest_outputs.max(outputs::size(&run.outputs));
             let [waiting, held_or_unknown, running, stopping] = &mut counts.unfinished;

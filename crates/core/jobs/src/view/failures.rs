@@ -13,7 +13,7 @@ use crate::run::{REPLACED_REASON, Run};
 
 /// The run that ended last is looked for among this many of the newest runs.
 const OVERLAPPING_RUNS_MAX: usize = 100;
-/// It is a problem if the newest runs of a job, up to this many, were all replaced.
+/// It is a problem if the newest runs of a job, up to this many, were all stopped for a newer run.
 const REPLACED_RUNS_MAX: usize = 3;
 
 impl View<'_> {
@@ -45,8 +45,9 @@ impl View<'_> {
         let last_ended = newest_first()
             .take(OVERLAPPING_RUNS_MAX)
             .max_by_key(|it| (it.end.map(|end| end.at), it.sequence));
-        newest_first()
-            .take(1)
+        let last_created = newest_first().next();
+        last_created
+            .into_iter()
             .chain(last_ended)
             .filter(|run| run.is_unsuccessful() && !self.is_backfilled(run))
             .find_map(|run| self.failure_message(job, run))
@@ -61,8 +62,8 @@ impl View<'_> {
         })
     }
 
-    /// Whether a finished run has succeeded, or nothing in its workflow went wrong. The latter
-    /// covers a run that handles failures, and was skipped because there was none.
+    /// Whether a finished run has succeeded, or no run of its workflow, a set of dependent jobs, went wrong. A job that
+    /// runs only if another fails is skipped when all goes well, and so has no exit status of 0.
     fn has_ended_well(&self, run: &Run) -> bool {
         run.exit_status() == Some(0)
             || !self

@@ -109,12 +109,14 @@ impl View<'_> {
         self.reader.wall.0.saturating_sub(time.0) < RECENT_MS
     }
 
-    /// The oldest run, if a schedule has created further ones while it waited for room.
+    /// The message about the oldest run, if a schedule has created several more while it waited for
+    /// resources.
     fn piled_up_runs_problem(&self, job: &JobId) -> Option<String> {
         let mut runs = self.catalog.unfinished_runs(job);
         let oldest = runs
             .next()
             .filter(|it| it.launches == 0 && self.lacks_only_room(it))?;
+        // Due times that passed while the run waited for other runs do not count.
         let unblocked = self.unblocked_at(oldest);
         let due_times = runs.filter_map(|run| run.origin.due.as_ref());
         let later_due_times = due_times.filter(|due| due.time > unblocked);
@@ -140,6 +142,8 @@ impl View<'_> {
 
     /// Whether the reader may see the run, and it has no task only for lack of free resources.
     fn lacks_only_room(&self, run: &Run) -> bool {
+        // For a run that no peer cluster has taken, `Blocker::Peer` only means that a peer is asked
+        // for room before this cluster.
         run.is_idle_with_attempt_ready(self.reader.now)
             && self.catalog.is_run_visible(run, self.reader.rights)
             && run.peer_placement().is_none()
@@ -178,7 +182,8 @@ impl View<'_> {
         ))
     }
 
-    /// The oldest run that lacks nothing but room. The reason is left to its status, since that visits all agents.
+    /// The message about the oldest run that has waited too long for resources. It does not say
+    /// which are lacking, because finding that out visits all agents.
     fn long_wait_problem(&self, job: &JobId) -> Option<String> {
         let now = self.reader.now;
         let is_long_ago = |time: WallTime| self.reader.wall.0.saturating_sub(time.0) >= WAIT_MAX_MS;

@@ -149,34 +149,35 @@ impl View<'_> {
     }
 
     fn history(&self, id: &JobId) -> JobHistory {
-        let list = |outcomes: &[Outcome]| {
-            let runs = self
-                .catalog
-                .finished_runs(id)
-                .rev()
-                .filter(|run| self.catalog.is_run_visible(run, self.reader.rights));
-            let ended = runs.filter_map(|run| {
-                Some((run, run.end.filter(|it| outcomes.contains(&it.outcome))?))
-            });
-            let entries = ended.take(HISTORY_MAX).map(|(run, end)| {
-                let attempts = run.first_failure.iter().chain(&run.recent_attempts);
-                let tasks: Vec<String> = attempts
-                    .map(|it| run.key.task_id(it.index, it.launch))
-                    .collect();
-                FinishedRun {
-                    id: run.key.id.to_string(),
-                    created_at: time(run.created),
-                    finished_at: time(end.wall),
-                    tasks,
-                }
-            });
-            entries.collect()
-        };
         JobHistory {
             summary: self.history_summary(id),
-            successful_finished_runs: list(&[Outcome::Succeeded]),
-            failed_finished_runs: list(&[Outcome::Failed, Outcome::TimedOut, Outcome::Stopped]),
+            successful_finished_runs: self.newest_runs_with_outcome(id, &[Outcome::Succeeded]),
+            failed_finished_runs: self.newest_runs_with_outcome(
+                id,
+                &[Outcome::Failed, Outcome::TimedOut, Outcome::Stopped],
+            ),
         }
+    }
+
+    fn newest_runs_with_outcome(&self, id: &JobId, outcomes: &[Outcome]) -> Vec<FinishedRun> {
+        let runs = self
+            .catalog
+            .finished_runs(id)
+            .rev()
+            .filter(|run| self.catalog.is_run_visible(run, self.reader.rights));
+        let entries = runs.filter_map(|run| {
+            let end = run.end.filter(|end| outcomes.contains(&end.outcome))?;
+            let attempts = run.first_failure.iter().chain(&run.recent_attempts);
+            Some(FinishedRun {
+                id: run.key.id.to_string(),
+                created_at: time(run.created),
+                finished_at: time(end.wall),
+                tasks: attempts
+                    .map(|it| run.key.task_id(it.index, it.launch))
+                    .collect(),
+            })
+        });
+        entries.take(HISTORY_MAX).collect()
     }
 
     /// A schedule in Metronome's terms. Our further policies are reported as FORBID, and our
@@ -208,14 +209,11 @@ impl View<'_> {
             .filter_map(|attempt| self.catalog.task_of(run, attempt))
             .collect();
         let has_ended_tasks = run.launches > tasks.len() as u64;
+        let has_started_tasks = || tasks.iter().any(|task| command_start_time(task).is_some());
         let status = match run.end {
             Some(end) if end.outcome == Outcome::Succeeded => "SUCCESS",
             Some(_) => "FAILED",
-            None if has_ended_tasks
-                || tasks.iter().any(|task| command_start_time(task).is_some()) =>
-            {
-                "ACTIVE"
-            }
+            None if has_ended_tasks || has_started_tasks() => "ACTIVE",
             None if tasks.is_empty() => "INITIAL",
             None => "STARTING",
         };

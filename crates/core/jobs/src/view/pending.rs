@@ -1,8 +1,9 @@
 //! The tasks of runs that wait only for resources, for which agent groups may grow.
 //!
 //! Tasks with the same needs have the same *shape*, and are counted together. If all pools of a job
-//! have a price, its tasks count only as far as the payer's balance covers their *deposits* at the
-//! *floor*, a pool's lowest price: more agents would not start the others.
+//! have a price, its tasks count only as far as the payer's balance covers their *deposits*, the
+//! amounts due at launch, at the *floor*, a pool's lowest price: more agents would not
+//! start the others.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -30,7 +31,7 @@ impl<'a> View<'a> {
         is_selected: &dyn Fn(&Run) -> bool,
     ) -> Vec<PendingTasks<'a>> {
         let catalog = self.catalog;
-        let mut shapes = BTreeMap::new();
+        let mut digest_by_version = BTreeMap::new();
         let mut groups = BTreeMap::new();
         let mut balances = BTreeMap::new();
         let job_ids = catalog.jobs.keys();
@@ -52,11 +53,11 @@ impl<'a> View<'a> {
             if count == 0 {
                 continue;
             }
-            let shape = *shapes
+            let shape_digest = *digest_by_version
                 .entry((&run.key.job, run.version))
                 .or_insert_with(|| shape(definition));
             let tasks = groups
-                .entry((Reverse(run.priority), shape))
+                .entry((Reverse(run.priority), shape_digest))
                 .or_insert_with(|| self.empty_pending_tasks(definition));
             tasks.count += count;
         }
@@ -80,6 +81,7 @@ impl<'a> View<'a> {
             return 0;
         };
         let count = wanted.min(bid.n_affordable(bid.floor(), *balance));
+        // The tasks of a gang start together or not at all.
         if spec.gang.is_some() && count < wanted {
             return 0;
         }
@@ -100,7 +102,8 @@ impl<'a> View<'a> {
             && (self.reader.authorize)(definition).is_ok()
     }
 
-    /// The description of a job's tasks for a trial, with a count of 0.
+    /// The description of a job's tasks for the planner, with a count of 0. It has one shape for each role that the
+    /// tasks may run in.
     pub(crate) fn empty_pending_tasks(&self, definition: &'a Definition) -> PendingTasks<'a> {
         let spec = &definition.job.run;
         let needs = |role: &'a String| {

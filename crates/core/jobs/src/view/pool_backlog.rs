@@ -13,7 +13,7 @@ use crate::planning::n_tasks_wanted;
 use crate::precondition::blocker;
 use crate::{JobId, RunKey};
 
-/// Most kinds of run for which the planner is asked why a pool does not get its guarantee.
+/// Most job versions for which the planner is asked why a pool does not get its guarantee.
 const DIAGNOSES_MAX: usize = 8;
 
 /// The runs and apps that wait for resources in one pool.
@@ -59,7 +59,10 @@ impl View<'_> {
                 continue;
             };
             let n_tasks = n_tasks_wanted(spec, run, self.reader.now);
-            if n_tasks == 0 || run.gang_abort.is_some() || blocker(catalog, run).is_some() {
+            let is_gang_being_stopped = run.gang_abort.is_some();
+            let waits_only_for_resources =
+                n_tasks > 0 && !is_gang_being_stopped && blocker(catalog, run).is_none();
+            if !waits_only_for_resources {
                 continue;
             }
             let amounts_for = |n: usize| -> Quantities {
@@ -75,8 +78,8 @@ impl View<'_> {
                 backlog.n_runs += 1;
                 backlog.amounts.add_all(&amounts_for(n_tasks));
                 if is_guaranteed(state, pool.as_str(), &smallest) {
-                    let kind = backlog.guaranteed_runs.entry((&run.key.job, run.version));
-                    let (_, amounts) = kind.or_insert_with(|| (&run.key, Quantities::new()));
+                    let job_version = backlog.guaranteed_runs.entry((&run.key.job, run.version));
+                    let (_, amounts) = job_version.or_insert_with(|| (&run.key, Quantities::new()));
                     amounts.add_all(&amounts_for(n_tasks));
                 }
             }

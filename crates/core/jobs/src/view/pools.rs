@@ -28,49 +28,38 @@ impl View<'_> {
         if configs.is_empty() {
             return PoolList::default();
         }
-        let unused_guarantee_of = |config: &RoleConfig| {
-            config
-                .quota
-                .guarantees
-                .less(&state.consumed_quota(&config.role).without_offers())
-        };
         let free = free_resources(state);
         let mut unused_guarantees = Quantities::new();
         for config in &configs {
-            unused_guarantees.add_all(&unused_guarantee_of(config));
+            unused_guarantees.add_all(&unused_guarantee_of(state, config));
         }
-        // Loans are not recorded, but derived: with unused guarantees of 10 cpus and only 4 free, 6
-        // count as borrowed, as far as preemption could recover them. They are attributed to the
-        // lending pools in order.
-        let mut borrowed = unused_guarantees
-            .less(&free)
-            .least(&self.reclaimable(state));
+        // The borrowed resources are attributed to the lending pools in order.
+        let mut unattributed_loans = self.borrowed_resources(state, &unused_guarantees, &free);
         let backlogs = self.backlogs(state, apps);
-        let wanted = pools_wanted_by_frameworks(state);
+        let wanted_by_frameworks = pools_wanted_by_frameworks(state);
         let empty_backlog = Backlog::default();
         let pools = configs.into_iter().map(|config| {
             let policy = config.pool.unwrap_or_default();
             let backlog = backlogs.get(&*config.role).unwrap_or(&empty_backlog);
             let name = &config.role;
-            let unused_guarantee = unused_guarantee_of(config);
+            let unused_guarantee = unused_guarantee_of(state, config);
             let used = state.consumed_quota(name).without_offers();
             let lent = if policy.lend {
-                unused_guarantee.least(&borrowed)
+                unused_guarantee.least(&unattributed_loans)
             } else {
                 Quantities::new()
             };
-            borrowed = borrowed.less(&lent);
-            let mut shortfall = self.shortfall(state, name, backlog);
-            shortfall.amounts = unused_guarantee.least(&shortfall.amounts);
-            // An outside framework wants offers in this pool. Its demand is unknown, so all of the unused guarantee
-            // that is not free counts as unmet.
-            if wanted.contains(&**name) {
-                let unavailable = unused_guarantee.less(&free).less(&shortfall.amounts);
-                shortfall.amounts.add_all(&unavailable);
+            unattributed_loans = unattributed_loans.less(&lent);
+            let shortfall = self.shortfall(state, name, backlog);
+            let mut unmet = unused_guarantee.least(&shortfall.amounts);
+            if wanted_by_frameworks.contains(&**name) {
+                // A Mesos framework does not say how much it needs, so it is taken to want the whole guarantee.
+                let unavailable = unused_guarantee.less(&free);
+                raise_to_at_least(&mut unmet, &unavailable);
             }
             let limits = config.quota.limits.iter();
             let sales = self.catalog.sales.get(name).map_or(&[][..], Vec::as_slice);
-            // While no run waits, the price is back at the floor.
+            // In a pool with prices, runs bid for room. While none waits, the price is back at the floor.
             let price_setting_sale = if backlog.n_runs > 0 {
                 sales.last()
             } else {
@@ -91,8 +80,8 @@ impl View<'_> {
                 overhang: amounts(&use_above_limits(config, &used)),
                 used: amounts(&used),
                 lent: amounts(&lent),
-                unmet: amounts(&shortfall.amounts),
-                unmet_cause: shortfall.cause.filter(|_| !shortfall.amounts.is_empty()),
+                unmet: amounts(&unmet),
+                unmet_cause: shortfall.cause.filter(|_| !unmet.is_empty()),
                 waiting_apps: backlog
                     .apps
                     .iter()
@@ -111,6 +100,17 @@ impl View<'_> {
         PoolList {
             pools: pools.collect(),
         }
+    }
+
+    /// The sum of all loans, which are not recorded. With unused guarantees of 10 cpus and only 4 free, 6 count as
+    /// borrowed, as far as preemption could recover them.
+    fn borrowed_resources(
+        &self,
+        state: &State,
+        unused_guarantees: &Quantities,
+        free: &Quantities,
+    ) -> Quantities {
+        unused_guarantees.less(free).least(&self.reclaimable(state))
     }
 
     /// The resources of preemptible attempts that are above the guarantees of their pools.
@@ -174,7 +174,8 @@ impl View<'_> {
 
     fn sale(&self, sale: &Sale) -> api::Sale {
         let rights = self.reader.rights;
-        let is_visible = rights.may_view(None)
+        let sees_all_jobs = rights.may_view(None);
+        let is_visible = sees_all_jobs
             || JobId::new(&sale.job).is_ok_and(|it| self.catalog.visible_job(&it, rights).is_ok());
         let if_visible = |text: &String| {
             if is_visible {
@@ -215,6 +216,16 @@ impl View<'_> {
     }
 }
 
+fn unused_guarantee_of(state: &State, config: &RoleConfig) -> Quantities {
+    let used = state.consumed_quota(&config.role).without_offers();
+    config.quota.guarantees.less(&used)
+}
+
+fn raise_to_at_least(quantities: &mut Quantities, minimum: &Quantities) {
+    let missing = minimum.less(quantities);
+    quantities.add_all(&missing);
+}
+
 /// The unallocated resources of active agents, without reserved, revocable and shared ones.
 fn free_resources(state: &State) -> Quantities {
     let mut free = Quantities::new();
@@ -226,7 +237,7 @@ fn free_resources(state: &State) -> Quantities {
     free
 }
 
-/// The amounts by which a pool's use is above its limits.
+/// The amounts by which a pool's use is above its limits. `Quantities` drops negative amounts.
 fn use_above_limits(config: &RoleConfig, used: &Quantities) -> Quantities {
     let limits = config.quota.limits.iter();
     limits

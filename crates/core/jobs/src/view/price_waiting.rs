@@ -1,7 +1,7 @@
 //! The reason why a run does not start in a pool with a price: its bid or its budget.
 //!
-//! A run bids a rate between the pool's *floor* and *cap*, and each of its tasks needs a *deposit*
-//! from its payer's budget.
+//! A job bids credits per task and hour. Bids are compared by their *rate* per cpu, which counts between the pool's
+//! *floor* and *cap*. To start, each task needs a *deposit* from its payer's budget: its cost until its timeout.
 
 use regency_planner::PoolName;
 use regency_resources::Milli;
@@ -14,7 +14,7 @@ use crate::run::Run;
 use crate::spec::RunSpec;
 
 impl View<'_> {
-    /// The reason why a run can start in none of its pools until somebody acts.
+    /// The reason why a run can start in none of its pools until a user raises its bid or budget.
     pub(super) fn payment_obstacle(&self, run: &Run, spec: &RunSpec) -> Option<String> {
         let reasons: Vec<String> = self
             .priced_pools(spec)
@@ -87,7 +87,9 @@ impl View<'_> {
             .map(|it| it.refilled_until(now).balance)
             .unwrap_or_default();
         let required = spec.gang.unwrap_or(1) as usize;
-        let Some(rate) = bid.effective_rate(balance, required, n_tasks_wanted(spec, run, now))
+        // The effective rate is less than the bid if the cap or the balance limits it.
+        let Some(effective_rate) =
+            bid.effective_rate(balance, required, n_tasks_wanted(spec, run, now))
         else {
             let deposit = bid.deposit(pricing.floor, now).amount.times(required);
             return Some(if bid.rate < pricing.floor {
@@ -102,27 +104,29 @@ impl View<'_> {
         };
         let since = waiting_since(self.catalog, run);
         let mut sales = self.catalog.sales.get(pool.as_str())?.iter().rev();
-        let lost_sale = sales
-            .find(|it| it.at >= since && it.award.bid >= rate && it.job != run.key.job.as_str())?;
-        // The least rate that would have beaten the winner.
-        let needed = Milli(lost_sale.award.bid.0 + 1);
+        let lost_sale = sales.find(|sale| {
+            let went_to_other_job = sale.job != run.key.job.as_str();
+            sale.at >= since && went_to_other_job && sale.award.bid >= effective_rate
+        })?;
+        let rate_to_win = Milli(lost_sale.award.bid.0 + 1);
         // A run that has waited for `WAIT_UNTIL_FIRST_IN_LINE` goes before all bids.
         let minutes = WAIT_UNTIL_FIRST_IN_LINE
             .0
             .saturating_sub(now.since(since).0)
             .div_ceil(60_000);
-        let remedy = if needed > pricing.cap {
+        let remedy = if rate_to_win > pricing.cap {
             "at the cap, priority decides".to_owned()
-        } else if bid.rate >= needed {
+        } else if bid.rate >= rate_to_win {
+            // The bid was high enough, so it was the balance that lowered the effective rate.
             format!("the budget of '{payer}' covers no more")
         } else {
             format!(
-                "it would have needed {needed}, a bid of {}",
-                bid.task_bid_for_rate(needed)
+                "it would have needed {rate_to_win}, a bid of {}",
+                bid.task_bid_for_rate(rate_to_win)
             )
         };
         Some(format!(
-            "was outbid in pool '{pool}' at {rate} for each cpu: {remedy}; in {minutes} min it goes first"
+            "was outbid in pool '{pool}' at {effective_rate} for each cpu: {remedy}; in {minutes} min it goes first"
         ))
     }
 }

@@ -11,6 +11,11 @@ use crate::overlap::overlapping_orphan;
 use crate::precondition::{Blocker, blocker};
 use crate::run::Run;
 
+/// Whether a run may run in a peer, that is, in another cluster, and no cluster has started it yet.
+fn may_still_start_in_peer(run: &Run) -> bool {
+    run.peer_route.is_some() && run.started.is_none()
+}
+
 impl View<'_> {
     /// The reason why a run waits; `None` if it runs as many tasks as it may.
     pub(crate) fn waiting_reason(&self, run: &Run) -> Option<String> {
@@ -47,25 +52,26 @@ impl View<'_> {
             Some(Blocker::AgentsAwaited) => {
                 Some("waits until the agents have reported to the restored cluster".to_owned())
             }
-            // No cluster has started it yet, so each gives its reason. "Home" is this cluster.
-            None | Some(Blocker::Peer) if run.peer_route.is_some() && run.started.is_none() => {
-                let at_home = || {
+            None | Some(Blocker::Peer) if may_still_start_in_peer(run) => {
+                let local_reason = || {
                     self.launch_obstacle(run, definition)
                         .unwrap_or_else(|| self.no_room_reason(run, definition))
                 };
-                Some(self.reasons_by_cluster(run, definition, &at_home))
+                Some(self.reasons_by_cluster(run, definition, &local_reason))
             }
             // `blocked_reason` and the placement in a peer, above, cover these cases.
             Some(Blocker::Held | Blocker::Orphan(_) | Blocker::Peer) => None,
-            // An attempt may start now, so what it lacks is room on an agent.
-            None if run
-                .next_attempt(definition.job.run.slots(), self.reader.now)
-                .is_some() =>
-            {
+            // Nothing else holds the attempt back, so what it lacks is room on an agent.
+            None if self.has_due_attempt(run, definition) => {
                 Some(self.no_room_reason(run, definition))
             }
             None => self.retry_reason(run),
         }
+    }
+
+    fn has_due_attempt(&self, run: &Run, definition: &Definition) -> bool {
+        run.next_attempt(definition.job.run.slots(), self.reader.now)
+            .is_some()
     }
 
     /// The next retry that is not due yet, with the end of the attempt before it.
@@ -76,6 +82,7 @@ impl View<'_> {
             .filter(|retry| retry.at > self.reader.now);
         let retry = delayed.min_by_key(|it| it.at)?;
         let seconds = retry.at.since(self.reader.now).0.div_ceil(1000);
+        // The tasks of a gang are retried together, so the attempt of any of them counts.
         let last = run
             .recent_attempts
             .iter()
@@ -135,9 +142,7 @@ impl View<'_> {
             // A run that can still go to a peer may find its secrets and its budget there. It is
             // blocked only if all its clusters refuse it.
             Some(definition)
-                if run.peer_route.is_some()
-                    && run.started.is_none()
-                    && self.may_send_to_peer(definition) =>
+                if may_still_start_in_peer(run) && self.may_send_to_peer(definition) =>
             {
                 self.refusals_of_all_clusters(run, definition)
             }
