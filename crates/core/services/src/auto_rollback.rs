@@ -70,8 +70,8 @@ fn rollback<'a>(
     if may_harm_data(catalog, deployment) {
         return None;
     }
-    // The version before may be a broken one that this deployment was meant to correct. So a single app returns to
-    // the version that still serves, if that is another.
+    // Suppose version 1 serves, version 2 is broken, and version 3 fails to correct it. Undoing this deployment would
+    // return to version 2. So if the deployment has only this app, the app is set to the version that still serves.
     let failed_config = service.definition()?.config;
     let mut earlier = service.versions().filter(|it| it.config != failed_config);
     let serving = earlier.find(|it| service.is_served_by(it));
@@ -101,23 +101,29 @@ fn rollback<'a>(
 
 /// Whether undoing a deployment could run an old version on newer data, or delete an app with volumes.
 fn may_harm_data(catalog: &Catalog, deployment: &Deployment) -> bool {
-    // After a restore, undoing a change is unsafe if it would return to the backup's version, which may be older than
-    // the app's data; if it is a deletion from the backup, since the app may have been created again; or if the app is
-    // under review, that is, still being compared with the agents' reports.
-    let is_of_backup =
+    may_undo_stale_change(catalog, deployment) || creates_app_with_volumes(catalog, deployment)
+}
+
+/// Whether the cluster was restored from a backup, and the versions to return to may be older than the apps' data.
+fn may_undo_stale_change(catalog: &Catalog, deployment: &Deployment) -> bool {
+    let began_before_restore =
         restore::restored_at(&catalog.state).is_some_and(|time| deployment.began <= time);
-    let is_in_doubt = |change: &AppChange| {
+    let may_be_stale = |change: &AppChange| {
+        // The app may have been created again after the backup was taken.
+        let is_deletion_from_backup = began_before_restore && change.action == Action::Stop;
+        let is_being_compared_with_agents = || {
+            let service = catalog.services.get(&change.app);
+            service.is_some_and(|it| it.is_under_restore_review())
+        };
         change.undo_would_return_to_backup(catalog)
-            || (is_of_backup && change.action == Action::Stop)
-            || catalog
-                .services
-                .get(&change.app)
-                .is_some_and(|it| it.is_under_restore_review())
+            || is_deletion_from_backup
+            || is_being_compared_with_agents()
     };
-    if deployment.own_changes().any(is_in_doubt) || restore::awaits_agents(&catalog.state) {
-        return true;
-    }
-    // Undoing the creation of an app deletes it. If it has data, only a person may decide that.
+    deployment.own_changes().any(may_be_stale) || restore::awaits_agents(&catalog.state)
+}
+
+/// Undoing the creation of an app deletes it, so only a person may decide that for an app with data.
+fn creates_app_with_volumes(catalog: &Catalog, deployment: &Deployment) -> bool {
     let created = deployment.own_changes().filter(|it| it.before.is_none());
     created
         .filter_map(|it| catalog.definition(&it.app))

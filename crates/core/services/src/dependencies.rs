@@ -31,6 +31,14 @@ impl<'a> Vertex<'a> {
     }
 }
 
+/// The state of a vertex that the depth-first search has reached.
+enum Visit<T> {
+    /// Meeting it again closes a cycle.
+    OnPath,
+    /// Its value includes all its successors.
+    Finished(T),
+}
+
 /// A vertex on the current path of the depth-first search.
 struct SearchFrame<'a, T> {
     vertex: Vertex<'a>,
@@ -63,6 +71,7 @@ impl<'a> DependencyGraph<'a> {
 
     /// The apps at and below a path. A dependency on what does not exist has none, and holds nothing up.
     pub(crate) fn apps_within(&self, path: &'a PathId) -> BTreeSet<&'a PathId> {
+        // The ids that begin with `/shop` are adjacent, but include `/shop-old`, which is not below it.
         let changed = self.apps.range::<PathId, _>(path..).map(|(id, _)| id);
         let changed = changed
             .take_while(|id| id.as_str().starts_with(path.as_str()))
@@ -135,42 +144,45 @@ impl<'a> DependencyGraph<'a> {
             vertex,
             value: T::default(),
         };
-        // The value is `None` while a vertex is on the path. Meeting such a vertex again closes a cycle.
-        let mut values: BTreeMap<Vertex<'a>, Option<T>> = BTreeMap::new();
+        let mut visits: BTreeMap<Vertex<'a>, Visit<T>> = BTreeMap::new();
         for root in roots.map(Vertex::App) {
-            if values.contains_key(&root) {
+            if visits.contains_key(&root) {
                 continue;
             }
-            values.insert(root.clone(), None);
+            visits.insert(root.clone(), Visit::OnPath);
             let mut path = vec![new_frame(root)];
             while let Some(frame) = path.last_mut() {
                 let Some(next) = frame.pending.last().cloned() else {
-                    values.insert(frame.vertex.clone(), Some(frame.value));
+                    visits.insert(frame.vertex.clone(), Visit::Finished(frame.value));
                     path.pop();
                     continue;
                 };
-                match values.get(&next) {
-                    Some(Some(below)) => {
+                match visits.get(&next) {
+                    Some(Visit::Finished(below)) => {
                         // Groups and paths pass their value on unchanged.
                         let candidate = next.app().map_or(*below, |app| through(app, *below));
                         frame.value = candidate.max(frame.value);
                         frame.pending.pop();
                     }
-                    Some(None) => {
+                    Some(Visit::OnPath) => {
                         let vertices = path.iter().map(|frame| &frame.vertex);
                         let cycle = vertices.skip_while(|vertex| **vertex != next);
                         return Err(cycle_error(cycle.filter_map(Vertex::app)));
                     }
                     None => {
-                        values.insert(next.clone(), None);
+                        // `next` stays pending, and is merged into this frame once it is finished.
+                        visits.insert(next.clone(), Visit::OnPath);
                         path.push(new_frame(next));
                     }
                 }
             }
         }
-        Ok(values
+        Ok(visits
             .into_iter()
-            .filter_map(|(vertex, value)| vertex.app().zip(value))
+            .filter_map(|(vertex, visit)| match visit {
+                Visit::Finished(value) => Some((vertex.app()?, value)),
+                Visit::OnPath => None,
+            })
             .collect())
     }
 }

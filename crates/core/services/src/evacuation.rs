@@ -68,7 +68,8 @@ pub fn replacements<'a>(
         let (on_agent, others): (Vec<_>, Vec<_>) = catalog.services[id]
             .instances()
             .partition(|it| it.task.agent == agent.id);
-        // A GROUP_BY without a number accepts any spread, so the last instance of a value, such as a rack, is kept.
+        // `GROUP_BY rack` without a number of racks is satisfied by fewer racks too. Moving the app's last instance
+        // out of a rack would pass that constraint and still reduce the spread, so it is refused here.
         let constraints = definition.constraints().unwrap_or_default();
         for rule in constraints
             .iter()
@@ -114,9 +115,11 @@ pub fn remaining_work(
             orphans.any(|it| rights.may_view(Some(&it.run_as())))
         };
         all.push(match catalog.app(id, rights).map(|(_, it)| &it.app) {
+            // An orphan is an instance that still runs although its app has no definition.
             Err(_) if has_visible_orphan() => {
                 format!("{n} of {id}, which is an orphan; apply its file, or remove it")
             }
+            // The app was deleted, or the reader may not see it.
             Err(_) => format!("{n} of an app to end"),
             Ok(app) if app.has_persistent_volumes() => {
                 format!("{n} of {id}, which cannot leave its persistent volumes; {remedy}")

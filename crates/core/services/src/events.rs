@@ -59,16 +59,14 @@ impl StreamEvent {
     }
 }
 
-/// Returns the events for the changes of one entry.
+/// Returns the events for the changes of one entry: first those of instances, then those of deployments, oldest first.
 #[must_use]
 pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
     let mut events = EventCollector {
         catalog: after,
         all: Vec::new(),
     };
-    // A deployment may have advanced if an instance of its apps changed, if its document was written, or if that of a
-    // deployment which took over its apps was.
-    let mut deployments = BTreeSet::new();
+    let mut affected_ids = BTreeSet::new();
     for Difference {
         before: old,
         after: new,
@@ -80,19 +78,21 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
             (None, None) => {}
         }
         let service = new.or(old).and_then(|it| after.services.get(it.app()));
-        deployments.extend(service.and_then(|it| it.deployment.as_ref()));
+        // A changed instance may have advanced the deployment of its app.
+        affected_ids.extend(service.and_then(|it| it.deployment.as_ref()));
     }
     let written: BTreeSet<_> = differences(&before.deployments, &after.deployments)
         .filter_map(|it| Some(&it.after?.id))
         .collect();
     if !written.is_empty() {
+        // A deployment whose apps were taken over by a later one, its successor, may advance with that one.
         let predecessors = after
             .running_deployments()
             .filter(|it| it.successors().any(|id| written.contains(id)));
-        deployments.extend(predecessors.map(|it| &it.id));
+        affected_ids.extend(predecessors.map(|it| &it.id));
     }
-    deployments.extend(written);
-    let mut deployments: Vec<_> = deployments
+    affected_ids.extend(written);
+    let mut deployments: Vec<_> = affected_ids
         .into_iter()
         .filter_map(|id| after.deployments.get(id))
         .collect();
@@ -126,8 +126,8 @@ pub fn newest_of_each_app(catalog: &Catalog) -> Vec<StreamEvent> {
     events.all
 }
 
-/// Returns events for the instances that are being killed, for a client that gives no position. The client may be a
-/// load balancer that just lost its master, and must learn of these instances before they terminate.
+/// Returns events for the instances that are being killed, for a client that does not resume an earlier stream. It may
+/// be a load balancer that just lost its master, and must learn of these instances before they terminate.
 #[must_use]
 pub fn being_killed(catalog: &Catalog) -> Vec<StreamEvent> {
     let mut events = EventCollector {

@@ -35,23 +35,24 @@ impl Definition {
 }
 
 impl Catalog {
-    /// The open agents that match a definition.
+    /// The agents that take new instances and match a definition.
     pub(crate) fn target_agents(&self, definition: &Definition) -> OrdSet<AgentId> {
         let is_selected = |id: &AgentId| {
             self.hosts
                 .get(id)
                 .is_some_and(|host| definition.matches(host))
         };
-        let open = self
+        let candidates = self
             .state
             .agents()
             .filter(|agent| takes_new_instances(agent));
-        open.filter(|agent| is_selected(&agent.id))
+        candidates
+            .filter(|agent| is_selected(&agent.id))
             .map(|agent| agent.id.clone())
             .collect()
     }
 
-    /// The shapes of the instances that a new agent gets if it matches.
+    /// What an instance of each `everyAgent` app needs of its agent. A new agent gets those whose constraints it matches.
     #[must_use]
     pub fn every_agent_shapes(&self, default_roles: AcceptedRoles) -> Vec<Shape<'_>> {
         let definitions = self

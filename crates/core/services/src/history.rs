@@ -46,13 +46,15 @@ impl Service {
         };
         if newest.app.instances == 0 {
             // A version without instances proves nothing. If it was only scaled to 0, the earlier outcome stays.
+            // `config` is the version that introduced the settings, and scaling keeps it.
             let reuses_config = newest.config != version;
             return newest.previous_outcome.filter(|_| reuses_config);
         }
         let counts = self.counts();
         let is_complete = counts.up_to_date >= newest.app.instances as usize;
-        // An app that waits for the replacement of an instance has still been deployed.
-        let was_deployed = self.deployment.is_none() && counts.up_to_date >= counts.serving.max(1);
+        let is_served_by_newest = counts.up_to_date >= counts.serving.max(1);
+        // An instance that ends after the deployment has finished does not make the version unfinished again.
+        let was_deployed = self.deployment.is_none() && is_served_by_newest;
         Some(match self.status(now) {
             Status::Failing => VersionOutcome::Failed,
             _ if newest.progress.is_at_gate() => VersionOutcome::Unfinished,

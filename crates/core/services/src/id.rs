@@ -1,4 +1,4 @@
-//! Path ids of Marathon apps and groups, such as `/shop/web`.
+//! Path ids of Marathon apps and groups, such as `/shop/web`, and UUIDs that are derived from a seed.
 
 use std::fmt;
 use std::sync::Arc;

@@ -26,7 +26,7 @@ use crate::{Catalog, Definition, Deployment, PathId, Rights, Service, Status, ev
 
 /// A deployment that takes longer, apart from its planned delays, is stalled.
 const DEPLOYMENT_TIME_MAX: DurationMs = DurationMs::from_secs(3600);
-/// Gates that the problem of a deployment names.
+/// The most gates that the message about a stalled deployment lists.
 const GATES_MAX: usize = 5;
 
 /// The problems of the apps that the reader may see.
@@ -85,7 +85,7 @@ fn add_app_problems(
     }
 }
 
-/// The problem of an app whose count does not follow its load, unless that passes by itself.
+/// The problem of an app that the autoscaler cannot scale. `None` if the obstacle is temporary.
 #[must_use]
 pub fn for_scaling_hold(id: &PathId, hold: &ScalingHold) -> Option<Problem> {
     let runbook = match hold {
@@ -135,22 +135,23 @@ fn stalled_deployment(
     now: ClusterTime,
 ) -> Option<Problem> {
     let age = now.since(deployment.began);
-    let open = deployment.changes.iter().find(|it| !it.is_done(catalog));
+    let unfinished_change = deployment.changes.iter().find(|it| !it.is_done(catalog));
     // A canary's pause is deducted only if a timer ends it. One that waits for a user counts: it may be forgotten.
     let timed_pause = |definition: &Definition| {
         let canary = definition.app.canary;
         let seconds = canary.and_then(|it| it.promote_after_seconds);
         DurationMs::from_secs(seconds.unwrap_or(0).into())
     };
-    let counted_time =
-        now.since(deployment.began + deployment.planned_delays(catalog, timed_pause));
-    if counted_time <= DEPLOYMENT_TIME_MAX || deployment.is_handed_over() {
+    let planned_delays = deployment.planned_delays(catalog, timed_pause);
+    let is_overdue = now.since(deployment.began + planned_delays) > DEPLOYMENT_TIME_MAX;
+    // A deployment is handed over if later deployments have taken over all its apps. It only waits for those.
+    if !is_overdue || deployment.is_handed_over() {
         return None;
     }
     let whole_minutes = age.0 / 60_000;
     let age = humantime::format_duration(Duration::from_secs(whole_minutes * 60));
     let mut message = format!("deployment {} has been running for {age}", deployment.id);
-    message.extend(open.map(|it| format!(", and waits for {}", it.app)));
+    message.extend(unfinished_change.map(|it| format!(", and waits for {}", it.app)));
     let gates = deployment.own_changes().filter_map(|change| {
         let gate = catalog.service(&change.app)?.gate_message()?;
         Some(format!("; {}: {gate}", change.app))

@@ -1,7 +1,8 @@
 //! The review of apps after a restore: what the agents report is compared with the backup, and a contradiction holds the
 //! app.
 //!
-//! A review is written before any agent is admitted. It stays when it finds agreement, since an agent may report late.
+//! A *review* is a stored document with the app's version and instance count in the backup. It is written before any
+//! agent is admitted, and kept even while all reports agree with it, since an agent may report late.
 //!
 //! Example: the backup has version 3 of a database, and an agent reports an instance of version 4. Reconciling would
 //! downgrade it on newer data. So the app is *held*: nothing of it is launched or killed until a user decides.
@@ -40,8 +41,8 @@ pub(crate) struct RestoreReview {
     /// The version that introduced its configuration. Scaling makes a new version, but keeps this one.
     config: Version,
     instances: u32,
-    /// The boot ids of the agents on which it ran, which show whether a reboot has ended its instances. They are
-    /// cleared once an instance is found running.
+    /// The boot ids of the agents on which it ran. If no instance is reported, they tell a reboot from an app that
+    /// was stopped after the backup. They are cleared once a running instance shows that it was not stopped.
     #[serde(rename = "boots")]
     agent_boot_ids: BTreeMap<AgentId, String>,
     contradiction: Option<Contradiction>,
@@ -91,7 +92,7 @@ pub(crate) fn review_update(
         review.agent_boot_ids.clear();
     }
     let mut writes = Vec::new();
-    if let Some(scaled) = review.reported_scaling(state, service) {
+    if let Some(scaled) = review.autoscaled_count_after_backup(state, service) {
         review.instances = scaled.count;
         writes.push(DocumentKey::Count(service.id.clone()).put(state, &scaled, None));
     }
@@ -109,7 +110,7 @@ fn is_reported_active(state: &State, instance: &Instance) -> bool {
             .is_some_and(|it| !it.awaits_inventory)
 }
 
-fn cluster_name(state: &State) -> String {
+fn cluster_id_text(state: &State) -> String {
     state.cluster().map(|it| it.to_string()).unwrap_or_default()
 }
 
@@ -131,14 +132,14 @@ impl RestoreReview {
     fn from_backup(service: &Service, state: &State) -> Option<Self> {
         let definition = service.definition();
         let instances = definition.map_or(0, |it| it.app.instances);
-        let active = service
+        let is_meant_to_run = instances > 0;
+        let boots = service
             .instances
             .values()
-            .filter(|it| instances > 0 && !it.task.is_terminal());
-        let boots =
-            active.filter_map(|it| Some((it.task.agent.clone(), boot_of(state, &it.task.agent)?)));
+            .filter(|it| is_meant_to_run && !it.task.is_terminal())
+            .filter_map(|it| Some((it.task.agent.clone(), boot_of(state, &it.task.agent)?)));
         let review = Self {
-            cluster: cluster_name(state),
+            cluster: cluster_id_text(state),
             generation_at_restore: state.counters().generation,
             version: service.history.get_max()?.0,
             config: definition.map(|it| it.config).unwrap_or_default(),
@@ -149,35 +150,45 @@ impl RestoreReview {
         (!review.is_superseded(service)).then_some(review)
     }
 
+    /// Each restore gives the cluster a new id, so this is false for a review that was itself in the backup.
     fn belongs_to_cluster(&self, state: &State) -> bool {
-        self.cluster == cluster_name(state)
+        self.cluster == cluster_id_text(state)
     }
 
-    /// Whether the app was defined or removed since, or its removal is complete.
+    /// Whether the review is no longer needed: a user has given a complete definition of the app or deleted it since
+    /// the restore, or nothing is left of an app that the backup has as deleted.
     fn is_superseded(&self, service: &Service) -> bool {
-        match (service.definition(), service.deletion_version()) {
-            (Some(definition), _) => {
-                let last_defined_whole = definition
-                    .confirmed_after_restore
-                    .unwrap_or(definition.created);
-                last_defined_whole > self.version
+        if let Some(definition) = service.definition() {
+            // A partial change, such as scaling, does not count: its other fields still come from the backup.
+            let last_complete_version = definition
+                .confirmed_after_restore
+                .unwrap_or(definition.created);
+            return last_complete_version > self.version;
+        }
+        match service.deletion_version() {
+            Some(deletion) => {
+                let is_deleted_since_restore = deletion > self.version;
+                is_deleted_since_restore || !service.is_being_removed()
             }
-            (None, Some(deleted)) => deleted > self.version || !service.is_being_removed(),
-            (None, None) => service.history.is_empty(),
+            None => service.history.is_empty(),
         }
     }
 
-    /// The count to which the former cluster's autoscaler has raised an app.
-    fn reported_scaling(&self, state: &State, service: &Service) -> Option<ScaledCount> {
-        let definition = service
-            .definition()
-            .filter(|_| self.contradiction.is_none())?;
-        let count = definition
-            .app
-            .autoscale
-            .as_ref()?
-            .clamp_count(self.n_reported(state, service));
-        (count > self.instances.max(definition.app.instances)).then(|| ScaledCount {
+    /// The count to which the former cluster's autoscaler has raised an app. If the backup has 2 instances and the
+    /// agents report 5, which the app's policy allows, the app continues with 5.
+    fn autoscaled_count_after_backup(
+        &self,
+        state: &State,
+        service: &Service,
+    ) -> Option<ScaledCount> {
+        if self.contradiction.is_some() {
+            return None;
+        }
+        let definition = service.definition()?;
+        let policy = definition.app.autoscale.as_ref()?;
+        let count = policy.clamp_count(self.n_reported(state, service));
+        let known_count = self.instances.max(definition.app.instances);
+        (count > known_count).then(|| ScaledCount {
             version: definition.version,
             count,
             decisions: crate::autoscaler::decisions(service, definition),
@@ -186,6 +197,7 @@ impl RestoreReview {
 }
 
 impl Service {
+    /// Whether a deletion of the app still has instances to kill or volumes to destroy.
     fn is_being_removed(&self) -> bool {
         self.instances
             .values()

@@ -126,7 +126,8 @@ impl InstanceLaunch<'_> {
         let mut ports = Vec::new();
         for (port, host) in app.ports().iter().zip(self.host_ports) {
             let mut port_labels = port.labels.clone();
-            // As Marathon's `PortDiscovery`.
+            // In a container network, labels tell whether the port is the agent's or the container's, and in the
+            // latter case on which network. Marathon's `PortDiscovery` does the same.
             if let Some(network) = app.networks.iter().find(|it| it.mode != NetworkMode::Host) {
                 let scope = if host.is_some() { "host" } else { "container" };
                 port_labels.insert("network-scope".to_owned(), scope.to_owned());

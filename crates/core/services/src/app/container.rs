@@ -56,6 +56,11 @@ struct PersistentVolume {
 }
 
 impl Container {
+    fn has_pull_config(&self) -> bool {
+        let docker = self.docker.as_ref();
+        docker.is_some_and(|it| it.pull_config.is_some())
+    }
+
     fn has_docker_options(&self) -> bool {
         let docker = self.docker.as_ref();
         docker.is_some_and(|it| it.privileged || !it.parameters.is_empty())
@@ -128,13 +133,8 @@ pub(super) fn validate(app: &App, violations: &mut Violations) {
         (Containerizer::Docker, None | Some("")) => {
             violations.add("/container/docker/image", "is required for the type DOCKER, the default; without an image, set the type MESOS");
         }
-        // As in Marathon's `AppValidation.scala`: a `DockerInfo` has no field for it.
-        (Containerizer::Docker, _)
-            if container
-                .docker
-                .as_ref()
-                .is_some_and(|it| it.pull_config.is_some()) =>
-        {
+        // Mesos' `DockerInfo` has no field for a `pullConfig`. Marathon refuses it too (`AppValidation.scala`).
+        (Containerizer::Docker, _) if container.has_pull_config() => {
             violations.add(
                 "/container/docker/pullConfig",
                 "needs the container type MESOS",

@@ -255,15 +255,14 @@ impl App {
 
     /// Whether it differs from `other` only in fields whose change restarts no instance.
     pub(crate) fn has_config_of(&self, other: &Self) -> bool {
-        let instances = self.instances;
-        *self
-            == Self {
-                instances,
-                autoscale: self.autoscale.clone(),
-                canary: self.canary,
-                shutdown_delay_seconds: self.shutdown_delay_seconds,
-                ..other.clone()
-            }
+        let other_with_own_settings = Self {
+            instances: self.instances,
+            autoscale: self.autoscale.clone(),
+            canary: self.canary,
+            shutdown_delay_seconds: self.shutdown_delay_seconds,
+            ..other.clone()
+        };
+        *self == other_with_own_settings
     }
 
     pub(crate) fn uses_discovery_fields(&self) -> bool {
@@ -325,7 +324,7 @@ impl App {
         if parameters.any(|it| it.key == "name") {
             Some("the agent names containers, as in Mesos; remove the Docker parameter 'name'")
         } else if self.tty && container.is_none_or(|it| it.r#type != Containerizer::Docker) {
-            // Mesos' Docker containerizer does not read `tty_info`.
+            // A Docker app with `tty` is launched, because Mesos' Docker containerizer ignores `tty_info`.
             Some("tasks get no terminal; remove 'tty'")
         } else if self.network_mode() != NetworkMode::Host && docker.is_none() {
             Some("only containers with an image get a network of their own; use the mode 'host'")

@@ -15,6 +15,7 @@ use crate::id::is_dns_label;
 
 /// The range of service ports. They are numbers for load balancers; no agent opens them.
 pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
+const DEFAULT_PORT_NAME: &str = "default";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -118,32 +119,37 @@ impl App {
     /// Keeps only the kind of ports that the network mode uses, as `forDeprecated` in Marathon's
     /// `AppNormalization.scala` does. An app that specifies no ports gets one, if the network has host ports.
     pub(super) fn complete_ports(&mut self) {
-        let mode = self.network_mode();
-        let name = Some("default".to_owned());
-        if mode == NetworkMode::Host {
-            if let Some(container) = &mut self.container {
-                // Mappings are dropped on the host network. An empty list stays as it was given.
-                container.port_mappings.take_if(|it| !it.is_empty());
-            }
-            let default = PortDefinition {
-                name,
-                ..PortDefinition::default()
-            };
-            self.port_definitions.get_or_insert(vec![default]);
-            return;
+        match self.network_mode() {
+            NetworkMode::Host => self.complete_port_definitions(),
+            mode => self.complete_port_mappings(mode),
         }
+    }
+
+    fn complete_port_definitions(&mut self) {
+        if let Some(container) = &mut self.container {
+            // Mappings are dropped on the host network. An empty list stays as it was given.
+            container.port_mappings.take_if(|it| !it.is_empty());
+        }
+        let default = PortDefinition {
+            name: Some(DEFAULT_PORT_NAME.to_owned()),
+            ..PortDefinition::default()
+        };
+        self.port_definitions.get_or_insert(vec![default]);
+    }
+
+    fn complete_port_mappings(&mut self, mode: NetworkMode) {
         let n_defined = self.port_definitions.take().map_or(0, |it| it.len());
         let Some(container) = &mut self.container else {
             return;
         };
-        let any = PortMapping {
+        let any_host_port = PortMapping {
             host_port: Some(0),
             ..PortMapping::default()
         };
         if mode == NetworkMode::Bridge {
             let default = vec![PortMapping {
-                name,
-                ..any.clone()
+                name: Some(DEFAULT_PORT_NAME.to_owned()),
+                ..any_host_port.clone()
             }];
             for mapping in container.port_mappings.get_or_insert(default) {
                 mapping.host_port.get_or_insert(0);
@@ -152,7 +158,7 @@ impl App {
         // The app gets at least as many mappings as it had port definitions.
         if container.port_mappings.iter().flatten().count() < n_defined {
             let mappings = container.port_mappings.get_or_insert_default();
-            mappings.resize(n_defined, any);
+            mappings.resize(n_defined, any_host_port);
         }
     }
 

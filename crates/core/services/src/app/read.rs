@@ -128,12 +128,13 @@ pub(crate) fn with_non_marathon_fields<'a>(
     stored: Option<&App>,
 ) -> Cow<'a, Value> {
     let mut body = Cow::Borrowed(body);
-    // An export is a body that a client has read from `/v2` without `embed=condition`. It lacks `autoscale` too.
-    let is_export = body.get("versionInfo").is_some() && body.get("condition").is_none();
+    // A client may send back an app that it has read from `/v2`, which `versionInfo` shows. Unless it asked for
+    // `embed=condition`, `autoscale` was hidden from it too, and must be kept like the other fields.
+    let was_autoscale_hidden = body.get("versionInfo").is_some() && body.get("condition").is_none();
     let has_hidden_fields = |app: &&App| {
         let sets_non_marathon_field =
             app.uses_discovery_fields() || app.first_field_needing_applications_level().is_some();
-        sets_non_marathon_field || (is_export && app.autoscale.is_some())
+        sets_non_marathon_field || (was_autoscale_hidden && app.autoscale.is_some())
     };
     let Some(stored) = stored.filter(has_hidden_fields) else {
         return body;
@@ -142,12 +143,26 @@ pub(crate) fn with_non_marathon_fields<'a>(
     if let Some(fields) = body.to_mut().as_object_mut() {
         for field in NON_MARATHON_FIELDS
             .into_iter()
-            .chain(is_export.then_some("autoscale"))
+            .chain(was_autoscale_hidden.then_some("autoscale"))
         {
             fields.entry(field).or_insert(stored[field].take());
         }
     }
     body
+}
+
+/// The default `minimumHealthCapacity` of an app whose upgrade stops an old instance before it starts the new one.
+/// `None` for other apps.
+fn health_capacity_for_stop_first_upgrade(app: &App) -> Option<f64> {
+    if app.every_agent {
+        Some(0.75)
+    } else if app.is_single_instance() {
+        Some(0.0)
+    } else if app.has_persistent_volumes() {
+        Some(0.5)
+    } else {
+        None
+    }
 }
 
 /// Fills in the defaults that depend on other fields.
@@ -170,17 +185,11 @@ fn fill_defaults(app: &mut App, given: &Value) {
     for operator in app.constraints.iter_mut().filter_map(|it| it.get_mut(1)) {
         operator.make_ascii_uppercase();
     }
-    if (app.has_persistent_volumes() || app.is_single_instance())
-        && given.get("upgradeStrategy").is_none()
+    if given.get("upgradeStrategy").is_none()
+        && let Some(minimum_health_capacity) = health_capacity_for_stop_first_upgrade(app)
     {
         app.upgrade_strategy = UpgradeStrategy {
-            minimum_health_capacity: if app.is_single_instance() { 0.0 } else { 0.5 },
-            maximum_over_capacity: 0.0,
-        };
-    }
-    if app.every_agent && given.get("upgradeStrategy").is_none() {
-        app.upgrade_strategy = UpgradeStrategy {
-            minimum_health_capacity: 0.75,
+            minimum_health_capacity,
             maximum_over_capacity: 0.0,
         };
     }

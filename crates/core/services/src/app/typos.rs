@@ -15,10 +15,11 @@ static OPTIONAL_FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| {
     field_schemas::<App>()
         .map(|(name, _)| name)
         .filter(|name| defaults.get(name).is_none())
-        // Users' existing files may have a field of their own whose name resembles one of these.
+        // Files written for Marathon may have a key of their own that resembles a field which only Regency has.
         .filter(|name| !NON_MARATHON_FIELDS.contains(&name.as_str()))
         // The names are tried at every depth, where a similar key such as `secret` is no typo.
         .filter(|name| !["check", "secrets", "tty"].contains(&name.as_str()))
+        // An optional field of `container`; the schemas above are only those of the top level.
         .chain(["portMappings".to_owned()])
         .collect()
 });
@@ -46,6 +47,7 @@ pub(super) fn find_misspelt(
                     continue;
                 }
                 let plain = key.to_lowercase().replace(['_', '-'], "");
+                // A correct key is missing from `parsed` too, if it is an optional field that was given as null.
                 let is_meant = |field: &&String| {
                     *field != key
                         && field.len().abs_diff(plain.len()) <= 1

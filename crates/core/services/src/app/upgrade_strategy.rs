@@ -45,6 +45,7 @@ impl App {
         let healthy_min =
             multiply_count(self.instances, strategy.minimum_health_capacity).ceil() as usize;
         if self.every_agent {
+            // The app has at most one instance on each agent, so an old one must stop before its replacement starts.
             return UpgradeBounds {
                 healthy_min: healthy_min.min(self.instances.saturating_sub(1) as usize),
                 active_max: self.instances as usize,

@@ -1,5 +1,5 @@
-//! The detection of a failed upgrade: its `beforeDeploy` failed, its instances keep crashing, or it missed its
-//! deadline.
+//! The detection of a failed upgrade: its `beforeDeploy` failed, it was halted while it waited for its dependencies,
+//! its instances keep crashing, or it missed its deadline.
 //!
 //! The `config` of a version is the version that introduced its settings: an upgrade has its own, and scaling keeps
 //! that of the version before. A *gate* is a step before the new version replaces the old one, such as a canary.
@@ -24,12 +24,7 @@ pub(super) fn failure_cause(
 ) -> Option<String> {
     let service = catalog.services.get(&change.app)?;
     let newest = service.definition()?;
-    // A deployment that only scales this app, or took it over from another, answers for an unfinished upgrade of it.
-    let may_continue_upgrade = deployment.changes.len() == 1 || change.is_takeover;
-    // A rollback has an earlier configuration, so it is no upgrade, and is never rolled back itself.
-    let is_upgrade = newest.config == deployment.version
-        || (may_continue_upgrade && is_scaled_upgrade(service, newest));
-    if !is_upgrade {
+    if !is_responsible_for_upgrade(deployment, change, service, newest) {
         return None;
     }
     let seconds = newest.app.rollback_after_seconds()?;
@@ -47,25 +42,46 @@ pub(super) fn failure_cause(
             instance.cause_of_end()
         ))
     };
-    let (mut cause, detail) = if let Some(failure) = newest.progress.before_deploy_failure() {
-        (
-            "failed in beforeDeploy".to_owned(),
+    if let Some(failure) = newest.progress.before_deploy_failure() {
+        Some(with_detail(
+            "failed in beforeDeploy",
             Some(failure.to_owned()),
-        )
+        ))
     } else if let Some(halt) = &newest.progress.halt_reason {
-        ("was halted".to_owned(), Some(halt.clone()))
+        Some(with_detail("was halted", Some(halt.clone())))
     } else if is_failing {
-        ("kept failing".to_owned(), last_failure())
+        Some(with_detail("kept failing", last_failure()))
     } else if is_late {
-        let detail = service.obstacle().or_else(last_failure);
-        (format!("was not deployed within {seconds} s"), detail)
+        let cause = format!("was not deployed within {seconds} s");
+        Some(with_detail(
+            &cause,
+            service.obstacle().or_else(last_failure),
+        ))
     } else {
-        return None;
-    };
-    if let Some(detail) = detail {
-        cause += &format!(": {detail:.CAUSE_CHARS_MAX$}");
+        None
     }
-    Some(cause)
+}
+
+fn with_detail(cause: &str, detail: Option<String>) -> String {
+    match detail {
+        Some(detail) => format!("{cause}: {detail:.CAUSE_CHARS_MAX$}"),
+        None => cause.to_owned(),
+    }
+}
+
+/// Whether a deployment began the app's upgrade, or continues it. A rollback reuses an earlier configuration, so it is
+/// no upgrade, and is never rolled back itself.
+fn is_responsible_for_upgrade(
+    deployment: &Deployment,
+    change: &AppChange,
+    service: &Service,
+    newest: &Definition,
+) -> bool {
+    let began_upgrade = newest.config == deployment.version;
+    // A user may scale the app in the middle of an upgrade. The deployment that scales it continues the upgrade if it
+    // has no other app, or if it took this app over from another deployment before its instances served.
+    let may_continue_upgrade = deployment.changes.len() == 1 || change.is_takeover;
+    began_upgrade || (may_continue_upgrade && is_scaled_upgrade(service, newest))
 }
 
 /// Whether the app was only scaled since an upgrade that has not replaced all instances.

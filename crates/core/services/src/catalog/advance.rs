@@ -27,15 +27,7 @@ impl Catalog {
             return;
         }
         let before = std::mem::replace(&mut self.state, state.clone());
-        for Difference { before, after } in state.documents_since(&before) {
-            if let Some(document) = after
-                .or(before)
-                .filter(|it| it.key.starts_with(SERVICES_PREFIX))
-            {
-                self.store_usage.replace(before, after);
-                self.document_changed(&document.key, after.map(|it| &**it));
-            }
-        }
+        self.apply_changed_documents(&before, state);
         state
             .agents_since(&before)
             .for_each(|it| self.agent_changed(it));
@@ -45,6 +37,18 @@ impl Catalog {
             .for_each(|it| self.task_changed(it));
         self.end_warm_ups();
         self.expunge_due_instances(state.now());
+    }
+
+    fn apply_changed_documents(&mut self, earlier_state: &State, state: &State) {
+        for Difference { before, after } in state.documents_since(earlier_state) {
+            if let Some(document) = after
+                .or(before)
+                .filter(|it| it.key.starts_with(SERVICES_PREFIX))
+            {
+                self.store_usage.replace(before, after);
+                self.document_changed(&document.key, after.map(|it| &**it));
+            }
+        }
     }
 
     /// Changes a service, which exists as long as anything is known of it.

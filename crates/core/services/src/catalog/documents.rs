@@ -15,6 +15,7 @@ use crate::revision::Revision;
 use crate::{Deployment, PathId, Version};
 
 impl Catalog {
+    /// Applies the new content of `key`; `document` is `None` if it was removed.
     pub(super) fn document_changed(&mut self, key: &str, document: Option<&Document>) {
         self.unreadable.remove(key);
         let author = document.and_then(|it| it.principal.clone());
@@ -124,10 +125,10 @@ impl Catalog {
     /// Stores or removes a deployment, and updates the locks that it holds on its apps while it runs.
     fn deployment_changed(&mut self, id: String, deployment: Option<Deployment>) {
         let replaced = self.deployments.remove(&id);
-        if let Some(before) = replaced
-            && before.end.is_none()
+        if let Some(replaced) = replaced
+            && replaced.end.is_none()
         {
-            for change in &before.changes {
+            for change in &replaced.changes {
                 // The app may already be locked by a later deployment, whose document was read first.
                 self.edit_service(&change.app, |service| {
                     if service.deployment.as_ref() == Some(&id) {

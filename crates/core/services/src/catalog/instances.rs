@@ -1,6 +1,7 @@
 //! The update of the catalog's instances from the tasks in the replicated state.
 //!
-//! Each instance is stored twice: by its task id, and in the `Service` of its app.
+//! Each instance is stored twice: by its task id, and in the `Service` of its app. An instance is *expunged* once its
+//! agent has been unreachable for the app's `expungeAfterSeconds`.
 
 use std::sync::Arc;
 
@@ -100,7 +101,7 @@ impl Catalog {
         }
     }
 
-    /// Refreshes an app's unreachable and ended instances. Its definition decides for how long the former are listed.
+    /// Refreshes an app's unreachable and ended instances. A new definition may change when the former are expunged.
     pub(super) fn refresh_absent_instances(&mut self, id: &PathId) {
         let has_absent =
             |service: &&Arc<Service>| service.counts().live_and_reachable < service.instances.len();
@@ -121,6 +122,8 @@ impl Catalog {
         let Some(framework) = framework::SERVICES.current(after) else {
             return;
         };
+        // Completed tasks are appended, so the new ones follow the last that `before` had. A generation identifies one
+        // launch, even if its task id is used again.
         let last = before
             .framework(&framework.id)
             .and_then(|it| it.completed_tasks.back());

@@ -17,10 +17,12 @@ impl Catalog {
         let agents = definition.map(|it| self.target_agents(it));
         if agents.is_some() {
             self.every_agent_apps.insert(id.clone());
-        } else if self.every_agent_apps.contains(id) {
-            self.every_agent_apps.remove(id);
         } else {
-            return;
+            let had_every_agent = self.every_agent_apps.contains(id);
+            if !had_every_agent {
+                return;
+            }
+            self.every_agent_apps.remove(id);
         }
         self.edit_service(id, |service| {
             service.target_agents = agents.unwrap_or_default();
@@ -45,14 +47,14 @@ impl Catalog {
         {
             return;
         }
-        let open_host = self
+        let eligible_host = self
             .hosts
             .get(&agent.id)
             .filter(|_| takes_new_instances(agent))
             .cloned();
         for id in self.every_agent_apps.clone() {
             self.edit_service(&id, |service| {
-                let is_target = match (service.definition(), &open_host) {
+                let is_target = match (service.definition(), &eligible_host) {
                     (Some(definition), Some(host)) => definition.matches(host),
                     _ => false,
                 };

@@ -29,6 +29,7 @@ impl Deployment {
     /// The first step with an app that is not yet as it should be, from 0; `None` if all are.
     #[must_use]
     pub fn current_step(&self, catalog: &Catalog) -> Option<usize> {
+        // Once its own apps are done, a deployment releases them, and waits only for those that were taken over.
         let mut awaited = self
             .changes
             .iter()
@@ -46,22 +47,24 @@ impl Deployment {
             .changes
             .iter()
             .filter(|it| it.step + 1 < self.n_steps());
-        let holds_up_later_steps = |change: &&AppChange| match change.successor {
-            None => !change.is_done(catalog),
-            // If the app was taken over, later steps wait only for its instances, not for the end of its successor.
-            // A deletion that was taken over is no dependency.
-            Some(_) => {
-                self.apps_await_only_own_dependencies
-                    && change.action != Action::Stop
-                    && !change.is_done(catalog)
-                    && !change.has_reached_goal(catalog)
-            }
-        };
-        let mut unfinished = before_last_step.filter(holds_up_later_steps).peekable();
+        let mut unfinished = before_last_step
+            .filter(|change| self.holds_up_later_steps(change, catalog))
+            .peekable();
         let Some(first) = unfinished.peek().copied() else {
             return BTreeMap::new();
         };
         let later = || self.own_changes().filter(|it| it.step > first.step);
+        let wait = |change: &'a AppChange, awaited_app: &'a PathId| {
+            (
+                &change.app,
+                DependencyWait {
+                    change,
+                    awaited_app,
+                },
+            )
+        };
+        // Deployments from older feature levels lack this flag, and proceed strictly step by step. So does any
+        // deployment while its first unfinished change is a deletion.
         if self.apps_await_only_own_dependencies && first.action != Action::Stop {
             let unfinished: BTreeSet<&PathId> = unfinished.map(|it| &it.app).collect();
             let awaited = DependencyGraph::from_catalog(catalog)
@@ -69,32 +72,25 @@ impl Deployment {
             // Requests refuse cycles. Should damaged documents have one, the steps still give an order.
             if let Ok(awaited) = awaited {
                 return later()
-                    .filter_map(|change| {
-                        let awaited_app = awaited[&change.app]?;
-                        Some((
-                            &change.app,
-                            DependencyWait {
-                                change,
-                                awaited_app,
-                            },
-                        ))
-                    })
+                    .filter_map(|change| Some(wait(change, awaited[&change.app]?)))
                     .collect();
             }
         }
-        // Otherwise all apps of later steps wait for the first unfinished one.
-        let awaited_app = &first.app;
-        later()
-            .map(|change| {
-                (
-                    &change.app,
-                    DependencyWait {
-                        change,
-                        awaited_app,
-                    },
-                )
-            })
-            .collect()
+        // Step by step: all apps of later steps wait for the first unfinished one.
+        later().map(|change| wait(change, &first.app)).collect()
+    }
+
+    fn holds_up_later_steps(&self, change: &AppChange, catalog: &Catalog) -> bool {
+        if change.successor.is_none() {
+            return !change.is_done(catalog);
+        }
+        // An app that was taken over matters only as a dependency, which a deleted app cannot be.
+        if !self.apps_await_only_own_dependencies || change.action == Action::Stop {
+            return false;
+        }
+        // Dependents need only this app's instances, even if the successor is still busy with other apps.
+        let has_successor_ended = change.is_done(catalog);
+        !has_successor_ended && !change.has_reached_goal(catalog)
     }
 
     /// The time that deadlines do not count: the sum, over the steps, of the longest delay of an app in that step. An

@@ -8,7 +8,7 @@ use super::{AppChange, Deployment};
 use crate::Catalog;
 
 impl Deployment {
-    /// The changes of the apps that it has neither handed over nor released.
+    /// The changes of the apps that it still locks: no successor took them over, and it has not unlocked them as done.
     pub fn own_changes(&self) -> impl Iterator<Item = &AppChange> {
         self.changes
             .iter()

@@ -22,7 +22,7 @@ use crate::{Catalog, Definition};
 pub(crate) struct NameGrant {
     /// The names that had another owner.
     pub(crate) withheld: BTreeSet<String>,
-    /// The principal that wrote its routes under ACLs.
+    /// The principal that wrote its routes; `None` in a cluster without ACLs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) author: Option<String>,
     /// Whether the ACLs let that principal publish any route. Without ACLs everyone may.
@@ -48,7 +48,7 @@ impl App {
     }
 
     /// Whether it has the same routes and owner as `other`, so that it may keep the grant of `other`. Service ports
-    /// are compared too, since one may name an entry point of Traefik.
+    /// are compared too, since one may name an entry point of Traefik; only ports added at the end are ignored.
     pub(crate) fn has_routes_of(&self, other: &Self) -> bool {
         let service_ports =
             |app: &Self| Vec::from_iter(app.ports().iter().map(|port| port.service));
@@ -79,7 +79,8 @@ impl Definition {
 }
 
 impl Catalog {
-    /// The names, VIPs and routes of a version of an app. An older one keeps those that no other app has taken.
+    /// The names, VIPs and routes of a version of an app. A version older than the newest keeps only those that no
+    /// other app has taken since.
     #[must_use]
     pub fn publication(&self, definition: &Definition, has_acls: bool) -> Publication {
         let may_route_all = definition.names.as_ref().is_some_and(|it| it.may_route_all);

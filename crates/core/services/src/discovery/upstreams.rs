@@ -1,4 +1,4 @@
-//! Apps as the users and the targets of upstreams.
+//! Apps as the users and the targets of upstreams: warnings about broken ones, and the former names of renamed ports.
 //!
 //! An *upstream* is a named port of an app, its *target*, that another app or a job calls. It is *bound* when it has
 //! been given a stable port, which is tied to the target's role. A *fault* is a reason why it leads nowhere.

@@ -42,17 +42,18 @@ impl<'a> Reconciler<'_, 'a> {
         let catalog = self.inputs.catalog;
         let shape = shape::ignoring_other_instances(catalog, definition, self.inputs.default_roles);
         let exceeds_limit = catalog.exceeds_pool_limit_test(&shape);
-        let present = self.service.instances_by_agent();
+        let live_by_agent = self.service.instances_by_agent();
         let mut coverage = AgentCoverage::default();
         let kept = self.one_on_each_agent(definition, targets, active, &mut coverage);
-        // If the new version has only ever failed, an agent without an instance counts as unavailable even after other work
-        // has filled it. Otherwise the upgrade would stop one old instance after another.
+        // An upgrade stops old instances only while few agents are unavailable, and full agents normally do not count.
+        // But if the new version keeps crashing, other work may fill each agent that it leaves. Those agents must
+        // count, or the upgrade would stop one old instance after another.
         let has_only_failed =
             self.service.failures().is_some() && !self.service.is_served_by(definition);
         for agent in targets {
             let Some(instance) = kept.get(agent).copied() else {
                 // An instance that is still ending here will leave its resources to the next.
-                let has_ending_instance = present.contains_key(agent);
+                let has_ending_instance = live_by_agent.contains_key(agent);
                 let replaced = None;
                 let fits_now = || {
                     !exceeds_limit(replaced)
@@ -71,7 +72,7 @@ impl<'a> Reconciler<'_, 'a> {
             coverage.n_unavailable += usize::from(!is_available);
             let can_replace_in_place = || {
                 (self.inputs.is_attached)(agent)
-                    && present[agent].len() == 1
+                    && live_by_agent[agent].len() == 1
                     && catalog.fit_on_agent(&shape, agent, Some(instance)).is_ok()
             };
             // An outdated instance that may serve, and cannot be replaced in place now, keeps running.

@@ -57,9 +57,11 @@ impl Engine {
             decisions
                 .volumes_to_destroy
                 .extend(volumes_to_destroy.cloned());
+            // After a restore from a backup, agents may run another version or more instances than the backup has.
+            let differs_from_backup = service.backup_contradiction().is_some();
             let needs_reconciling = !service.has_converged()
                 || directives.has_kills_in(&service.id)
-                || service.backup_contradiction().is_some();
+                || differs_from_backup;
             if needs_reconciling {
                 let kills = self.reconcile_app(inputs, directives, service, &earlier_queue);
                 decisions.kills.extend(kills);
@@ -76,6 +78,7 @@ impl Engine {
         service: &Service,
         earlier_queue: &BTreeMap<Owner, Demand>,
     ) -> Vec<Call> {
+        // If this function panics, `current_app` tells which app later rounds must skip.
         self.current_app = Some(service.id.clone());
         let leadership_ms = self.first_round.map_or(0, |it| inputs.now.since(it).0);
         let has_trusted_status =
@@ -87,6 +90,7 @@ impl Engine {
             has_trusted_status: &has_trusted_status,
         };
         let decision = reconciler.decide();
+        // The fallback asks for instances of the old version, while the newest cannot take over yet.
         for mut demand in [decision.demand, decision.fallback].into_iter().flatten() {
             let before = earlier_queue.get(&demand.owner());
             demand.since = before.map_or(inputs.wall, |it| it.since);
@@ -95,6 +99,8 @@ impl Engine {
                 .or_else(|| self.backoffs.hold(&demand.definition, inputs.now));
             demand.failed_on = self.backoffs.failed_on(&demand.definition);
             demand.add_vacancies(inputs, directives, service, before);
+            // Vacancies are the resources of ending instances. The planner keeps them for the successors, even if
+            // none is to launch yet.
             if demand.n_wanted() > 0 || !demand.vacancies.is_empty() {
                 self.queue.insert(demand.owner(), demand);
             }

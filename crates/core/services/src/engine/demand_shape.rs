@@ -25,7 +25,7 @@ impl Demand {
         };
         let mut shape =
             shape::beside_instances(catalog, &self.definition, self.default_roles, region, stays);
-        // Only an app with `everyAgent` has slots: one on each agent that needs an instance.
+        // An app with `everyAgent` runs one instance per agent. Its slots are the agents that still need theirs.
         if let Some(agents) = &self.only_on_agents
             && let Some(service) = catalog.service(&self.definition.app.id)
         {
@@ -38,7 +38,7 @@ impl Demand {
         shape
     }
 
-    /// The shape of an instance that may also wait for the volumes that stopping instances will leave.
+    /// Like `launch_shape`, but for planning ahead: the volumes of instances that are still stopping count as idle.
     pub(crate) fn shape<'a>(&'a self, catalog: &'a Catalog, region: Option<&'a str>) -> Shape<'a> {
         let mut shape = self.launch_shape(catalog, region);
         if let Some(volumes) = &mut shape.volumes {
@@ -75,7 +75,7 @@ impl Demand {
         cluster.diagnose(&self.shape(catalog, region), &demand, None)
     }
 
-    /// A hash of the *shape*, what the next instance needs of an agent. The planner notices changes by it.
+    /// A hash of the inputs of the shape, by which the planner notices that it has changed.
     pub(super) fn compute_shape_digest(&self, service: &Service) -> u128 {
         let app = &self.definition.app;
         let mut digest = Xxh3::new();
@@ -93,16 +93,21 @@ impl Demand {
             digest.update(agent.as_str().as_bytes());
         }
         if !app.constraints.is_empty() {
-            digest.update(&service.volumes.len().to_le_bytes());
-            // Constraints depend on where the other instances are.
-            for instance in service.instances.values() {
-                let is_leaving_drained_agent =
-                    instance.is_on_draining_agent && !instance.is_active();
-                if instance.is_live_and_reachable() && !is_leaving_drained_agent {
-                    digest.update(&instance.task.generation.0.to_le_bytes());
-                }
-            }
+            hash_constraint_inputs(service, &mut digest);
         }
         digest.digest128()
+    }
+}
+
+/// Hashes what placement constraints, such as "one per host", count: the app's volumes and its other instances.
+fn hash_constraint_inputs(service: &Service, digest: &mut Xxh3) {
+    digest.update(&service.volumes.len().to_le_bytes());
+    for instance in service.instances.values() {
+        let is_leaving_drained_agent = instance.is_on_draining_agent && !instance.is_active();
+        let counts_for_constraints = instance.is_live_and_reachable() && !is_leaving_drained_agent;
+        if counts_for_constraints {
+            // A generation identifies one launch, and so also its agent.
+            digest.update(&instance.task.generation.0.to_le_bytes());
+        }
     }
 }

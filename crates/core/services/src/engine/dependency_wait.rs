@@ -20,15 +20,18 @@ impl<'a> Reconciler<'_, 'a> {
         awaited_app: &PathId,
     ) -> AppDecision<'a> {
         let counted = self.counted_instances(newest, active);
-        // The previous version may allow two instances where the newest allows strictly one, which is not replaced even
-        // while unreachable. The stricter limit already applies.
+        // If the newest version allows strictly one instance, an unreachable instance is not replaced, since it may
+        // still run. That rule applies already, even if the previous version would allow a second instance.
         let is_only_slot_taken =
             newest.app.waits_for_unreachable() && self.free_slots(newest, &counted) == 0;
         let previous = change
             .before
             .and_then(|version| self.service.version(version));
-        let launchable_previous =
-            previous.filter(|it| !is_only_slot_taken && !it.awaits_dependencies_or_before_deploy());
+        let launchable_previous = if is_only_slot_taken {
+            None
+        } else {
+            previous.filter(|it| !it.awaits_dependencies_or_before_deploy())
+        };
         let mut decision = match launchable_previous {
             None => AppDecision::default(),
             Some(previous) if previous.app.every_agent => {
@@ -42,6 +45,7 @@ impl<'a> Reconciler<'_, 'a> {
             .kills
             .extend(self.replaced_single_instances(newest, active));
         if decision.demand.is_none() {
+            // A demand with a hold launches nothing. It records which app the missing instances wait for.
             let hold = Some(LaunchHold::Dependency(awaited_app.clone()));
             decision.demand = self.demand_if_any(newest, n_lacking(newest, &counted), hold);
         }
@@ -69,7 +73,8 @@ impl<'a> Reconciler<'_, 'a> {
     }
 }
 
-/// Whether an instance of the newest configuration shows that a change has begun.
+/// Whether an instance of the newest configuration shows that a change has begun. The app then no longer waits,
+/// even if an app of an earlier step loses an instance.
 pub(super) fn has_begun(change: &AppChange, newest: &Definition, counted: &[&Instance]) -> bool {
     // Scaling keeps the configuration, so such instances may be older than the change.
     let is_plain_scaling =

@@ -38,19 +38,21 @@ impl<'a> Reconciler<'_, 'a> {
         let definition = &definition.with_instances(targets.len() as u32);
         let coverage = self.coverage(definition, &targets, active);
         // If this definition may not be launched, nothing is killed to make way for it.
-        let hold = self.launch_refusal(definition);
+        let refusal = self.launch_refusal(definition);
         let mut kills = coverage.drained;
-        if may_replace && hold.is_none() {
+        if may_replace && refusal.is_none() {
+            // Outdated instances that do not serve can all go at the same time.
             kills.extend(coverage.broken);
-            // A surplus instance that may still serve stays until the instances on the target agents serve.
-            let has_instance_on_target = coverage.lacking.len() < targets.len();
-            let is_covered =
-                coverage.n_unavailable == 0 && (targets.is_empty() || has_instance_on_target);
+            // A surplus instance, such as one on an agent that the constraints no longer match, stays until the
+            // instances on the target agents serve. If no target has an instance, it may be all that serves.
+            let do_all_targets_lack_instance =
+                !targets.is_empty() && coverage.lacking.len() >= targets.len();
+            let do_targets_serve = coverage.n_unavailable == 0 && !do_all_targets_lack_instance;
             kills.extend(
                 coverage
                     .surplus
                     .into_iter()
-                    .filter(|it| is_covered || self.is_known_to_be_down(it)),
+                    .filter(|it| do_targets_serve || self.is_known_to_be_down(it)),
             );
         }
         // Launches and kills go before the stop of the next outdated instance.
@@ -63,10 +65,10 @@ impl<'a> Reconciler<'_, 'a> {
             Some(instance) => Some(Demand {
                 only_on_agents: Some(OrdSet::unit(instance.task.agent.clone())),
                 predecessor: Some(Arc::clone(&instance.task)),
-                ..self.new_demand(definition, 0, hold)
+                ..self.new_demand(definition, 0, refusal)
             }),
             None => self
-                .demand_if_any(definition, coverage.lacking.len(), hold)
+                .demand_if_any(definition, coverage.lacking.len(), refusal)
                 .map(|demand| Demand {
                     only_on_agents: Some(coverage.lacking),
                     ..demand

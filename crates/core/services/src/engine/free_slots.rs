@@ -8,9 +8,8 @@ use crate::{Definition, Instance, Service};
 
 /// Returns how many more instances may exist beside the instances in `scope`.
 ///
-/// An instance on a reachable agent takes a slot until it ends. An unreachable instance takes a slot while it is in
-/// `counted`, which excludes instances that are being killed or were given up. But an app that waits for its only
-/// instance keeps that slot taken until the instance ends.
+/// `counted` are the instances that count toward the app's size: they are neither being killed, nor were they
+/// unreachable for so long that they are replaced.
 pub(super) fn free_slots(
     definition: &Definition,
     service: &Service,
@@ -20,23 +19,25 @@ pub(super) fn free_slots(
     let app = &definition.app;
     let instances = service.instances.values().filter(|it| scope.contains(it));
     let n_existing = if app.waits_for_unreachable() {
+        // The only instance of such an app must never run twice, so it keeps its slot however long it is unreachable.
         instances.filter(|it| !it.task.is_terminal()).count()
     } else {
-        let n_present = instances.filter(|it| it.is_live_and_reachable()).count();
+        // A reachable instance takes a slot until it ends, even while it is being killed.
+        let n_reachable = instances.filter(|it| it.is_live_and_reachable()).count();
         let n_unreachable = counted
             .iter()
             .filter(|it| !it.is_live_and_reachable())
             .count();
-        n_present + n_unreachable
+        n_reachable + n_unreachable
     };
-    let n_slots = app.upgrade_bounds().active_max + n_withdrawn_surplus(definition, service);
+    let n_slots =
+        app.upgrade_bounds().active_max + n_extra_slots_after_scale_down(definition, service);
     n_slots.saturating_sub(n_existing)
 }
 
-/// The number of instances in their shutdown delay after a scale-down. They take no slot, because a crashed instance
-/// could otherwise not be replaced during that delay. Zero for single-instance apps and those with volumes, whose instances
-/// keep their slots.
-fn n_withdrawn_surplus(definition: &Definition, service: &Service) -> usize {
+/// One extra slot for each instance that a scale-down has left in its shutdown delay. After a scale-down from 10 to 2,
+/// those 8 would otherwise fill all slots, and neither of the 2 could be replaced if it crashed.
+fn n_extra_slots_after_scale_down(definition: &Definition, service: &Service) -> usize {
     let app = &definition.app;
     if app.shutdown_delay_seconds.is_none()
         || app.is_single_instance()
@@ -44,11 +45,11 @@ fn n_withdrawn_surplus(definition: &Definition, service: &Service) -> usize {
     {
         return 0;
     }
-    // A *withdrawn* instance has left the endpoints, and gets its kill signal at `signal_at`.
-    let withdrawn = service
+    let in_shutdown_delay = service
         .instances()
         .filter(|it| it.task.signal_at().is_some());
-    withdrawn
+    // An instance that leaves for an upgrade or a drain is being replaced, not scaled away.
+    in_shutdown_delay
         .filter(|it| it.runs_config_of(definition) && !it.is_on_draining_agent)
         .count()
 }

@@ -84,6 +84,8 @@ impl<'a> Reconciler<'_, 'a> {
     pub(super) fn gate_hold(&self, newest: &Definition) -> LaunchHold {
         let id = &self.service.id;
         let waits_for_dependencies = newest.progress.awaits_dependencies_since.is_some();
+        // An app waits either for an earlier step of its deployment, or for a dependency that has yet to pass
+        // its own canary or `beforeDeploy`.
         let awaited_app = match self.directives.dependency_waits.get(id) {
             Some(wait) => Some(wait.awaited_app),
             None if waits_for_dependencies => awaited_dependency(self.inputs.catalog, id),

@@ -18,8 +18,10 @@ pub(super) struct KillSelector<'r, 'a> {
 }
 
 impl<'a> KillSelector<'_, 'a> {
-    /// Selects surplus and outdated instances, as far as enough healthy instances remain. `has_untrusted_status` is whether
-    /// any instance serves by a status that this leader cannot trust.
+    /// Selects surplus and outdated instances, as far as enough healthy instances remain.
+    ///
+    /// `n_active` counts the instances of all versions before any kill. `has_untrusted_status` is whether one of them
+    /// was last reported as serving, but the leader cannot rely on that, for example because its agent is disconnected.
     pub(super) fn select_unwanted(
         &mut self,
         worst_first: impl Iterator<Item = &'a Instance>,
@@ -40,8 +42,9 @@ impl<'a> KillSelector<'_, 'a> {
                 continue;
             }
             let is_surplus = n_active - self.kills.len() > wanted;
-            // Killing this healthy instance would keep an instance with an untrusted status in its place. The latter
-            // may be dead, and its volume outdated, so wait until its agent attaches or is marked unreachable.
+            // For example, a database is scaled from two instances to one while the agent of the other instance is
+            // disconnected. That instance may be dead, with outdated data in its volume, so the healthy one stays until
+            // the agent attaches or is marked unreachable.
             let would_keep_untrusted =
                 has_untrusted_status && is_healthy && n_other_healthy < wanted;
             if app.has_persistent_volumes() && is_surplus && would_keep_untrusted {
@@ -79,10 +82,11 @@ impl<'a> KillSelector<'_, 'a> {
                 n_current -= 1;
                 continue;
             }
+            // Stopping an instance before its successor starts leaves the app one short, so nothing else may be
+            // missing or being killed.
             let are_others_healthy = n_other_healthy + 1 >= wanted;
-            let is_otherwise_settled =
-                self.kills.is_empty() && are_others_healthy && has_exact_count;
-            if !app.allows_extra_instances() && is_otherwise_settled {
+            let can_spare_one = self.kills.is_empty() && are_others_healthy && has_exact_count;
+            if !app.allows_extra_instances() && can_spare_one {
                 self.predecessor.get_or_insert(instance);
             }
         }

@@ -15,7 +15,8 @@ use super::{Demand, LaunchHold};
 use crate::{Catalog, Service};
 
 impl Demand {
-    /// The key of this demand in the planner.
+    /// The key of this demand in the planner. During an upgrade an app may have two demands: one for its new version,
+    /// and a fallback that replaces ended instances with the old version until the new one can take over.
     pub(super) fn owner(&self) -> Owner {
         let id = self.definition.app.id.as_str();
         if self.is_fallback {
@@ -71,15 +72,17 @@ impl Demand {
         let stopped_predecessor = predecessor.filter(|task| !is_running(task));
         let n_lacking = self.n_lacking + usize::from(stopped_predecessor.is_some());
         let vacancies = self.open_vacancies(n_launched).map(|it| &*it.task);
-        let may_stop = self.hold.is_none() && !self.awaits_document_writes;
+        // The predecessor keeps serving while its successor cannot launch: during a backoff, or until the engine's
+        // writes about the app are committed.
+        let may_stop_predecessor = self.hold.is_none() && !self.awaits_document_writes;
         let is_for_every_agent = self.only_on_agents.is_some();
         regency_planner::Demand {
             owner: self.owner(),
             sequence: self.since.0,
             count: self.n_requested().saturating_sub(n_launched),
             batch_max: usize::MAX,
-            // No job is killed for an instance that only moves. With `everyAgent` a launch is never a move: its agent
-            // needs an instance of its own.
+            // No job is killed to move an instance off a draining agent. An app that runs on every agent moves
+            // nothing: each of its launches is for an agent that lacks an instance.
             may_preempt: !self.only_moves(service) || is_for_every_agent,
             is_for_every_agent,
             failed_on: self.failed_on.as_ref().map(AgentId::as_str),
@@ -87,7 +90,7 @@ impl Demand {
                 n_lacking: n_lacking.saturating_sub(n_launched),
                 delay,
                 vacated: vacancies.chain(stopped_predecessor).collect(),
-                predecessor: predecessor.filter(|task| may_stop && is_running(task)),
+                predecessor: predecessor.filter(|task| may_stop_predecessor && is_running(task)),
             },
             ..regency_planner::Demand::default()
         }

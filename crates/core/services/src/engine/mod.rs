@@ -111,12 +111,12 @@ impl Engine {
         // The tracker is put back at the end. A panic thus leaves an empty one, which the next round rebuilds.
         let mut apps = std::mem::take(&mut self.apps);
         let index = apps.update(catalog, inputs.versions_max);
+        // A round decides only on the apps that are unsettled: not as their definitions and deployments ask.
         let directives = DeploymentDirectives::from_catalog(catalog);
         let unsettled = unsettled_services(catalog, index, &directives);
         self.backoffs
             .count_new_failures(catalog, &unsettled, framework, inputs.now);
-        self.apps_skipped_after_panic
-            .retain(|id, version| catalog.definition(id).map(|it| it.version) == *version);
+        self.stop_skipping_changed_apps(catalog);
         let RoundDecisions {
             mut kills,
             volumes_to_destroy,
@@ -125,7 +125,8 @@ impl Engine {
 
         let mut calls = roles::calls(index, framework, &self.queue, &volumes_to_destroy);
         // `SetRoles` rescinds the offers of removed roles, so no offer is answered in the same round.
-        if !matches!(calls[..], [Call::SetRoles { .. }]) {
+        let changes_roles = matches!(calls[..], [Call::SetRoles { .. }]);
+        if !changes_roles {
             let mut placement = Placement::new(inputs, framework);
             volumes_to_destroy
                 .iter()
@@ -137,7 +138,7 @@ impl Engine {
             .take(STOPS_MAX)
             .cloned()
             .collect();
-        // A stop without a claim needs no transaction, and becomes a plain kill.
+        // A claim must be written in the same log entry as its kill. A stop without one is a plain kill.
         let unclaimed = stops.extract_if(.., |it| it.claim.is_none());
         kills.extend(unclaimed.map(|it| Call::Kill(it.task)));
         self.waiting = Some(Arc::new(self.waiting_apps(inputs, volumes_to_destroy)));
@@ -157,6 +158,11 @@ impl Engine {
         cleanup::add_writes(inputs, index, &mut round);
         self.apps = apps;
         round
+    }
+
+    fn stop_skipping_changed_apps(&mut self, catalog: &Catalog) {
+        self.apps_skipped_after_panic
+            .retain(|id, version| catalog.definition(id).map(|it| it.version) == *version);
     }
 
     /// The snapshot of this round's demands that the planner reads.
@@ -184,11 +190,11 @@ impl Engine {
         &'a self,
         inputs: RoundInputs<'a>,
     ) -> impl Iterator<Item = &'a StopPermission> {
-        let due = self
+        let ready_to_launch = self
             .queue
             .values()
             .filter(|it| it.hold.is_none() && !it.awaits_document_writes);
-        due.filter_map(move |demand| {
+        ready_to_launch.filter_map(move |demand| {
             let task = &demand.predecessor.as_ref()?.key.task;
             let stop = inputs.assignments.stop(&demand.owner())?;
             // An equal digest means that the successor still needs what the planner has found room for.
@@ -239,7 +245,8 @@ impl Engine {
     }
 }
 
-/// Whether the warm-up of an instance has ended, or an unreachable instance is due to be expunged.
+/// Whether an instance has finished its warm-up, or has been unreachable long enough to be dropped from its app. Either
+/// takes effect only through the timestamp of a log entry, so the round must ask for one.
 fn has_due_timer(inputs: RoundInputs<'_>) -> bool {
     let next_warm_up = inputs.catalog.warm_up_ends.get_min();
     if next_warm_up.is_some_and(|(end, _task)| *end <= inputs.wall) {

@@ -113,12 +113,13 @@ impl<'a> Placement<'a> {
     ) -> Vec<String> {
         let catalog = self.inputs.catalog;
         let offers = &mut self.by_app[app_index];
-        // Such a demand launches nothing in this round, but needs its offers once the writes are committed.
+        // While the engine's changes to the app's stored records are uncommitted, the app launches nothing. It keeps
+        // its offers for the round after the commit.
         offers.keeps_unused = demand.awaits_document_writes;
         let mut shape = demand.launch_shape(catalog, self.inputs.region);
         let mut tasks = Vec::new();
-        // Each sweep puts at most one instance on each offer, because GROUP_BY may admit a second one on an agent only
-        // after another agent got one.
+        // Each sweep puts at most one instance on each offer, because a GROUP_BY constraint, which spreads instances
+        // evenly, may admit a second one on an agent only after another agent got one.
         loop {
             let n_before_sweep = tasks.len();
             let in_role = offers.offered.iter_mut();

@@ -69,11 +69,14 @@ impl<'a> Reconciler<'_, 'a> {
     /// out.
     fn decide_by_phase(&self, active: &[&'a Instance]) -> AppDecision<'a> {
         let service = self.service;
-        let waiting = self.directives.dependency_waits.get(&service.id);
+        let dependency_wait = self.directives.dependency_waits.get(&service.id);
         let restore_hold = self.restore_hold();
         let Some(newest) = service.definition() else {
-            let is_deletion_due =
-                service.deletion_version().is_some() && waiting.is_none() && restore_hold.is_none();
+            // An app also lacks a definition if that is unreadable, or missing from a restored backup. Its instances
+            // then keep running: only a recorded deletion kills them.
+            let is_deletion_due = service.deletion_version().is_some()
+                && dependency_wait.is_none()
+                && restore_hold.is_none();
             return if is_deletion_due {
                 self.kill_deleted_instances(active)
             } else {
@@ -88,8 +91,9 @@ impl<'a> Reconciler<'_, 'a> {
         if newest.awaits_dependencies_or_before_deploy() {
             return self.decide_while_start_is_blocked(newest, active, self.gate_hold(newest));
         }
-        // A rollout that has begun continues, even if an app of an earlier step loses an instance.
-        if let Some(wait) = waiting
+        // A deployment of several apps changes them in steps, dependencies first. Once this app's rollout has begun,
+        // it continues, even if an app of an earlier step loses an instance.
+        if let Some(wait) = dependency_wait
             && !has_begun(wait.change, newest, &counted)
         {
             return self.decide_before_its_step(newest, active, wait.change, wait.awaited_app);

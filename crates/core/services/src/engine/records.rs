@@ -1,9 +1,7 @@
-//! The documents of an app that follow what the agents report of it.
-//!
-//! The *review* compares the reports with the backup, after a restore. The *ledger* lists the app's persistent volumes.
-//! The *progress* holds the steps that its rollout has yet to pass, such as `beforeDeploy` or a canary.
+//! The updates of three documents of an app, from what its agents report: the comparison with the backup after a
+//! restore, the list of its persistent volumes, and the progress of its rollout.
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS, State};
 
 use super::RoundInputs;
 use super::directives::DeploymentDirectives;
@@ -23,21 +21,7 @@ pub(super) fn due_writes(
     }
     let state = &catalog.state;
     let mut writes = restore::review_update(state, service, directives.awaits_agents_after_restore);
-    // Until the agents have reported, a missing volume proves nothing, so volumes are only added.
-    let changed_ledger = if directives.awaits_agents_after_restore {
-        service.ledger_with_volumes_in_use(&directives.wiped_instances)
-    } else {
-        service.changed_volume_ledger(&directives.wiped_instances)
-    };
-    if let Some(ledger) = changed_ledger {
-        let key = DocumentKey::Volumes(service.id.clone());
-        let author = service.definition().and_then(|it| it.author.as_deref());
-        writes.push(if ledger.is_empty() {
-            key.remove(state)
-        } else {
-            key.put(state, &ledger, author)
-        });
-    }
+    writes.extend(volume_ledger_write(state, directives, service));
     if !directives.awaits_agents_after_restore
         && let Some(progress) =
             progress::next_progress(catalog, service, inputs.is_attached, inputs.now)
@@ -45,4 +29,24 @@ pub(super) fn due_writes(
         writes.extend(service.progress_write(state, progress));
     }
     writes
+}
+
+/// The write of the app's list of persistent volumes, if that has changed.
+fn volume_ledger_write(
+    state: &State,
+    directives: &DeploymentDirectives<'_>,
+    service: &Service,
+) -> Option<DocumentWrite> {
+    // Just after a restore, a volume may be missing only because its agent has not reported yet. So none is removed.
+    let ledger = if directives.awaits_agents_after_restore {
+        service.ledger_with_volumes_in_use(&directives.wiped_instances)?
+    } else {
+        service.changed_volume_ledger(&directives.wiped_instances)?
+    };
+    let key = DocumentKey::Volumes(service.id.clone());
+    if ledger.is_empty() {
+        return Some(key.remove(state));
+    }
+    let author = service.definition().and_then(|it| it.author.as_deref());
+    Some(key.put(state, &ledger, author))
 }

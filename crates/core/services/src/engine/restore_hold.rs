@@ -25,10 +25,12 @@ impl Reconciler<'_, '_> {
 
     /// If the agents report more instances than the backup has, the app is kept at the reported number: instances that
     /// end are replaced. Any other held app launches nothing.
+    ///
+    /// `instances` are those that need no replacement: they are not ending, and were not given up as unreachable.
     pub(super) fn demand_during_restore_hold(
         &self,
         newest: &Arc<Definition>,
-        counted: &[&Instance],
+        instances: &[&Instance],
         reason: String,
     ) -> Option<Demand> {
         let may_launch = !self.directives.awaits_agents_after_restore && !newest.app.every_agent;
@@ -36,7 +38,7 @@ impl Reconciler<'_, '_> {
             Some(Contradiction::MoreInstances(n_reported)) if may_launch => n_reported,
             _ => {
                 let hold = Some(LaunchHold::Refused(reason));
-                return self.demand_if_any(newest, n_lacking(newest, counted), hold);
+                return self.demand_if_any(newest, n_lacking(newest, instances), hold);
             }
         };
         let n_wanted = if newest.app.is_single_instance() {
@@ -45,8 +47,9 @@ impl Reconciler<'_, '_> {
             n_reported
         };
         let definition = newest.with_instances(n_wanted);
-        let n_ended = (n_wanted as usize).saturating_sub(counted.len());
-        let n_free_slots = self.free_slots(&definition, counted);
+        let n_ended = (n_wanted as usize).saturating_sub(instances.len());
+        // An instance that is being killed keeps its slot until it ends, so its replacement may have to wait.
+        let n_free_slots = self.free_slots(&definition, instances);
         self.demand_if_any(
             &definition,
             n_ended.min(n_free_slots),

@@ -36,7 +36,8 @@ pub(super) struct StepInputs<'r> {
     pub(super) has_trusted_status: &'r dyn Fn(&Instance) -> bool,
     /// Whether the agent of an instance was unreachable until a moment ago.
     pub(super) agent_just_returned: &'r dyn Fn(&Instance) -> bool,
-    /// Whether the app has exactly as many tasks as it wants instances.
+    /// Whether the app has exactly as many tasks as it wants instances. Only then may an instance on a draining agent
+    /// be stopped before its successor starts.
     pub(super) has_exact_count: bool,
 }
 
@@ -75,6 +76,8 @@ pub(super) fn next_step<'a>(
         .collect();
     let n_current = current.len() + to_move.len();
     if n_current > wanted && !app.constraints.is_empty() {
+        // Kills are chosen from the end. Under constraints, the instance to kill is the one whose place (such as its
+        // rack) the replacement has taken.
         put_replaced_last(definition, &current, &mut to_move);
     }
     let n_launches = n_launches_needed(wanted, n_current, &to_move).min(n_free_slots);
@@ -93,11 +96,8 @@ pub(super) fn next_step<'a>(
         kills: Vec::new(),
         predecessor: None,
     };
-    selector.select_unwanted(
-        surplus.chain(outdated).rev(),
-        n_active,
-        has_untrusted_status,
-    );
+    let unwanted_worst_first = surplus.chain(outdated).rev();
+    selector.select_unwanted(unwanted_worst_first, n_active, has_untrusted_status);
     selector.select_moved(to_move.into_iter().rev(), n_current, has_exact_count);
     RolloutStep {
         kills: selector.kills,

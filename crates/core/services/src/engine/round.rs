@@ -44,10 +44,10 @@ pub struct Round {
     pub withdrawals: Vec<Transaction>,
     /// The documents to write, all in one log entry.
     pub writes: Vec<DocumentWrite>,
-    /// Whether a log entry is needed only for its timestamp, which ends the warm-up of an instance, or *expunges* an
-    /// unreachable one: drops it from its app's list.
+    /// Whether a log entry is needed only to advance the time of the state. That ends the warm-up of an instance, or
+    /// drops an unreachable one from its app's list.
     pub needs_timestamp_entry: bool,
-    /// Whether it removes versions that a larger store would keep.
+    /// Whether old versions of apps are removed early, because the document store is nearly full.
     pub prunes_for_room: bool,
 }
 

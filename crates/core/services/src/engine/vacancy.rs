@@ -1,11 +1,9 @@
 //! Vacancies: the resources that an app's ending instances free on their agents.
 //!
-//! A demand passes them to the planner, which keeps them for the app (a *claim*), so that nothing takes them before the
-//! successors launch. An ended task leaves the state once it is acknowledged, so each demand inherits the unfilled
-//! vacancies of the service engine's previous round.
-//!
-//! A `Demand` is an app's request to launch instances. The `generation` of a task is the number of its launch, and
-//! identifies the task here.
+//! In each round, the service engine makes a `Demand` for an app: its request to launch instances. The demand names the
+//! app's vacancies, and the planner keeps these for the app, so that nothing takes them before the successors launch.
+//! An ended task leaves the state once it is acknowledged, so a demand inherits the unfilled vacancies of the round
+//! before.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +18,7 @@ use crate::instance::instance_id_of_task;
 use crate::volume::{Ownership, VolumeSet};
 use crate::{Instance, Service};
 
-/// How long a vacancy outlives its task. The planner needs only its next pass to make a claim of it.
+/// How long a vacancy outlives its task. The planner needs only its next pass to set its resources aside.
 const VACANCY_LIFE: DurationMs = DurationMs::from_secs(10);
 /// Most vacancies that a demand names for each instance that it lacks.
 const CHOICES_PER_INSTANCE: usize = 4;
@@ -35,8 +33,8 @@ pub(super) struct Vacancy {
 }
 
 impl Demand {
-    /// Sets the vacancies of this demand, and the volumes and digest that follow from them. `previous` is the same
-    /// demand in the round before.
+    /// Sets the vacancies of this demand, and the volumes that they free. Also renews the hash by which the planner
+    /// notices a changed demand. `previous` is the same demand in the round before.
     pub(super) fn add_vacancies(
         &mut self,
         inputs: RoundInputs<'_>,
@@ -61,32 +59,21 @@ impl Demand {
         self.shape_digest = self.compute_shape_digest(service);
     }
 
-    /// The unfilled vacancies of `previous` whose tasks have left the state, then those of the instances that are ending.
+    /// The vacancies inherited from `previous`, then those of the instances that are ending.
     fn all_vacancies(
         &self,
         inputs: RoundInputs<'_>,
         service: &Service,
         previous: Option<&Self>,
     ) -> Vec<Vacancy> {
-        let mut vacancies = Vec::new();
-        let mut known_generations = BTreeSet::new();
-        if let Some(previous) = previous {
-            known_generations = previous
-                .vacancies
-                .iter()
-                .map(|it| it.task.generation)
-                .collect();
-            let n_launched = previous.n_launched_since(inputs.catalog);
-            for vacancy in previous.open_vacancies(n_launched) {
-                let task = &vacancy.task.key.task;
-                if inputs.now < vacancy.expires_at && !service.instances.contains_key(task) {
-                    vacancies.push(Vacancy {
-                        is_new: false,
-                        ..vacancy.clone()
-                    });
-                }
-            }
-        }
+        let mut vacancies =
+            previous.map_or_else(Vec::new, |it| it.vacancies_to_inherit(inputs, service));
+        // A generation is the unique number of a task's launch.
+        let known_generations: BTreeSet<_> = previous
+            .iter()
+            .flat_map(|it| &it.vacancies)
+            .map(|it| it.task.generation)
+            .collect();
         for instance in service.instances.values() {
             // During an upgrade each version may have its own demand, which gets only some of the vacancies.
             if is_ending(instance) && self.inherits_resources_of.contains(instance) {
@@ -98,6 +85,20 @@ impl Demand {
             }
         }
         vacancies
+    }
+
+    /// The vacancies that pass to the next round: those that are unfilled and unexpired, and whose tasks have left the
+    /// state.
+    fn vacancies_to_inherit(&self, inputs: RoundInputs<'_>, service: &Service) -> Vec<Vacancy> {
+        let n_launched = self.n_launched_since(inputs.catalog);
+        self.open_vacancies(n_launched)
+            .filter(|it| inputs.now < it.expires_at)
+            .filter(|it| !service.instances.contains_key(&it.task.key.task))
+            .map(|it| Vacancy {
+                is_new: false,
+                ..it.clone()
+            })
+            .collect()
     }
 
     /// The volumes that the tasks of the vacancies, and the instance that is stopped next, will leave to their successors.
@@ -124,7 +125,7 @@ impl Demand {
     /// older than this demand, so they cannot have filled a vacancy with `is_new`.
     pub(super) fn open_vacancies(&self, n_launched: usize) -> impl Iterator<Item = &Vacancy> {
         let earlier = self.vacancies.iter().filter(|it| !it.is_new);
-        // With `everyAgent`, an instance on one agent fills no vacancy on another.
+        // An app with `everyAgent` names its agents. Its launch on one agent fills no vacancy on another.
         let n_filled = if self.only_on_agents.is_some() {
             0
         } else {

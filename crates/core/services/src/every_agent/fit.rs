@@ -20,11 +20,10 @@ impl Catalog {
         id: &AgentId,
         replaced: Option<&Instance>,
     ) -> Result<Resources, Mismatch> {
-        let (agent, host) = self
-            .state
-            .agent(id)
-            .zip(self.hosts.get(id))
-            .ok_or(Mismatch::NoInstanceWanted)?;
+        let (Some(agent), Some(host)) = (self.state.agent(id), self.hosts.get(id)) else {
+            // No app wants an instance on an unknown agent.
+            return Err(Mismatch::NoInstanceWanted);
+        };
         let mut free = agent.total.saturating_sub(&agent.allocated);
         if let Some(instance) = replaced {
             free += &instance.task.resources;
@@ -44,9 +43,12 @@ impl Catalog {
         let limits = self.state.quota_of(pool).limits;
         let used = LazyCell::new(move || self.state.consumed_quota(pool).without_offers());
         move |replaced| {
+            if limits.is_empty() {
+                return false;
+            }
             let mut freed = Quantities::default();
-            if let Some(instance) =
-                replaced.filter(|it| !limits.is_empty() && role::top(&it.task.role) == pool)
+            if let Some(instance) = replaced
+                && role::top(&instance.task.role) == pool
             {
                 freed.add_resources(&instance.task.resources);
             }

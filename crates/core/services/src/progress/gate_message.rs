@@ -16,9 +16,9 @@ impl Service {
                 "its new version is halted, because {cause}; apply the app again, roll it back, or remove it"
             ));
         }
-        if newest.progress.awaits_dependencies_since.is_some()
-            && newest.progress.before_deploy_failure().is_none()
-        {
+        let awaits_dependencies = newest.progress.awaits_dependencies_since.is_some();
+        let has_before_deploy_failed = newest.progress.before_deploy_failure().is_some();
+        if awaits_dependencies && !has_before_deploy_failed {
             return Some(
                 "its new version waits for a dependency that has a beforeDeploy or a canary"
                     .to_owned(),

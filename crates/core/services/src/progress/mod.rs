@@ -40,7 +40,8 @@ pub(crate) struct Progress {
     pub(crate) canary: Option<CanaryPhase>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fallback: Option<Fallback>,
-    /// The length of the waits, runs and pauses that have ended, which no deadline counts.
+    /// The total length of the pauses that have ended. A rollout pauses while it waits for dependencies, while
+    /// `beforeDeploy` runs, and while its canary serves. Its deadlines do not count that time.
     pub(crate) paused_ms: u64,
     /// The time at which the app was last changed, such as scaled, while at a gate. Deadlines start again then, so
     /// only the part of a pause after this time extends them.
@@ -88,7 +89,7 @@ impl Progress {
         }
     }
 
-    /// Whether the rollout is paused at a failed `beforeDeploy`, a halt or a serving canary.
+    /// Whether the rollout has stopped at a failed `beforeDeploy`, a halt or a serving canary.
     pub(crate) fn awaits_user_decision(&self) -> bool {
         self.before_deploy_failure().is_some()
             || self.halt_reason.is_some()
@@ -97,13 +98,15 @@ impl Progress {
 
     /// The time that it has spent at gates until `now`: the pauses that have ended, plus the current one.
     pub(crate) fn time_at_gates(&self, now: ClusterTime) -> DurationMs {
-        let since = match (&self.before_deploy, &self.canary) {
+        let pause_start = match (&self.before_deploy, &self.canary) {
             (Some(BeforeDeployPhase::Started { since, .. }), _)
             | (_, Some(CanaryPhase::Serving { since })) => *since,
             _ => self.awaits_dependencies_since.unwrap_or(now),
         };
-        let since = self.continued_at.map_or(since, |time| time.max(since));
-        DurationMs(self.paused_ms + now.since(since).0)
+        let counted_from = self
+            .continued_at
+            .map_or(pause_start, |time| time.max(pause_start));
+        DurationMs(self.paused_ms + now.since(counted_from).0)
     }
 
     pub(crate) fn with_before_deploy(

@@ -26,7 +26,7 @@ pub(crate) fn awaited_dependency<'a>(catalog: &'a Catalog, id: &'a PathId) -> Op
         };
         definition.progress.is_at_gate() || (service.deployment.is_some() && lacks_instances)
     };
-    // Requests refuse cycles, and no wait within one could end.
+    // The search fails only at a cycle of dependencies. Nothing is awaited then, since that wait could never end.
     let awaited = DependencyGraph::from_catalog(catalog)
         .find_dependencies([id].into_iter(), is_unfinished)
         .ok()?;
@@ -34,8 +34,6 @@ pub(crate) fn awaited_dependency<'a>(catalog: &'a Catalog, id: &'a PathId) -> Op
 }
 
 /// The next progress of an app, if one is due.
-///
-/// After a restore, adopted instances show that the former cluster had come further than its backup.
 pub(crate) fn next_progress(
     catalog: &Catalog,
     service: &Service,
@@ -48,12 +46,14 @@ pub(crate) fn next_progress(
     let progress = &newest.progress;
     let instances = service.instances.values().map(AsRef::as_ref);
     let new_instances: Vec<&Instance> = instances.filter(|it| it.runs_config_of(newest)).collect();
-    // An instance of the new version proves that the gates before its start were passed.
+    // A restored backup may show the app at a gate that it passed later. An instance of the new version proves that
+    // the first two gates were passed.
     let has_started = !new_instances.is_empty();
     if progress.awaits_dependencies_since.is_some() {
-        let is_wait_over = has_started
-            || (progress.halt_reason.is_none()
-                && awaited_dependency(catalog, &service.id).is_none());
+        // A halted app, such as one whose dependency was deleted at a gate, waits until a user applies it again.
+        let is_halted = progress.halt_reason.is_some();
+        let is_wait_over =
+            has_started || (!is_halted && awaited_dependency(catalog, &service.id).is_none());
         return is_wait_over.then(|| Progress {
             awaits_dependencies_since: None,
             halt_reason: None,
@@ -67,8 +67,20 @@ pub(crate) fn next_progress(
     if progress.canary.is_some() {
         return advance_canary(service, newest, &new_instances, is_attached, now);
     }
+    drop_fallback(service, newest, &new_instances)
+}
+
+/// The progress of an app that has passed all gates, without its fallback; `None` while the old version must keep
+/// serving because the new one has not served yet.
+fn drop_fallback(
+    service: &Service,
+    newest: &Definition,
+    new_instances: &[&Instance],
+) -> Option<Progress> {
+    let progress = &newest.progress;
     let fallback = progress.fallback?;
-    let may_have_served = service.counts().up_to_date > 0 || has_adopted(&new_instances);
+    // An adopted instance may have served between the backup and the restore.
+    let may_have_served = service.counts().up_to_date > 0 || has_adopted(new_instances);
     let needs_fallback = !may_have_served
         && service
             .version(fallback.version)
@@ -83,6 +95,14 @@ fn has_adopted(instances: &[&Instance]) -> bool {
     instances.iter().any(|it| it.task.is_adopted())
 }
 
+/// The number of instances that are not ending, and whose agents are reachable and not draining.
+fn n_staying(instances: &[&Instance]) -> usize {
+    instances
+        .iter()
+        .filter(|it| it.is_active() && it.is_live_and_reachable() && !it.is_on_draining_agent)
+        .count()
+}
+
 /// The next progress of an app that is at its canary, if the canary changes its phase or is promoted.
 fn advance_canary(
     service: &Service,
@@ -95,13 +115,6 @@ fn advance_canary(
     let n_serving = service.counts().up_to_date;
     let n_canaries = newest.app.n_canaries() as usize;
     let are_serving = n_canaries > 0 && n_serving >= n_canaries;
-    let reported = new_instances
-        .iter()
-        .filter(|it| it.is_active() && it.is_live_and_reachable() && !it.is_on_draining_agent);
-    // After a restore, more new instances than the canary has show that the former cluster had promoted it.
-    let was_promoted = has_adopted(new_instances)
-        && service.is_under_restore_review()
-        && reported.count() > newest.app.canary?.instances as usize;
     let is_promotion_due = |since: ClusterTime| {
         let delay = newest.app.canary.and_then(|it| it.promote_after_seconds);
         // An instance counts only if its agent is connected, since the status of any other may be stale.
@@ -116,7 +129,9 @@ fn advance_canary(
         ..newest.progress.with_canary(None, now)
     };
     let in_phase = |next: CanaryPhase| newest.progress.with_canary(Some(next), now);
-    if was_promoted {
+    let may_be_ahead_of_backup = has_adopted(new_instances) && service.is_under_restore_review();
+    // More new instances than the canary has show that it was promoted between the backup and the restore.
+    if may_be_ahead_of_backup && n_staying(new_instances) > newest.app.canary?.instances as usize {
         return Some(promoted());
     }
     let progress = match phase {

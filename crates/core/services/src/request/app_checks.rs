@@ -51,10 +51,12 @@ pub(super) fn check_takeover(
     app: &App,
     feature_level: u32,
 ) -> Result<(), Error> {
-    let mut sets = service.volumes.values();
-    if service.definition().is_none()
-        && sets.any(|it| it.has_data() && service.deletion_of(it).is_none())
-    {
+    let has_orphaned_volumes = service.definition().is_none()
+        && service
+            .volumes
+            .values()
+            .any(|volumes| volumes.has_data() && service.deletion_of(volumes).is_none());
+    if has_orphaned_volumes {
         Error::require_level(
             "an app whose id has orphaned volumes",
             FEATURE_LEVEL_ORPHANS,

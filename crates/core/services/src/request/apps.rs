@@ -161,29 +161,36 @@ impl Draft<'_> {
             &app::with_non_marathon_fields(body, self.catalog.definition(id).map(|it| &it.app));
         let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         refuse_ignored_count(&app, base, &fields)?;
-        // After a restore, the stored definition may be outdated (the app is under review) or missing (its instances
-        // are orphans). A request confirms such an app as current only if its body defines it completely, that is,
-        // gives the same app without the stored fields.
+        // After a restore from a backup, the stored definition may be outdated. A request confirms the app as current
+        // only if its body defines all of it, since a partial update would keep outdated fields.
         let is_complete_definition = || {
             let mut patterns = PatternBudget::default();
-            let Ok(mut unmerged) = app::read(id, group, body, None, defaults, &mut patterns) else {
-                return false;
-            };
-            if unmerged.every_agent {
-                unmerged.instances = app.instances;
-            }
-            self.with_service_ports(unmerged) == self.with_service_ports(app.clone())
+            app::read(id, group, body, None, defaults, &mut patterns)
+                .is_ok_and(|from_body_alone| self.equals_merged_app(from_body_alone, &app))
         };
-        let service = self.catalog.service(id);
-        let needs_confirmation =
-            service.is_some_and(|it| it.is_under_restore_review() || it.orphans().next().is_some());
-        if needs_confirmation && (base.is_none() || is_complete_definition()) {
+        if self.is_in_doubt_after_restore(id) && (base.is_none() || is_complete_definition()) {
             self.apps_confirmed_after_restore.insert(id.clone());
         }
         if self.catalog.definition(id).is_none() {
             self.check_foreign_groups(&app)?;
         }
         self.add_version(app, None)
+    }
+
+    /// Whether the cluster was restored from a backup whose definition of the app may be outdated, or which lacks the
+    /// app although agents run its instances.
+    fn is_in_doubt_after_restore(&self, id: &PathId) -> bool {
+        let service = self.catalog.service(id);
+        service.is_some_and(|it| it.is_under_restore_review() || it.orphans().next().is_some())
+    }
+
+    /// Whether a request's body gives the same app on its own as when it is merged with the stored definition.
+    fn equals_merged_app(&self, mut from_body_alone: App, merged: &App) -> bool {
+        // An app that runs on every agent ignores its count.
+        if from_body_alone.every_agent {
+            from_body_alone.instances = merged.instances;
+        }
+        self.with_service_ports(from_body_alone) == self.with_service_ports(merged.clone())
     }
 
     /// Notes which fields the request gives, as opposed to those kept from `base`. Without a base it gives the whole app.

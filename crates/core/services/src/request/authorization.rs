@@ -20,13 +20,15 @@ impl Draft<'_> {
         let Some(service) = self.catalog.services.get(id) else {
             return Ok(());
         };
-        // After a restore, another team's instances may have this id.
+        // After the cluster is restored from a backup, the definition may be older than the running instances, which
+        // another team may have started under the same id. So the caller needs the rights to those instances too.
         if service.hold_reason().is_some() || service.is_under_restore_review() {
             let mut active = service.instances().filter(|it| it.is_active());
             active.try_for_each(|it| self.authorize(Some(&it.run_as())))?;
         }
         match service.definition() {
             Some(it) => self.authorize(Some(&it.app.run_as().for_stopping())),
+            // The user and role of an unreadable definition are unknown, so only an administrator may stop the app.
             None if service.is_unreadable() => self.authorize(None),
             None => service
                 .orphans()
@@ -37,28 +39,10 @@ impl Draft<'_> {
     /// Checks that the caller may run the new definition and those that it replaces, and that its group allows its role.
     /// Scaling to 0 needs only the right to stop the app.
     pub(super) fn authorize_definition(&self, app: &App) -> Result<(), Error> {
-        let catalog = self.catalog;
-        let before = catalog.definition(&app.id);
-        let suspended = |old: &App| App {
-            instances: 0,
-            ..old.clone()
-        };
-        let only_suspends = app.instances == 0
-            && app.autoscale.is_none()
-            && before.is_some_and(|old| *app == suspended(&old.app));
-        if !only_suspends {
-            let serving = catalog
-                .service(&app.id)
-                .and_then(Service::published_version);
-            if let Some(before) = before {
-                self.authorize(Some(&before.app.run_as()))?;
-                // While an upgrade is paused, as at its canary, a change may start instances of the old version.
-                if let Some(old) = serving
-                    && old.version != before.version
-                {
-                    self.authorize(Some(&old.app.run_as()))?;
-                }
-            }
+        let before = self.catalog.definition(&app.id);
+        let is_suspension = before.is_some_and(|old| only_scales_to_zero(&old.app, app));
+        if !is_suspension {
+            self.authorize_replaced_versions(&app.id)?;
             self.authorize(Some(&app.run_as()))?;
         }
         if let Some(role) = self.enforced_role(&app.id)
@@ -67,6 +51,24 @@ impl Draft<'_> {
         {
             let message = format!("is '{}', but the group /{role} has enforceRole", app.role);
             return Err(Error::invalid("/role", message));
+        }
+        Ok(())
+    }
+
+    /// Checks that the caller may run the newest stored version of an app, and the version that serves.
+    fn authorize_replaced_versions(&self, id: &PathId) -> Result<(), Error> {
+        let Some(newest) = self.catalog.definition(id) else {
+            return Ok(());
+        };
+        self.authorize(Some(&newest.app.run_as()))?;
+        // While an upgrade is paused, as at its canary, a change may start instances of the old version.
+        if let Some(serving) = self
+            .catalog
+            .service(id)
+            .and_then(Service::published_version)
+            && serving.version != newest.version
+        {
+            self.authorize(Some(&serving.app.run_as()))?;
         }
         Ok(())
     }
@@ -96,4 +98,12 @@ impl Draft<'_> {
             .run_as(self.catalog)
             .try_for_each(|app| self.authorize(Some(&app.for_stopping())))
     }
+}
+
+fn only_scales_to_zero(old: &App, new: &App) -> bool {
+    let old_at_zero = || App {
+        instances: 0,
+        ..old.clone()
+    };
+    new.instances == 0 && new.autoscale.is_none() && *new == old_at_zero()
 }

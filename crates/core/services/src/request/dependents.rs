@@ -15,12 +15,14 @@ impl Draft<'_> {
     /// Makes each upgraded app wait if the request names a dependency of it that is at a gate. The wait is stored
     /// with the version, so that it outlasts scaling, further changes and its deployment.
     pub(super) fn make_dependents_wait(&mut self) -> Result<(), Error> {
-        // A file may name an app at its gate without changing it.
         let is_at_gate = |id: &PathId| {
-            let stored = || self.catalog.definition(id).map(AsRef::as_ref);
-            let definition = self.apps.get(id).map_or_else(stored, Option::as_ref);
-            self.deployment.scope.contains(id)
-                && definition.is_some_and(|it| it.progress.is_at_gate())
+            let is_named_by_request = self.deployment.scope.contains(id);
+            let definition: Option<&Definition> = match self.apps.get(id) {
+                Some(changed) => changed.as_ref(),
+                // A request may name an app without changing it.
+                None => self.catalog.definition(id).map(AsRef::as_ref),
+            };
+            is_named_by_request && definition.is_some_and(|it| it.progress.is_at_gate())
         };
         if !self.deployment.scope.iter().any(is_at_gate) {
             return Ok(());
@@ -30,7 +32,7 @@ impl Draft<'_> {
             apps: &self.apps,
             groups: &self.groups,
         };
-        // A version is an upgrade if it introduces its own configuration.
+        // `config` is the version that introduced the configuration. After scaling or a rollback it is an earlier one.
         let upgraded = self
             .apps
             .values()
@@ -46,6 +48,7 @@ impl Draft<'_> {
             if let Some(Some(definition)) = self.apps.get_mut(&id) {
                 let service = self.catalog.service(&id);
                 definition.progress.awaits_dependencies_since = Some(self.context.now);
+                // The fallback is the old version, which is kept during the wait.
                 definition.progress.fallback =
                     service.and_then(|it| progress::fallback(&definition.app, self.catalog, it));
             }
@@ -57,20 +60,23 @@ impl Draft<'_> {
     /// without the migration that they wait for. Their new versions never ran, so going back restarts nothing.
     pub(super) fn roll_back_or_halt_dependents(&mut self) -> Result<(), Error> {
         let catalog = self.catalog;
-        // A gate is given up if its app is deleted, or returns to an earlier configuration.
         let is_given_up = |id: &PathId| {
-            let gated = catalog.definition(id).filter(|it| it.progress.is_at_gate());
-            match (gated, self.apps.get(id)) {
-                (Some(_), Some(None)) => true,
-                (Some(before), Some(Some(after))) => after.config < before.config,
-                _ => false,
-            }
+            let Some(before) = catalog.definition(id).filter(|it| it.progress.is_at_gate()) else {
+                return false;
+            };
+            let Some(after) = self.apps.get(id) else {
+                return false;
+            };
+            let is_deleted = after.is_none();
+            let is_rolled_back = after.as_ref().is_some_and(|it| it.config < before.config);
+            is_deleted || is_rolled_back
         };
         if !self.apps.keys().any(is_given_up) {
             return Ok(());
         }
         let is_waiting = |id: &&PathId| {
-            !self.deployment.scope.contains(*id)
+            let is_named_by_request = self.deployment.scope.contains(*id);
+            !is_named_by_request
                 && catalog
                     .definition(id)
                     .is_some_and(|it| it.progress.awaits_dependencies_since.is_some())
@@ -78,6 +84,7 @@ impl Draft<'_> {
         let waiting: Vec<&PathId> = catalog.blocked_apps.iter().filter(is_waiting).collect();
         let awaited = DependencyGraph::from_catalog(catalog)
             .find_dependencies(waiting.iter().copied(), is_given_up)?;
+        // A dependent may be the app of another user. If the caller may not run both its versions, it is only halted.
         let rights = self.context.rights;
         let may_run =
             |version: &Definition| rights.is_allowed_to(rights.principal(), &version.app.run_as());

@@ -6,6 +6,7 @@
 //! A `Draft` collects the changes of one request. Versions that need no restart between them, as after scaling, share a
 //! *configuration*, which is identified by the first of them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Draft;
@@ -17,11 +18,12 @@ impl Draft<'_> {
     /// Claims the host names, routes and VIPs of an app, and withholds those of other owners. Scaling and rollbacks keep the
     /// rights of the labels' author, so that an administrator's request does not widen them.
     pub(super) fn grant_names(&mut self, app: &App, config: Version) -> Option<NameGrant> {
-        // Earlier versions count only if the request does not give the labels.
+        let reuses_stored_labels = !self.apps_with_given_labels.contains(&app.id);
         let service = self
             .catalog
             .service(&app.id)
-            .filter(|_| !self.apps_with_given_labels.contains(&app.id));
+            .filter(|_| reuses_stored_labels);
+        // A change within the configuration, such as scaling, keeps the whole grant.
         if let Some(before) = service
             .and_then(|it| it.definition())
             .filter(|it| it.app.has_config_of(app))
@@ -32,10 +34,22 @@ impl Draft<'_> {
             .iter()
             .flat_map(|it| it.history.values())
             .filter_map(|it| it.definition());
-        // The rights come from the newest version with the same labels, preferably of the same configuration.
+        // Other changes, such as a rollback, keep the rights of the newest version with the same labels. One of the
+        // same configuration is preferred.
         let earlier = versions
             .filter(|it| it.app.labels == app.labels)
             .max_by_key(|it| (it.config == config, it.version));
+        let withheld = self.claim_names(app)?;
+        let rights = match earlier {
+            Some(version) => version.names.clone().unwrap_or_default(),
+            None => self.route_rights(app),
+        };
+        Some(NameGrant { withheld, ..rights })
+    }
+
+    /// Enters the app's names into the draft, and returns those that are withheld. `None` if there is no need to store
+    /// a grant: the app has no routes, gets all its names, and is published without problems whatever its rights.
+    fn claim_names(&mut self, app: &App) -> Option<BTreeSet<String>> {
         let id = app.id.as_str();
         let routing = Arc::new(app.routing());
         let mut withheld = self
@@ -51,19 +65,10 @@ impl Draft<'_> {
         ));
         self.names
             .insert(id, app.name_owner(), Arc::clone(&routing), withheld.clone());
-        // No grant is stored for an app without routes and withheld names, unless publishing it with the least rights
-        // finds problems.
         let may_route_all = false;
         let has_problems = || !self.names.publish(id, may_route_all).problems.is_empty();
         let needs_grant = routing.is_routed() || !withheld.is_empty() || has_problems();
-        if !needs_grant {
-            return None;
-        }
-        let rights = match earlier {
-            Some(version) => version.names.clone().unwrap_or_default(),
-            None => self.route_rights(app),
-        };
-        Some(NameGrant { withheld, ..rights })
+        needs_grant.then_some(withheld)
     }
 
     /// Routes keep the rights of their author when another principal applies them unchanged, as from an export.

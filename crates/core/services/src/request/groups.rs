@@ -39,9 +39,18 @@ fn dependency_of(group: &PathId, text: &str) -> Result<PathId, PathIdError> {
     }
 }
 
+fn resolve_dependencies(group: &PathId, paths: &[String]) -> Result<Vec<PathId>, Error> {
+    let resolve = |(n, text): (usize, &String)| {
+        dependency_of(group, text)
+            .map_err(|reason| Error::invalid(format!("/dependencies({n})"), reason))
+    };
+    paths.iter().enumerate().map(resolve).collect()
+}
+
 /// The group that a PUT changes: that of the URL, unless the `id` in the body names one below it.
 fn updated_group_id(url_path: &PathId, body: &Value) -> Result<PathId, Error> {
-    let Some(body_id) = id_in(body, &url_path.parent())? else {
+    let id_relative_to = |base: &PathId| id_in(body, base);
+    let Some(body_id) = id_relative_to(&url_path.parent())? else {
         return Ok(url_path.clone());
     };
     if url_path.is_root() {
@@ -49,12 +58,12 @@ fn updated_group_id(url_path: &PathId, body: &Value) -> Result<PathId, Error> {
     }
     // For the URL `/shop/web`, both `web` and `shop/web` repeat it.
     let repeats_url =
-        body_id == *url_path || id_in(body, &PathId::root())?.as_ref() == Some(url_path);
+        body_id == *url_path || id_relative_to(&PathId::root())?.as_ref() == Some(url_path);
     if repeats_url {
         return Ok(url_path.clone());
     }
-    // Marathon's `GroupsResource.update` resolves the id against the URL.
-    let below = id_in(body, url_path)?.filter(|it| it.is_within(url_path));
+    // Any other id is relative to the URL, as in Marathon's `GroupsResource.update`: `api` is `/shop/web/api`.
+    let below = id_relative_to(url_path)?.filter(|it| it.is_within(url_path));
     below.ok_or_else(|| {
         Error::invalid(
             "/id",
@@ -87,6 +96,7 @@ fn check_group_fields(id: &PathId, body: &GroupBody) -> Result<(), Error> {
 impl Draft<'_> {
     pub(super) fn create_group(&mut self, url_path: &PathId, body: &Value) -> Result<(), Error> {
         let id = id_in(body, url_path)?.unwrap_or_else(|| url_path.clone());
+        // The root always exists, but may be created as long as nothing is in it.
         let is_empty_root = id.is_root()
             && self.catalog.groups.is_empty()
             && self.catalog.apps(&Unrestricted).next().is_none();
@@ -139,6 +149,7 @@ impl Draft<'_> {
         let enforce_role = body
             .enforce_role
             .unwrap_or(before.is_some_and(|it| it.enforce_role));
+        // The apps below need this setting before the group itself is written.
         self.enforce_role_by_group.insert(id.clone(), enforce_role);
         for (n, app) in members("apps").enumerate() {
             member_id(app, id, defined_ids)
@@ -153,33 +164,9 @@ impl Draft<'_> {
                 .map_err(add_path)?;
             subgroups.insert(member);
         }
-        // A list that the body gives deletes the members that it leaves out.
-        let is_left_out = |path: &PathId| {
-            body.groups.is_some()
-                && !subgroups.contains(path)
-                && !path.ancestors().any(|group| subgroups.contains(&group))
-        };
-        let deletes_app = |app: &PathId| {
-            if defined_ids.contains(app) {
-                false
-            } else if app.parent() == *id {
-                body.apps.is_some()
-            } else {
-                is_left_out(app)
-            }
-        };
-        let deletes_group = |group: &PathId| group != id && is_left_out(group);
-        self.delete_members(id, deletes_app, deletes_group)?;
-        let resolve = |(n, text): (usize, &String)| {
-            dependency_of(id, text)
-                .map_err(|reason| Error::invalid(format!("/dependencies({n})"), reason))
-        };
+        self.delete_omitted_members(id, &body, &subgroups, defined_ids)?;
         let dependencies = match &body.dependencies {
-            Some(paths) => paths
-                .iter()
-                .enumerate()
-                .map(resolve)
-                .collect::<Result<_, _>>()?,
+            Some(paths) => resolve_dependencies(id, paths)?,
             None => before.map(|it| it.dependencies.clone()).unwrap_or_default(),
         };
         let group = Group {
@@ -190,6 +177,35 @@ impl Draft<'_> {
         // The root exists without a document.
         let needs_document = !id.is_root() || !group.dependencies.is_empty();
         self.set_group(id, needs_document.then_some(group))
+    }
+
+    /// Deletes what the body of the group `id` omits from its lists `apps` and `groups`. An absent list omits nothing.
+    fn delete_omitted_members(
+        &mut self,
+        id: &PathId,
+        body: &GroupBody,
+        listed_subgroups: &BTreeSet<PathId>,
+        defined_ids: &BTreeSet<PathId>,
+    ) -> Result<(), Error> {
+        let is_in_listed_subgroup = |path: &PathId| {
+            listed_subgroups.contains(path)
+                || path
+                    .ancestors()
+                    .any(|group| listed_subgroups.contains(&group))
+        };
+        let is_in_omitted_subgroup =
+            |path: &PathId| body.groups.is_some() && !is_in_listed_subgroup(path);
+        let deletes_app = |app: &PathId| {
+            if defined_ids.contains(app) {
+                false
+            } else if app.parent() == *id {
+                body.apps.is_some()
+            } else {
+                is_in_omitted_subgroup(app)
+            }
+        };
+        let deletes_group = |group: &PathId| group != id && is_in_omitted_subgroup(group);
+        self.delete_members(id, deletes_app, deletes_group)
     }
 
     /// Deletes some of the apps and groups at and below `id`.

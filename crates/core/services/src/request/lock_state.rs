@@ -20,8 +20,10 @@ pub(super) enum LockState {
 }
 
 impl Draft<'_> {
-    /// The lock is `AtGate` if one app of the deployment is paused at a gate, and each unfinished app that the request
-    /// changes is either paused too, or waits for a paused one that the request changes as well.
+    /// The state of the lock of `deployment`, for the request that this draft holds.
+    ///
+    /// Suppose that the `beforeDeploy` of `/db` has failed, and `/web` waits for `/db`. A request that changes `/db`, or
+    /// both apps, finds the lock `AtGate`.
     pub(super) fn lock_of(&self, deployment: &Deployment) -> LockState {
         let catalog = self.catalog;
         let unfinished: Vec<&PathId> = deployment
@@ -33,35 +35,35 @@ impl Draft<'_> {
             return LockState::NoLongerNeeded;
         }
         let waiting = deployment.waiting_apps(catalog);
-        let is_changed = |app: &PathId| self.apps.contains_key(app);
-        let waits_for_changed_gate = |app: &PathId| {
-            waiting.get(app).is_some_and(|wait| {
-                self.is_paused_at_gate(wait.awaited_app) && is_changed(wait.awaited_app)
-            })
-        };
-        let may_change = |app: &&PathId| self.is_paused_at_gate(app) || waits_for_changed_gate(app);
-        let has_predecessor = || {
-            catalog
-                .running_deployments()
-                .flat_map(Deployment::successors)
-                .any(|id| *id == deployment.id)
-        };
-        let has_gate = deployment
+        let has_paused_app = deployment
             .changes
             .iter()
             .any(|change| self.is_paused_at_gate(&change.app));
-        let mut changed_apps = unfinished.iter().filter(|app| is_changed(app));
-        let changes_only_paused_apps = has_gate && changed_apps.all(may_change);
-        if !changes_only_paused_apps {
+        if !has_paused_app {
             return LockState::NeedsForce;
         }
-        let leaves_unfinished_apps = unfinished.iter().any(|app| !is_changed(app));
+        let is_in_request = |app: &PathId| self.apps.contains_key(app);
+        let mut leaves_unfinished_apps = false;
+        for app in unfinished {
+            if !is_in_request(app) {
+                leaves_unfinished_apps = true;
+                continue;
+            }
+            let waits_for_paused_app_in_request = waiting.get(app).is_some_and(|wait| {
+                self.is_paused_at_gate(wait.awaited_app) && is_in_request(wait.awaited_app)
+            });
+            if !self.is_paused_at_gate(app) && !waits_for_paused_app_in_request {
+                return LockState::NeedsForce;
+            }
+        }
         LockState::AtGate {
-            has_other_apps: leaves_unfinished_apps || has_predecessor(),
+            has_other_apps: leaves_unfinished_apps
+                || is_awaited_by_earlier_deployment(catalog, deployment),
         }
     }
 
-    /// Whether an app waits for a user's decision or for its dependencies. With `force`, any gate counts.
+    /// Whether an app waits for a user's decision or for its dependencies. For a request with `force`, a gate that
+    /// is still in progress counts too, such as a running `beforeDeploy`.
     fn is_paused_at_gate(&self, app: &PathId) -> bool {
         let Some(definition) = self.catalog.definition(app) else {
             return false;
@@ -73,11 +75,20 @@ impl Draft<'_> {
     }
 }
 
+/// Whether `deployment` took apps over from a running deployment, which therefore waits for it.
+fn is_awaited_by_earlier_deployment(catalog: &Catalog, deployment: &Deployment) -> bool {
+    catalog
+        .running_deployments()
+        .flat_map(Deployment::successors)
+        .any(|id| *id == deployment.id)
+}
+
 /// Whether a change still needs its lock. Two kinds of unfinished apps do not:
 ///
 /// - One that lacks only the default minimum uptime. Marathon has no such wait, so its clients send their next request
 ///   as soon as the tasks run.
-/// - One that is frozen because the agents contradict a restored backup. It waits for a request.
+/// - One whose instances differ from its definition in a restored backup. Its rollout stops until a user's request
+///   settles which is right.
 fn needs_lock(catalog: &Catalog, change: &AppChange) -> bool {
     let is_exempt = |service: &Service| {
         service.lacks_only_default_uptime() || service.backup_contradiction().is_some()

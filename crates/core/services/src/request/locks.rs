@@ -28,7 +28,7 @@ impl Draft<'_> {
             "superseded by deployment {}",
             short_id::deployment(&self.deployment.id)
         );
-        let keeping_order = self.deployments_keeping_order();
+        let must_continue = self.deployments_that_survive_force();
         let mut locking = Vec::new();
         let mut predecessors = Vec::new();
         for deployment in running {
@@ -47,7 +47,8 @@ impl Draft<'_> {
             };
             if is_taken_over {
                 predecessors.push(Deployment::clone(deployment));
-            } else if keeping_order.contains(&deployment.id) {
+            } else if must_continue.contains(&deployment.id) {
+                // The request still overrides the lock, so it needs the same rights as for superseding.
                 self.authorize_ending(deployment)?;
                 predecessors.push(Deployment::clone(deployment));
             } else {
@@ -62,12 +63,14 @@ impl Draft<'_> {
         self.check_write_count()
     }
 
-    /// The ids of the deployments that `force` must not end, because an app that the request names without changing it
-    /// waits in them for a dependency. That app would start at once, in no deployment.
+    /// The ids of the deployments that `force` must not end.
     ///
-    /// This is the case of a file that is applied again after one of its apps was corrected. Successors are included,
-    /// since their predecessors fail with them.
-    fn deployments_keeping_order(&self) -> BTreeSet<String> {
+    /// Suppose that a file defines `db` and `web`, and `web` waits for `db`, which fails to start. The user corrects
+    /// `db` and applies the file again with `force`. That request names `web` without changing it, so if the first
+    /// deployment ended, `web` would start without waiting for `db`.
+    ///
+    /// The successors of such a deployment are included, since it would fail with them.
+    fn deployments_that_survive_force(&self) -> BTreeSet<String> {
         let catalog = self.catalog;
         let mut ids = BTreeSet::new();
         if !self.context.force || self.is_rollback || self.auto_rollback_reason.is_some() {
@@ -81,7 +84,7 @@ impl Draft<'_> {
                 .into_keys()
                 .any(is_named_unchanged)
         };
-        // After an earlier correction the app may be starting. Its deployment must not fail by a further one.
+        // After one correction of `db`, `web` may be starting. A second correction must not fail its deployment.
         let was_corrected = |deployment: &Deployment| {
             deployment.successors().next().is_some()
                 && deployment
@@ -90,6 +93,7 @@ impl Draft<'_> {
         };
         let mut unvisited: Vec<&Deployment> = catalog
             .running_deployments()
+            // False only for deployments that an earlier release has stored.
             .filter(|it| it.apps_await_only_own_dependencies)
             .filter(|it| has_waiting_app(it) || was_corrected(it))
             .collect();

@@ -182,11 +182,11 @@ impl Request {
         let digest = xxhash_rust::xxh3::xxh3_128(identity.to_string().as_bytes());
         let mut draft = Draft::new(catalog, context, digest);
         draft.auto_rollback_reason = rollback_reason;
-        let mut earlier = catalog
+        let mut equal_requests = catalog
             .deployments
             .values()
             .filter(|it| it.request_digest == draft.deployment.request_digest);
-        if let Some(first) = earlier.find(|it| is_retry_of(it, &draft)) {
+        if let Some(first) = equal_requests.find(|it| is_retry_of(it, &draft)) {
             return Ok(Plan {
                 deployment: Deployment::clone(first),
                 writes: Vec::new(),
@@ -200,7 +200,7 @@ impl Request {
             Self::Promote(id) => draft.promote(id),
             Self::DeleteApp(id) => draft.delete_app(id),
             Self::DestroyVolume(name) => draft.destroy_volume(name),
-            Self::Kill(tasks, after) => draft.kill(tasks, *after),
+            Self::Kill(tasks, mode) => draft.kill(tasks, *mode),
             Self::CreateGroup(id, body) => draft.create_group(id, body),
             Self::UpdateGroup(id, body) => draft.update_group(id, body),
             Self::DeleteGroup(id) => draft.delete_group(id),

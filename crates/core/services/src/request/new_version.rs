@@ -41,6 +41,7 @@ impl Draft<'_> {
         }
         let is_confirmed = self.apps_confirmed_after_restore.contains(&app.id);
         let config = config.unwrap_or_else(|| self.choose_config(&app));
+        // The host names, routes and VIPs that the app may publish.
         let names = self.grant_names(&app, config);
         let new_version = NewVersion {
             app: &app,
@@ -65,7 +66,7 @@ impl Draft<'_> {
                 && before.config == config
                 && before.names.clone().unwrap_or_default() == names.clone().unwrap_or_default();
             // An unchanged app is stored again for another author, because launches are checked against the rights
-            // of the author.
+            // of the author. A confirmation after a restore is also recorded as a new version.
             if is_unchanged && before.author == self.deployment.author && !is_confirmed {
                 return Ok(());
             }
@@ -148,13 +149,16 @@ impl Draft<'_> {
             FEATURE_LEVEL_AUTOSCALING,
             self.catalog.feature_level,
         )?;
-        app.instances =
-            policy.clamp_count(match self.catalog.definition(&app.id).map(|it| &it.app) {
-                Some(before) if before.autoscale.is_some() => before.instances,
-                Some(before) => before.instances.max(app.instances),
-                None => app.instances,
-            });
+        let count = match self.catalog.definition(&app.id).map(|it| &it.app) {
+            // The autoscaler has chosen the current count.
+            Some(before) if before.autoscale.is_some() => before.instances,
+            // This request turns autoscaling on.
+            Some(before) => before.instances.max(app.instances),
+            None => app.instances,
+        };
+        app.instances = policy.clamp_count(count);
         if self.apps_confirmed_after_restore.contains(&app.id) {
+            // The app may have grown since the backup, so it keeps the instances that the agents report.
             let reported = self.catalog.services[&app.id]
                 .instances()
                 .filter(|it| it.is_active());
@@ -165,7 +169,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// The service ports that an app keeps: those of its definition, or of its orphans if they are still free.
+    /// The service ports that an app keeps: those of its definition, or of its orphans if they are still free. Orphans
+    /// are instances that still run although their app has no definition.
     fn former_service_ports(&mut self, id: &PathId) -> Vec<u16> {
         let service = self.catalog.services.get(id);
         let orphan = service.and_then(|it| it.orphans().max_by_key(|it| it.version()));

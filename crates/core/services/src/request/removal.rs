@@ -13,20 +13,26 @@ use crate::revision::Deletion;
 use crate::{Error, PathId, view};
 
 impl Draft<'_> {
-    /// Deletes an app with its volumes. An id without a definition can be deleted too, which keeps its volumes. It
-    /// must then have *orphans*, that is, instances without a definition, or be *held* because the agents contradict
-    /// a restored backup.
+    /// Deletes an app with its volumes.
     pub(super) fn delete_app(&mut self, id: &PathId) -> Result<(), Error> {
+        if let Err(unknown_app) = self.catalog.app(id, self.context.rights) {
+            return self.delete_undefined_app(id, unknown_app);
+        }
+        self.destroys_volumes = true;
+        self.delete(id)
+    }
+
+    /// Deletes what is left of an app that has no definition after a restore from a backup, but keeps its volumes.
+    /// Either agents still run its instances (*orphans*), or it is *held* because their reports contradict the backup.
+    /// Fails with `unknown_app` if the caller can see neither.
+    fn delete_undefined_app(&mut self, id: &PathId, unknown_app: Error) -> Result<(), Error> {
         let rights = self.context.rights;
-        let Err(unknown) = self.catalog.app(id, rights) else {
-            self.destroys_volumes = true;
-            return self.delete(id);
-        };
         let undefined = self
             .catalog
             .services
             .get(id)
             .filter(|it| it.definition().is_none());
+        // The ACLs need the identity that the app runs as, which normally comes from its definition.
         let orphan_run_as = undefined.and_then(|it| Some(it.orphans().next()?.run_as()));
         let held_run_as = || {
             let held = undefined.filter(|it| it.backup_contradiction().is_some())?;
@@ -35,7 +41,7 @@ impl Draft<'_> {
         let run_as = orphan_run_as
             .or_else(held_run_as)
             .filter(|it| rights.may_view(Some(it)))
-            .ok_or(unknown)?;
+            .ok_or(unknown_app)?;
         self.authorize(Some(&run_as.for_stopping()))?;
         self.authorize_and_add_to_scope(id)?;
         self.apps.insert(id.clone(), None);
@@ -89,8 +95,10 @@ impl Draft<'_> {
                 "an instance uses the volume {name}; {remedy}"
             )));
         }
-        // It is recorded as a kill that wipes the instance of the volume.
-        let task = TaskId::new(task_id(&found.volume.name, 1))
+        // The request is recorded as a kill that wipes the volume's instance. A kill names a task, and an instance
+        // without one goes by the task id of its first launch.
+        let first_launch = 1;
+        let task = TaskId::new(task_id(&found.volume.name, first_launch))
             .map_err(|error| Error::invalid("volume", error.to_string()))?;
         self.deployment.scope.insert(app.clone());
         self.deployment.kills.insert(app.clone(), [task].into());

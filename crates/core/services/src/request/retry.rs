@@ -14,19 +14,25 @@ pub(super) fn is_retry_of(first: &Deployment, draft: &Draft<'_>) -> bool {
     if context.request_id.is_some() && first.request_id.as_deref() == context.request_id {
         return true;
     }
-    let may_be_unanswered = first.term < draft.deployment.term
-        && context.now.since(first.began) <= DEPLOYMENT_RETENTION;
-    // Applying the same file again is how a failed `beforeDeploy` is retried.
-    let has_failed = |change: &crate::AppChange| {
+    // The key is part of the digest by which `first` was found, so both requests have the same.
+    let has_same_key = context.idempotency_key.is_some();
+    let may_be_retry = has_same_key || may_be_resent_after_failover(first, draft);
+    may_be_retry && is_still_current(first, draft.catalog, context)
+}
+
+/// Whether a client may be sending `first` again because an earlier leader died before it answered.
+fn may_be_resent_after_failover(first: &Deployment, draft: &Draft<'_>) -> bool {
+    let has_leader_changed = first.term < draft.deployment.term;
+    // If a rollout has failed, as in its `beforeDeploy`, a user sends the same request on purpose to run it again.
+    let has_failed_rollout = |change: &crate::AppChange| {
         draft
             .catalog
             .service(&change.app)
             .is_some_and(|it| it.has_failed_gate())
     };
-    // The key is part of the digest by which `first` was found, so both requests have the same.
-    let has_same_key = context.idempotency_key.is_some();
-    let may_be_retry = has_same_key || (may_be_unanswered && !first.changes.iter().any(has_failed));
-    may_be_retry && is_still_current(first, draft.catalog, context)
+    has_leader_changed
+        && draft.context.now.since(first.began) <= DEPLOYMENT_RETENTION
+        && !first.changes.iter().any(has_failed_rollout)
 }
 
 /// Whether `first` still runs or has recently succeeded, the caller may see it, and no request has changed the same
@@ -35,26 +41,32 @@ fn is_still_current(first: &Deployment, catalog: &Catalog, context: Context<'_>)
     let runs_or_just_succeeded = first.end.as_ref().is_none_or(|end| {
         end.failure.is_none() && context.now.since(end.at) <= DEPLOYMENT_RETENTION
     });
-    let is_untouched = |path: &PathId| {
-        let mut newest_revisions = catalog
-            .services_within(path)
-            .filter_map(|it| it.history.get_max());
-        // Deployments are searched too: the versions of a deleted app may be removed before the record of its deletion is.
-        let mut later = catalog
-            .deployments
-            .values()
-            .filter(|it| it.version > first.version);
-        // An app that the agents contradict after a restore may have been changed after the backup.
-        let agrees_with_agents = catalog
-            .services_within(path)
-            .all(|it| it.backup_contradiction().is_none());
-        agrees_with_agents
-            && newest_revisions.all(|(version, _)| *version <= first.version)
-            && !later.any(|deployment| changes_path(deployment, path))
-    };
     runs_or_just_succeeded
         && first.is_visible(catalog, context.rights)
-        && first.scope.iter().all(is_untouched)
+        && first
+            .scope
+            .iter()
+            .all(|path| is_unchanged_since(first, catalog, path))
+}
+
+/// Whether no request after `first` has changed anything at or below `path`.
+fn is_unchanged_since(first: &Deployment, catalog: &Catalog, path: &PathId) -> bool {
+    let mut newest_revisions = catalog
+        .services_within(path)
+        .filter_map(|it| it.history.get_max());
+    // Deployments are searched too: the versions of a deleted app may be removed before the record of its deletion is.
+    let mut later = catalog
+        .deployments
+        .values()
+        .filter(|it| it.version > first.version);
+    // After a restore, agents may run something else than the backup says. A request that the backup lacks may then
+    // have changed the app.
+    let agrees_with_agents = catalog
+        .services_within(path)
+        .all(|it| it.backup_contradiction().is_none());
+    agrees_with_agents
+        && newest_revisions.all(|(version, _)| *version <= first.version)
+        && !later.any(|deployment| changes_path(deployment, path))
 }
 
 /// Whether a deployment changes an app or a group at or below `path`.

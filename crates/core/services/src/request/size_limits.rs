@@ -28,25 +28,8 @@ impl Draft<'_> {
         };
         let limits = self.limits();
         for write in writes {
-            let is_rewrite = write.expected_version.is_some();
-            let (max, advice) = match DocumentKey::parse(&write.key) {
-                // The end of a deployment goes into the `RESERVED_BYTES` that its own request left free.
-                Some(DocumentKey::Deployment(id))
-                    if self.abandoned_deployments.contains_key(id.as_str()) =>
-                {
-                    continue;
-                }
-                Some(DocumentKey::Deployment(_)) => {
-                    (limits.document_bytes, self.advice("split the request"))
-                }
-                // The deletion of an app grows with the number of its instances that have volumes.
-                Some(DocumentKey::App(id, _)) if matches!(self.apps.get(&id), Some(None)) => {
-                    (limits.document_bytes, "wipe some of its instances first")
-                }
-                _ if is_rewrite => continue,
-                // The progress that this version inherits may already fill a part of `RESERVED_BYTES`.
-                Some(DocumentKey::App(id, _)) if self.continues_rollout(&id) => continue,
-                _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
+            let Some((max, advice)) = self.document_limit_and_advice(write) else {
+                continue;
             };
             if document::size(write) > max - RESERVED_BYTES {
                 return too_large(
@@ -67,6 +50,34 @@ impl Draft<'_> {
             return too_large("the change", bytes, entry_max, advice);
         }
         self.check_store_capacity(StoreSize::new(writes.len(), bytes))
+    }
+
+    /// The most bytes of a written document, and the advice if it has more; `None` if its size is not checked.
+    fn document_limit_and_advice(&self, write: &DocumentWrite) -> Option<(usize, &'static str)> {
+        let is_rewrite = write.expected_version.is_some();
+        let is_deleted = |id: &PathId| matches!(self.apps.get(id), Some(None));
+        match DocumentKey::parse(&write.key) {
+            // The end of a deployment goes into the `RESERVED_BYTES` that its own request left free.
+            Some(DocumentKey::Deployment(id))
+                if self.abandoned_deployments.contains_key(id.as_str()) =>
+            {
+                None
+            }
+            Some(DocumentKey::Deployment(_)) => Some((
+                self.limits().document_bytes,
+                self.advice("split the request"),
+            )),
+            // The deletion of an app grows with the number of its instances that have volumes.
+            Some(DocumentKey::App(id, _)) if is_deleted(&id) => Some((
+                self.limits().document_bytes,
+                "wipe some of its instances first",
+            )),
+            // A rewrite, such as that for the progress of a rollout, may use the `RESERVED_BYTES`.
+            _ if is_rewrite => None,
+            // The progress that this version inherits may already fill a part of `RESERVED_BYTES`.
+            Some(DocumentKey::App(id, _)) if self.continues_rollout(&id) => None,
+            _ => Some((DocumentLimits::FIRST.document_bytes, "make it smaller")),
+        }
     }
 
     /// Checks that the document store can grow by `growth`. Reductions and rollbacks may fill it up to its

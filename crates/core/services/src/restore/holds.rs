@@ -1,7 +1,8 @@
 //! The holds of apps after a restore, and their release by a user.
 //!
 //! The *review* of an app compares the backup with what the agents report. If they contradict each other, the app is
-//! *held*: the engine leaves it as it is until a user decides.
+//! *held*: the engine leaves it as it is until a user decides. An app is also held while an agent runs an
+//! incompatible instance of another app that had the same id.
 
 use std::collections::BTreeSet;
 
@@ -50,15 +51,19 @@ pub fn released_apps(catalog: &Catalog, writes: &[DocumentWrite]) -> Vec<PathId>
 }
 
 impl Service {
+    /// How the agents contradict the backup of this app. Defining the app again or removing it supersedes the review,
+    /// and so ends the contradiction.
     pub(crate) fn backup_contradiction(&self) -> Option<Contradiction> {
         let review = self.review.as_ref()?;
         review.contradiction.filter(|_| !review.is_superseded(self))
     }
 
-    /// Whether the engine must look at its review, even if it has the instances that it should have.
+    /// Whether the review needs the engine even if the app has all its instances: it is undecided, holds the app, or
+    /// has become obsolete.
     pub(crate) fn is_under_restore_review(&self) -> bool {
         let review = self.review.as_ref();
         review.is_some_and(|review| {
+            // The review keeps the boot ids of the app's agents only until an instance is found running.
             let awaits_running_instance = !review.agent_boot_ids.is_empty();
             awaits_running_instance || review.contradiction.is_some() || review.is_superseded(self)
         })

@@ -27,7 +27,7 @@ pub struct Counts {
     pub up_to_date: usize,
     /// Not ended, on agents that are not unreachable.
     pub live_and_reachable: usize,
-    /// Active on agents that are evacuated.
+    /// Active on agents that are being drained.
     pub on_draining_agents: usize,
 }
 
@@ -71,6 +71,7 @@ impl Counts {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InstanceMap {
     by_task: OrdMap<TaskId, Arc<Instance>>,
+    /// Its `up_to_date` stays 0. `Service::counts` looks that up in `serving_by_config`.
     pub(super) counts: Counts,
     pub(super) serving_by_config: BTreeMap<Version, usize>,
 }

@@ -11,7 +11,7 @@ use crate::Version;
 /// The overall status of an app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// The agents contradict what a restore brought back.
+    /// It was restored from a backup, but the agents run something else. It is left as it is until an operator decides.
     Held,
     /// Its instances fail again and again, or its `beforeDeploy` has failed.
     Failing,
@@ -48,7 +48,6 @@ impl Service {
     #[must_use]
     pub fn status(&self, now: WallTime) -> Status {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
-        // An app with `everyAgent` wants 0 instances if no agent matches. It is then waiting, hence the `max(1)`.
         if self.hold_reason().is_some() {
             Status::Held
         } else if self.has_failed_gate()
@@ -62,6 +61,7 @@ impl Service {
         } else if self.counts().unhealthy > 0 {
             Status::Unhealthy
         } else if self.counts().serving < wanted.max(1) {
+            // The `max(1)` includes an app with `everyAgent` that wants 0 instances because no agent matches.
             Status::Waiting
         } else {
             Status::Running
@@ -110,7 +110,8 @@ impl Service {
         Some(format!("its readiness check does not pass on {host}"))
     }
 
-    /// Whether it has the instances that it should have and no others, and neither a gate nor a fallback is left.
+    /// Whether it has the instances that it should have and no others, and its upgrade is over: it is at no gate, and
+    /// keeps no old version to fall back on.
     pub(crate) fn has_converged(&self) -> bool {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
         self.instances.len() == wanted
@@ -122,7 +123,8 @@ impl Service {
             && (!self.is_on_every_agent() || self.covers_its_agents())
     }
 
-    /// Whether all wanted instances run, in an app that has neither checks nor an uptime of its own to wait for.
+    /// Whether all wanted instances run, and only the default minimum uptime may keep them from serving: the app sets
+    /// neither checks nor a minimum uptime. The deployment of such an app does not lock it against further changes.
     pub(crate) fn lacks_only_default_uptime(&self) -> bool {
         self.definition().is_some_and(|definition| {
             let app = &definition.app;

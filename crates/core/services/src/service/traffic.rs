@@ -16,19 +16,22 @@ impl Service {
     /// the warm-up, before a proxy has learned of the new instance.
     #[must_use]
     pub fn takes_traffic(&self, instance: &Instance) -> bool {
-        let has_predecessors = || {
-            let mut configs = self.instances.serving_by_config.keys();
-            let counts = self.instances.counts;
-            configs.any(|config| *config != instance.labels.config)
-                || (counts.on_draining_agents > 0 && counts.serving > 0)
-        };
         let awaits_warm_up = || {
             !instance.is_warm
                 && !instance.labels.has_checks()
                 && self.shutdown_delay().is_some()
-                && has_predecessors()
+                && self.has_serving_predecessors(instance)
         };
         instance.passes_checks() && !awaits_warm_up()
+    }
+
+    /// Whether instances that `instance` may replace still serve, during an upgrade or a move off draining agents.
+    fn has_serving_predecessors(&self, instance: &Instance) -> bool {
+        let mut serving_configs = self.instances.serving_by_config.keys();
+        let is_upgrading = serving_configs.any(|config| *config != instance.labels.config);
+        let counts = self.instances.counts;
+        let is_moving = counts.on_draining_agents > 0 && counts.serving > 0;
+        is_upgrading || is_moving
     }
 
     /// The time between taking an instance out of traffic and signalling it to stop. It also applies to a deleted

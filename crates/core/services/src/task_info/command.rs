@@ -36,25 +36,30 @@ impl InstanceLaunch<'_> {
         if let Some(image) = app.image() {
             set("MARATHON_APP_DOCKER_IMAGE", &image);
         }
-        let mut names = Vec::new();
-        for (name, value) in &app.labels {
-            if name.len().max(value.len()) <= LABEL_BYTES_MAX && !value.contains('\0') {
-                // The label `a--b` is set as `A__B`, as in earlier releases, and as `A_B`, as in Marathon.
-                set(
-                    &format!("MARATHON_APP_LABEL_{}", variable_name(name)),
-                    value,
-                );
-                let name = label_variable_name(name);
-                set(&format!("MARATHON_APP_LABEL_{name}"), value);
-                names.push(name);
-            }
-        }
-        set("MARATHON_APP_LABELS", &names.join(" "));
+        self.add_label_variables(&mut all);
         self.add_port_variables(&mut all);
         all.extend(upstream_variables(&self.definition.upstreams));
         let mut all = Environment::from(all);
         all.0.extend(app.env.0.clone());
         all
+    }
+
+    /// Sets a variable for each label, and lists the labels in `MARATHON_APP_LABELS`.
+    fn add_label_variables(&self, variables: &mut BTreeMap<String, String>) {
+        let mut set =
+            |name: &str, value: &dyn ToString| variables.insert(name.to_owned(), value.to_string());
+        let mut names = Vec::new();
+        for (name, value) in &self.definition.app.labels {
+            if name.len().max(value.len()) <= LABEL_BYTES_MAX && !value.contains('\0') {
+                // The label `a--b` is set as `A__B`, as in earlier releases, and as `A_B`, as in Marathon.
+                let legacy_name = variable_name(name);
+                let marathon_name = label_variable_name(name);
+                set(&format!("MARATHON_APP_LABEL_{legacy_name}"), value);
+                set(&format!("MARATHON_APP_LABEL_{marathon_name}"), value);
+                names.push(marathon_name);
+            }
+        }
+        set("MARATHON_APP_LABELS", &names.join(" "));
     }
 
     /// Sets each port by its position (`PORT0`), its declared number (`PORT_80`) and its name (`PORT_HTTP`).
@@ -73,10 +78,13 @@ impl InstanceLaunch<'_> {
             };
             set(&format!("PORT{index}"), &number);
             set(&format!("PORT_{declared}"), &number);
+            // In a container's own network, a container port of 0 gets the number of the port on the agent. That
+            // number then names a variable like a declared one: `PORT_31000=31000`.
             if !has_container_port && app.network_mode() != NetworkMode::Host {
                 set(&format!("PORT_{number}"), &number);
             }
             if let Some(name) = port.name {
+                // The port `web-ui` is set as `PORT_WEB-UI`, and as `PORT_WEB_UI`, which a shell can read.
                 set(&format!("PORT_{}", name.to_ascii_uppercase()), &number);
                 set(&format!("PORT_{}", variable_name(name)), &number);
             }

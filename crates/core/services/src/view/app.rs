@@ -79,10 +79,11 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, filter: &Filter, embed: Embe
     let apps = catalog.apps(rights).filter(|(_, it)| filter.admits(it));
     let pieces = apps.map(|(service, definition)| {
         let encode = || Arc::from(status(catalog, service, definition, embed).to_string());
-        // These two parts depend on the time, so they are not cached.
-        match embed.stats.or(embed.condition) {
-            Some(_) => encode(),
-            None => Arc::clone(service.cache.json[slot].get_or_init(encode)),
+        let depends_on_time = embed.stats.is_some() || embed.condition.is_some();
+        if depends_on_time {
+            encode()
+        } else {
+            Arc::clone(service.cache.json[slot].get_or_init(encode))
         }
     });
     format!("[{}]", pieces.collect::<Vec<_>>().join(","))
@@ -115,7 +116,7 @@ fn without_added_fields(mut app: Value) -> Value {
     app
 }
 
-/// An app with what runs of it.
+/// An app's definition with its task counts, its deployment, and the parts that `embed` selects.
 #[must_use]
 pub fn status(catalog: &Catalog, service: &Service, newest: &Definition, embed: Embed) -> Value {
     let counts = service.counts();
@@ -142,9 +143,11 @@ pub fn status(catalog: &Catalog, service: &Service, newest: &Definition, embed: 
             .condition
             .map(|now| condition(catalog, service, newest, now)),
     };
-    match embed.condition {
-        Some(_) => json!(body),
-        None => without_added_fields(json!(body)),
+    let wants_added_fields = embed.condition.is_some();
+    if wants_added_fields {
+        json!(body)
+    } else {
+        without_added_fields(json!(body))
     }
 }
 
@@ -153,13 +156,13 @@ pub fn status(catalog: &Catalog, service: &Service, newest: &Definition, embed: 
 pub fn created(catalog: &Catalog, deployment: &crate::Deployment) -> Option<Value> {
     let id = &deployment.changes.first()?.app;
     let definition = catalog.services.get(id)?.version(deployment.version)?;
-    let fresh = Service {
+    let without_instances = Service {
         deployment: Some(deployment.id.clone()),
         ..Service::new(id.clone())
     };
     Some(status(
         catalog,
-        &fresh,
+        &without_instances,
         definition,
         Embed {
             tasks: true,

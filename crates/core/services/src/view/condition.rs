@@ -23,12 +23,16 @@ impl Service {
         {
             return Some(RolloutGate::Dependencies);
         }
-        Some(match &progress.before_deploy {
-            Some(BeforeDeployPhase::Due { .. }) => RolloutGate::BeforeDeployDue,
-            Some(BeforeDeployPhase::Started { .. }) => RolloutGate::BeforeDeployRunning,
-            Some(BeforeDeployPhase::Failed { .. }) => RolloutGate::BeforeDeployFailed,
-            None if progress.canary? == CanaryPhase::Starting => RolloutGate::CanaryStarting,
-            None => RolloutGate::CanaryServing,
+        if let Some(phase) = &progress.before_deploy {
+            return Some(match phase {
+                BeforeDeployPhase::Due { .. } => RolloutGate::BeforeDeployDue,
+                BeforeDeployPhase::Started { .. } => RolloutGate::BeforeDeployRunning,
+                BeforeDeployPhase::Failed { .. } => RolloutGate::BeforeDeployFailed,
+            });
+        }
+        progress.canary.map(|phase| match phase {
+            CanaryPhase::Starting => RolloutGate::CanaryStarting,
+            CanaryPhase::Serving { .. } => RolloutGate::CanaryServing,
         })
     }
 

@@ -52,6 +52,7 @@ pub fn changes(
         .map(|it| Owner::app(it.app.as_str()))
         .collect();
     cluster.add_claims(|claim| !changed.contains(claim.owner.as_str()));
+    // Placements are simulated here, so that each app finds the room that the earlier ones have left.
     let mut trial = Trial::new(cluster);
     let may_see = |rival: Rival<'_>| super::queue::may_see(after, rights, rival);
     let mut all = Vec::new();
@@ -89,10 +90,11 @@ pub fn changes(
             warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
             volumes: super::volume::changes(service, &wiped, rights),
         };
-        // The cost of the regular expressions in constraints is limited. Scaling a group or rolling it back brings
-        // some that the request has not counted.
-        let is_too_large = new.is_some_and(|it| patterns.charge(&it.app.constraints, "").is_err());
-        plan.obstacle = if is_too_large {
+        // Trying a placement evaluates the regular expressions in constraints, whose cost per request is limited. When
+        // a group is scaled or rolled back, they come from stored apps, so the check of the request has not seen them.
+        let are_patterns_too_costly =
+            new.is_some_and(|it| patterns.charge(&it.app.constraints, "").is_err());
+        plan.obstacle = if are_patterns_too_costly {
             (plan.starts > 0).then(|| "not tried, because the request is too large".to_owned())
         } else {
             let n_owned = service
@@ -100,8 +102,8 @@ pub fn changes(
                 .values()
                 .filter(|it| service.owns_volumes(it))
                 .count();
-            let n_volumes = plan.volumes.adopted.len() + n_owned;
-            rollout.obstacle(&mut trial, n_volumes, &may_see, check_launch)
+            let n_instances_with_volumes = plan.volumes.adopted.len() + n_owned;
+            rollout.obstacle(&mut trial, n_instances_with_volumes, &may_see, check_launch)
         };
         all.push(plan);
     }
@@ -146,7 +148,9 @@ fn gates(definition: &Definition) -> Vec<String> {
             "starts nothing new, because its beforeDeploy has not succeeded"
         }
     });
-    let canary = progress.canary.and(definition.app.canary).map(|canary| {
+    let is_canary_pending = progress.canary.is_some();
+    let pending_canary = definition.app.canary.filter(|_| is_canary_pending);
+    let canary = pending_canary.map(|canary| {
         let end = canary
             .promote_after_seconds
             .map_or("until it is promoted".to_owned(), |seconds| {

@@ -50,7 +50,8 @@ pub struct QueueView<'a> {
 pub(super) fn may_see(catalog: &Catalog, rights: &dyn Rights, rival: Rival<'_>) -> bool {
     rival.is_visible(rights, |owner| {
         let app = owner.as_app().and_then(|id| PathId::new(id).ok());
-        rights.may_view(None) || app.is_some_and(|id| catalog.app(&id, rights).is_ok())
+        let is_administrator = rights.may_view(None);
+        is_administrator || app.is_some_and(|id| catalog.app(&id, rights).is_ok())
     })
 }
 
@@ -58,6 +59,7 @@ impl<'a> QueueView<'a> {
     /// The reason why an app's next instance is not launched.
     pub fn reason(&mut self, demand: &'a Demand) -> String {
         let cause = self.cause(demand);
+        // Until a new version can take over, instances that end are replaced with the old one.
         if demand.is_fallback {
             format!("the old version: {cause}")
         } else {
@@ -114,21 +116,7 @@ impl<'a> QueueView<'a> {
             .cluster
             .misses(&demand.shape(self.catalog, self.region));
         let n_agents = self.cluster.n_available_agents();
-        // Each check processes the agents that passed those before it: if 3 of 10 fail the first, the second has 7.
-        let mut n_remaining = n_agents;
-        let funnel = REASONS.map(|reason| {
-            let declined = misses
-                .iter()
-                .filter(|(miss, ..)| reason_name(miss) == reason)
-                .count();
-            let processed = n_remaining;
-            n_remaining -= declined;
-            DeclineCount {
-                reason,
-                declined,
-                processed,
-            }
-        });
+        let declines = declines_by_check(&misses, n_agents);
         let unused = misses
             .iter()
             .take(UNUSED_OFFERS_MAX)
@@ -148,12 +136,34 @@ impl<'a> QueueView<'a> {
                 reason,
                 processed_offers_count: n_agents,
                 unused_offers_count: misses.len(),
-                reject_summary_last_offers: &funnel,
-                reject_summary_launch_attempt: &funnel
+                reject_summary_last_offers: &declines,
+                reject_summary_launch_attempt: &declines
             },
             last_unused_offers: with_offers.then(|| unused.collect())
         })
     }
+}
+
+/// The number of agents that fail each check. A check processes the agents that passed those before it: if 3 of 10
+/// fail the first, the second processes 7.
+fn declines_by_check(
+    misses: &[(Mismatch, &Node<'_>, Resources)],
+    n_agents: usize,
+) -> [DeclineCount; REASONS.len()] {
+    let mut n_remaining = n_agents;
+    REASONS.map(|reason| {
+        let declined = misses
+            .iter()
+            .filter(|(miss, ..)| reason_name(miss) == reason)
+            .count();
+        let processed = n_remaining;
+        n_remaining -= declined;
+        DeclineCount {
+            reason,
+            declined,
+            processed,
+        }
+    })
 }
 
 /// Returns the offer that an agent could make to a role, as JSON.

@@ -12,11 +12,13 @@ use crate::Error;
 const WORD: &str = r"(?:\\.|[^\\\s,()=!])+";
 
 static WORDS: LazyLock<Regex> = LazyLock::new(|| Regex::new(WORD).expect("it is constant"));
-/// One condition. Its groups are the label (1), then operator and value (2, 3) or operator and list (4, 5).
+/// One condition, with the comma after it.
 static TERM: LazyLock<Regex> = LazyLock::new(|| {
-    let comparison = format!(r"\s*(==|!=)\s*({WORD})");
-    let set = format!(r"\s+(in|notin)\s*\((\s*{WORD}\s*(?:,\s*{WORD}\s*)*)\)");
-    Regex::new(&format!(r"^\s*({WORD})(?:{comparison}|{set})?\s*(?:,|$)")).expect("it is constant")
+    let comparison = format!(r"\s*(?P<operator>==|!=)\s*(?P<value>{WORD})");
+    let list = format!(r"\s*{WORD}\s*(?:,\s*{WORD}\s*)*");
+    let set = format!(r"\s+(?P<set_operator>in|notin)\s*\((?P<list>{list})\)");
+    let term = format!(r"^\s*(?P<label>{WORD})(?:{comparison}|{set})?\s*(?:,|$)");
+    Regex::new(&term).expect("it is constant")
 });
 
 /// Conditions on labels, all of which must hold. Each requires its label to exist.
@@ -26,17 +28,27 @@ pub struct LabelSelector(Vec<Term>);
 #[derive(Debug, Clone)]
 struct Term {
     label: String,
-    values: Vec<String>,
-    /// Whether the label must have one of the values, or none of them. A bare label has `false` and no values.
-    must_be_among: bool,
+    allowed: AllowedValues,
+}
+
+#[derive(Debug, Clone)]
+enum AllowedValues {
+    Any,
+    Only(Vec<String>),
+    Except(Vec<String>),
 }
 
 impl LabelSelector {
     pub(super) fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         self.0.iter().all(|term| {
-            labels
-                .get(&term.label)
-                .is_some_and(|value| term.values.contains(value) == term.must_be_among)
+            let Some(value) = labels.get(&term.label) else {
+                return false;
+            };
+            match &term.allowed {
+                AllowedValues::Any => true,
+                AllowedValues::Only(values) => values.contains(value),
+                AllowedValues::Except(values) => !values.contains(value),
+            }
         })
     }
 }
@@ -52,13 +64,17 @@ impl FromStr for LabelSelector {
                     "invalid label selector at '{rest}'; expected 'a', 'a==b', 'a!=b', 'a in (b, c)' or 'a notin (b, c)'"
                 ))
             })?;
-            let either = |a, b| found.get(a).or(found.get(b)).map_or("", |it| it.as_str());
-            let operator = either(2, 4);
-            let values = WORDS.find_iter(either(3, 5));
+            let group = |name: &str| found.name(name).map(|it| it.as_str());
+            let words = WORDS.find_iter(group("value").or(group("list")).unwrap_or_default());
+            let values = words.map(|it| unescaped(it.as_str())).collect();
+            let allowed = match group("operator").or(group("set_operator")) {
+                None => AllowedValues::Any,
+                Some("==" | "in") => AllowedValues::Only(values),
+                Some(_) => AllowedValues::Except(values),
+            };
             terms.push(Term {
-                label: unescaped(&found[1]),
-                values: values.map(|it| unescaped(it.as_str())).collect(),
-                must_be_among: matches!(operator, "==" | "in"),
+                label: unescaped(&found["label"]),
+                allowed,
             });
             rest = &rest[found[0].len()..];
         }
@@ -66,6 +82,7 @@ impl FromStr for LabelSelector {
     }
 }
 
+/// Removes the escapes: `a\,b` becomes `a,b`, and `a\\b` becomes `a\b`.
 fn unescaped(word: &str) -> String {
     let parts: Vec<String> = word
         .split(r"\\")

@@ -16,12 +16,13 @@ use crate::{Catalog, Rights, RunAs, Service};
 /// A volume with the labels of an app.
 pub(crate) struct AppVolume<'a> {
     pub(crate) service: &'a Service,
-    /// `None` if no record names its user; it is then for administrators.
+    /// The identity that last had the volume. If it is unknown, only a reader of all users' tasks sees the volume.
     pub(crate) run_as: Option<RunAs>,
     pub(crate) volume: Volume,
 }
 
-/// The volumes that the reader may see. Those of other frameworks are for readers of all tasks and of their role.
+/// The volumes that the reader may see. For a volume of another framework, the reader must be allowed to see both the
+/// tasks of all users and the volume's role.
 #[must_use]
 pub fn list(
     catalog: &Catalog,
@@ -88,6 +89,7 @@ pub(crate) fn app_volumes<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<
             };
             all.push(AppVolume {
                 service,
+                // Seeing a volume, like stopping its app, needs no right to the app's secrets.
                 run_as: service.run_as().map(RunAs::for_stopping),
                 volume,
             });
@@ -130,6 +132,7 @@ pub(super) fn changes(
         let list = match ownership {
             Ownership::ToBeDestroyed => &mut changes.destroyed,
             Ownership::Adoptable => &mut changes.adopted,
+            // An orphan may be left from another user's app that had the same id.
             Ownership::Orphan if rights.may_view(service.volume_run_as(set).as_ref()) => {
                 &mut changes.orphaned
             }

@@ -27,21 +27,31 @@ impl VolumeUse {
         let instance = instance_id_of_task(ended.id());
         self.0
             .retain(|it| it.instance != instance && has_volumes(&it.instance));
-        // An instance that is killed by scaling down may be slow to end. If another crashes during that time, the
-        // crashed one has the current data. So the killed one is inserted before it, although it ended later.
-        let killing_since = ended
-            .time_of_state(TaskState::Killing)
-            .filter(|_| !ended.has_crashed());
-        let crashed_during_kill = |other: &&LastUse| match (killing_since, other.crashed) {
-            (Some(since), Some(crashed)) => (since..=ended.ended_at()).contains(&crashed),
-            _ => false,
-        };
-        let n_later = self.0.iter().rev().take_while(crashed_during_kill).count();
-        let last = LastUse {
+        let position = self.0.len() - self.n_crashed_during_kill_of(ended);
+        let last_use = LastUse {
             instance: instance.to_owned(),
             crashed: ended.has_crashed().then(|| ended.ended_at()),
         };
-        self.0.insert(self.0.len() - n_later, last);
+        self.0.insert(position, last_use);
+    }
+
+    /// The number of instances at the end of the list that crashed while `ended` was being killed.
+    ///
+    /// Suppose that scaling down kills A and keeps B, and B crashes while A is still shutting down. B has the current
+    /// data, so it must stay after A in the list, although A ended later.
+    fn n_crashed_during_kill_of(&self, ended: &Instance) -> usize {
+        if ended.has_crashed() {
+            return 0;
+        }
+        let Some(killing_since) = ended.time_of_state(TaskState::Killing) else {
+            return 0;
+        };
+        let kill_period = killing_since..=ended.ended_at();
+        self.0
+            .iter()
+            .rev()
+            .take_while(|other| other.crashed.is_some_and(|at| kill_period.contains(&at)))
+            .count()
     }
 
     /// The position of an instance, which is greater for a later use. `None` if no remembered task of it has ended.

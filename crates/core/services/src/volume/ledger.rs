@@ -30,8 +30,8 @@ pub(crate) struct VolumeLedger {
     adopted: BTreeSet<Version>,
     /// The volumes in order of preference: an app with n instances uses the first n.
     volumes: Vec<LedgerEntry>,
-    /// Orphans of an app with the same id that the restored backup lacks. Their data is newer, so their loss is
-    /// reported too.
+    /// Orphans from an app that was created again under this id after the backup was made. Their data is newer than
+    /// that of the restored app, so their loss is reported too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     newer_orphans: Vec<LedgerEntry>,
     /// Volumes that disappeared although no request destroyed them.
@@ -71,12 +71,10 @@ impl VolumeLedger {
             .map(|(set, ownership)| (&set.instance, *ownership))
             .collect();
         let is_absent = |entry: &LedgerEntry| !present.contains_key(&entry.instance);
-        let orphans = self.newer_orphans.drain(..).filter(is_absent);
-        for absent in self
-            .volumes
-            .extract_if(.., |it| is_absent(it))
-            .chain(orphans)
-        {
+        // This empties `newer_orphans`. The caller lists the remaining orphans again.
+        let absent_orphans = self.newer_orphans.drain(..).filter(is_absent);
+        let absent_volumes = self.volumes.extract_if(.., |it| is_absent(it));
+        for absent in absent_volumes.chain(absent_orphans) {
             if !self.lost.contains(&absent) {
                 self.lost.push(absent);
             }

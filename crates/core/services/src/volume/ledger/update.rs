@@ -24,20 +24,31 @@ impl Service {
             self.record_defined_app(&mut ledger, definition, &sets);
         } else {
             self.record_orphans(&mut ledger, &sets);
-            // Losses no longer matter once the app is deleted with its data.
-            if let Some((_, Revision::Deleted(deletion))) = self.history.get_max()
-                && deletion.as_ref().is_none_or(|it| !it.keeps_data)
-            {
+            if self.is_deleted_with_data() {
                 ledger.lost.clear();
             }
         }
         if ledger.is_empty() {
+            // Without entries, the other fields (such as past adoptions) are not kept either.
             ledger = VolumeLedger::default();
         }
         (ledger != *self.ledger).then_some(ledger)
     }
 
+    /// Whether the app was deleted together with its data, so that lost volumes no longer matter.
+    fn is_deleted_with_data(&self) -> bool {
+        match self.history.get_max() {
+            Some((_, Revision::Deleted(Some(deletion)))) => !deletion.keeps_data,
+            // Below feature level 14 a deletion has no record, and always destroys the volumes.
+            Some((_, Revision::Deleted(None))) => true,
+            _ => false,
+        }
+    }
+
     /// Records the volumes that an app owns or adopts, and the newer orphans that would fit it.
+    ///
+    /// Successive apps of one id are told apart by `created`, the version that created each. Newer orphans appear when
+    /// an app is deleted and created again, and the cluster is then restored from a backup with the first app.
     fn record_defined_app(
         &self,
         ledger: &mut VolumeLedger,
@@ -70,8 +81,8 @@ impl Service {
             .collect();
     }
 
-    /// Records the orphans of an app that has no definition, so that the app which takes them over knows of their loss,
-    /// and returns to those that were in use.
+    /// Records the orphans of an app that has no definition. Those in use go into `volumes`, so that an app that adopts
+    /// them returns to them. Idle ones go into `newer_orphans`, so that it is reported if they disappear.
     fn record_orphans(&self, ledger: &mut VolumeLedger, sets: &[(&VolumeSet, Ownership)]) {
         let running: BTreeSet<_> = self
             .instances
