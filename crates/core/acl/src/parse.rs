@@ -241,7 +241,10 @@ impl ListReader {
     fn secret_pattern<'a>(&mut self, at: &str, value: &'a str) -> &'a str {
         let given = value.strip_suffix("/%").unwrap_or(value);
         match secret_name(given) {
-            Ok(name) => &value[given.len() - name.len()..],
+            Ok(name) => {
+                let n_leading_slashes = given.len() - name.len();
+                &value[n_leading_slashes..]
+            }
             Err(_) => {
                 self.warn(at, format!(r#"{value:?} matches no secret; write a name, "NAME/%" for all below it, or the type ANY"#));
                 value

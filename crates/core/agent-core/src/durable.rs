@@ -224,8 +224,9 @@ impl DurableState {
             if update.state.is_terminal() {
                 task.phase = TaskPhase::Ended;
             }
-            // Only an update that an executor made has an encoded status.
-            if !update.status.is_empty() {
+            // An executor may send an update again, which is then recognized by its uuid.
+            let is_from_executor = !update.status.is_empty();
+            if is_from_executor {
                 task.seen_executor_updates.push_back(update.uuid);
                 if task.seen_executor_updates.len() > SEEN_UPDATES_MAX {
                     task.seen_executor_updates.pop_front();
@@ -259,6 +260,8 @@ impl DurableState {
         }
     }
 
+    /// Drops the framework's tasks and executors that have no process. The others stay until their processes have
+    /// ended, and the tasks among them are marked to be killed.
     fn apply_framework_gone(&mut self, framework: &FrameworkId, grace: DurationMs) {
         self.tasks
             .retain(|id, task| id.key.framework != *framework || task.is_started());
@@ -294,7 +297,7 @@ impl DurableState {
         }
     }
 
-    /// The task that has the member with this id, and the member's index.
+    /// The task that has an init step or sidecar with this id, and its index among those members of the task.
     #[must_use]
     pub fn find_member(&self, id: &LaunchId) -> Option<(&Task, usize)> {
         if self.tasks.contains_key(id) {

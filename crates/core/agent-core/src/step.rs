@@ -113,8 +113,10 @@ impl Step {
     }
 
     /// Takes the volumes whose data must be cleared away before the records are durable, each an encoded
-    /// `mesos.v1.Resource`. The command is resent until it is checkpointed, and never afterwards. A repeat is harmless:
-    /// no later command, such as a launch that uses a new volume of the same identity, has been executed.
+    /// `mesos.v1.Resource`.
+    ///
+    /// If the agent crashes in between, the leader sends its `DestroyVolume` again. Clearing twice is harmless: the
+    /// agent has carried out nothing that came later, such as a launch on a new volume of the same identity.
     #[must_use]
     pub fn take_destroyed_volumes(&mut self) -> Vec<Bytes> {
         std::mem::take(&mut self.destroyed_volumes)

@@ -14,7 +14,7 @@ use crate::view::{AgentView, FrameworkCapabilities, FrameworkView, Options};
 /// The properties of an agent that restrict which frameworks may get offers from it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AgentTraits {
-    has_gpus: bool,
+    is_only_for_gpu_frameworks: bool,
     /// Whether the agent is in another region than the masters.
     remote: bool,
     /// Whether the agent supports frameworks with several roles.
@@ -26,8 +26,8 @@ pub(crate) struct AgentTraits {
 impl AgentTraits {
     pub(crate) fn new(agent: &AgentView, options: &Options) -> Self {
         Self {
-            // With the filter disabled, an agent counts as having no GPUs.
-            has_gpus: options.filter_gpu_resources && agent.total.scalar("gpus").0 > 0,
+            is_only_for_gpu_frameworks: options.filter_gpu_resources
+                && agent.total.scalar("gpus").0 > 0,
             remote: agent.remote,
             multi_role: agent.capabilities.multi_role,
             hierarchical_role: agent.capabilities.hierarchical_role,
@@ -48,7 +48,7 @@ impl AgentTraits {
 
     fn suit_framework(&self, framework: &FrameworkCapabilities) -> bool {
         // As in Mesos, all of an agent with GPUs is withheld. Otherwise frameworks that use no GPUs would fill it.
-        let is_kept_for_gpus = self.has_gpus && !framework.gpu_resources;
+        let is_kept_for_gpus = self.is_only_for_gpu_frameworks && !framework.gpu_resources;
         let is_out_of_region = self.remote && !framework.region_aware;
         let lacks_multi_role = framework.multi_role && !self.multi_role;
         !is_kept_for_gpus && !is_out_of_region && !lacks_multi_role

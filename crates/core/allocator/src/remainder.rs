@@ -1,4 +1,4 @@
-//! The resources of one agent that are still unallocated during a run, by reservation.
+//! The resources of one agent that are still unallocated during one run of the allocator, by reservation.
 
 use regency_resources::{Resources, Shortage, role};
 

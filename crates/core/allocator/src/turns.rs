@@ -1,11 +1,8 @@
-//! A run in which the allocator says whose turn it is, and its caller chooses the resources of planned frameworks.
+//! An allocation run that serves one framework at a time, so that built-in and external frameworks share one order.
 //!
-//! Any other framework is offered one agent in its turn. Shares are updated after each turn, so both kinds of framework
-//! compete in one order.
-//!
-//! A *planned* framework is a built-in one, whose work the caller places. A *client* is a framework in one of its
-//! roles; clients, roles and agents are identified by their indexes. The *stage* of guarantees is served before
-//! that of fair shares.
+//! The caller asks for the next [`Turn`] again and again. An external framework is offered one agent in its turn. For a
+//! built-in, or *planned*, framework the caller chooses the resources, and reports them with [`Turns::charge`]. Either
+//! raises the framework's share, which decides who is next. Unmet guarantees are served before fair shares.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -33,7 +30,7 @@ pub enum Turn<'a> {
     },
 }
 
-/// A client that is next, with its role and the stage in which it is served.
+/// The client that is next. A client is a framework in one of its roles; clients and roles are known by their indexes.
 #[derive(Clone, Copy)]
 struct NextClient {
     client: usize,
@@ -45,13 +42,13 @@ struct NextClient {
 pub struct Turns<'a> {
     run: AllocationRun<'a>,
     seed: u64,
-    /// The *candidates*, the agents that may be offered, in the order in which each client is offered them.
+    /// The indexes in the view of the agents that may be offered, in the order in which each client tries them.
     agents: Vec<usize>,
     /// For each of `agents`, whether too little is left of it for any offer.
     is_exhausted: Vec<bool>,
     /// The number of `agents` that each client has tried in each stage.
     n_tried: BTreeMap<(usize, Stage), usize>,
-    /// The index in the view of each candidate agent.
+    /// The same indexes as in `agents`, by agent id.
     agent_indexes: BTreeMap<&'a AgentId, usize>,
     /// The client of each planned framework and role.
     planned_clients: BTreeMap<(&'a FrameworkId, &'a str), usize>,
@@ -110,34 +107,46 @@ impl<'a> Turns<'a> {
 
     /// The first client in the order of shares that still wants a turn, in the earliest stage that has one.
     fn next_client(&self, stage_of: &impl Fn(&str) -> Option<Stage>) -> Option<NextClient> {
+        self.first_client_in(Stage::Guarantees, stage_of)
+            .or_else(|| self.first_client_in(Stage::FairShare, stage_of))
+    }
+
+    fn first_client_in(
+        &self,
+        stage: Stage,
+        stage_of: &impl Fn(&str) -> Option<Stage>,
+    ) -> Option<NextClient> {
         let tree = &self.run.tree;
-        let wants_turn = |client: usize, role: usize, stage: Stage| {
-            if self.is_planned(client) {
-                return stage_of(tree.roles()[role]) == Some(stage);
-            }
-            let n_tried = self.n_tried.get(&(client, stage)).copied().unwrap_or(0);
-            n_tried < self.agents.len()
-                && (stage == Stage::FairShare || self.run.quotas.has_unmet_guarantee(role))
-        };
-        let first_in_stage = |stage: Stage| {
-            let mut next = None;
-            let _ = tree.visit_roles(|role| {
-                let found = tree
-                    .clients(role)
-                    .find(|client| wants_turn(*client, role, stage));
-                let Some(client) = found else {
-                    return ControlFlow::Continue(());
-                };
-                next = Some(NextClient {
+        let mut next = None;
+        let _ = tree.visit_roles(|role| {
+            next = tree
+                .clients(role)
+                .map(|client| NextClient {
                     client,
                     role,
                     stage,
-                });
-                ControlFlow::Break(())
-            });
-            next
-        };
-        first_in_stage(Stage::Guarantees).or_else(|| first_in_stage(Stage::FairShare))
+                })
+                .find(|candidate| self.wants_turn(*candidate, stage_of));
+            match next {
+                Some(_) => ControlFlow::Break(()),
+                None => ControlFlow::Continue(()),
+            }
+        });
+        next
+    }
+
+    fn wants_turn(&self, candidate: NextClient, stage_of: &impl Fn(&str) -> Option<Stage>) -> bool {
+        let NextClient {
+            client,
+            role,
+            stage,
+        } = candidate;
+        if self.is_planned(client) {
+            return stage_of(self.run.tree.roles()[role]) == Some(stage);
+        }
+        let n_tried = self.n_tried.get(&(client, stage)).copied().unwrap_or(0);
+        let has_agents_left = n_tried < self.agents.len();
+        has_agents_left && (stage == Stage::FairShare || self.run.quotas.has_unmet_guarantee(role))
     }
 
     /// Tries the agents that the client has not tried yet, until one yields an offer. Returns that agent and the
@@ -182,7 +191,8 @@ impl<'a> Turns<'a> {
     /// Keeps resources for a role: they are offered to nobody in this run, and count against its quota.
     pub fn withhold_from_offers(&mut self, role: &str, agent: &AgentId, resources: &Resources) {
         let run = &mut self.run;
-        // The part of `resources` that was still free. On an agent that is no candidate, all of them count as free.
+        // Only the part that was still free reduces what is left for the guarantees of other roles. The run tracks
+        // what is free only on the agents that it may offer, and assumes for the others that all of `resources` were.
         let available = match self.agent_indexes.get(agent) {
             Some(index) => run.withhold(*index, resources),
             None => resources.clone(),

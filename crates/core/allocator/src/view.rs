@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_resources::{Milli, Quantities, Resources};
 use regency_types::{AgentId, ClusterTime, FrameworkId};
 
-/// The inputs that differ between two runs on the same cluster: time and seed.
+/// The inputs that differ between two cycles of allocation on the same cluster: time and seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cycle {
     /// The time against which decline filters expire.
@@ -15,7 +15,7 @@ pub struct Cycle {
     pub seed: u64,
 }
 
-/// The operator's settings for all runs.
+/// The operator's settings for all cycles.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// An offer must contain one of these; an empty list lets every offer pass. Default:
@@ -61,7 +61,7 @@ pub struct ClusterView {
 pub struct AgentView {
     /// Its id.
     pub id: AgentId,
-    /// Whether this run may make offers from it. One that is left out still counts for totals and
+    /// Whether this cycle may make offers from it. One that is left out still counts for totals and
     /// for the headroom that quotas need.
     pub may_be_offered: bool,
     /// Everything it has.
@@ -69,7 +69,7 @@ pub struct AgentView {
     /// The resources that are neither used nor offered, plus shared resources, which are always available. Empty for an
     /// agent that may not be offered at all (deactivated, draining, unreachable or detached).
     pub available: Resources,
-    /// The free resources that are kept for waiting runs and apps, and so are not in `available`. It is read only to
+    /// The free resources that are kept for waiting jobs and apps, and so are not in `available`. It is read only to
     /// explain decisions.
     pub claimed: Resources,
     /// The agent's capabilities.
@@ -108,7 +108,7 @@ pub struct RecentDecline {
     pub role: String,
     /// The declined resources. An offer with more of any resource does not count as declined.
     pub resources: Resources,
-    /// Whether the framework gets the resources in this run if no other takes them. Otherwise it has to wait, which
+    /// Whether the framework gets the resources in this cycle if no other takes them. Otherwise it has to wait, which
     /// prevents a tight loop of offers and declines.
     pub may_be_offered_again: bool,
 }
@@ -149,7 +149,7 @@ pub struct FrameworkView {
     pub roles: Vec<FrameworkRole>,
     /// The framework's decline filters.
     pub filters: Vec<DeclineFilter>,
-    /// The most new offers it may get in this run; no bound when absent.
+    /// The most new offers it may get in this cycle; no bound when absent.
     pub new_offers_max: Option<u32>,
 }
 

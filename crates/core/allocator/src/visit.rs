@@ -55,7 +55,11 @@ impl AgentVisit<'_, '_> {
             // It does not matter whether the traversal stopped early: the offers are in `granted`.
             let _ = self.tree.visit_roles(|role| self.offer_to_role(role));
         }
-        // The client that declined first is tried first.
+        self.offer_to_deferred_clients();
+    }
+
+    /// Tries the clients that declined the agent recently, in the order of their declines.
+    fn offer_to_deferred_clients(&mut self) {
         let mut deferred_clients = std::mem::take(&mut self.deferred_clients);
         deferred_clients.sort_unstable();
         for DeferredClient {
@@ -103,7 +107,7 @@ impl AgentVisit<'_, '_> {
         let mut offerable = self.remainder.for_role(name);
         let tree = self.tree;
         for client in tree.clients(role) {
-            if !filters::meets_minimum(&offerable, &self.context.loosest_minimum) {
+            if !self.meets_loosest_minimum(&offerable) {
                 return ControlFlow::Continue(());
             }
             let Some(offer) = self.offer_for(client, role, &offerable) else {
@@ -171,9 +175,10 @@ impl AgentVisit<'_, '_> {
                 .names
                 .amounts_from_resources(self.remainder.unreserved())
         });
-        !self
+        let has_room_on_agent = self
             .quotas
-            .allow_minimum(role, minimum, Some(unreserved_scalars))
+            .allow_minimum(role, minimum, Some(unreserved_scalars));
+        !has_room_on_agent
     }
 
     /// Returns the resources that the client would be offered; `None` if it gets nothing.
@@ -219,21 +224,29 @@ impl AgentVisit<'_, '_> {
     /// Whether the remaining resources could be worth offering to any client. Without this check, every full agent
     /// would be tried against every framework in vain.
     pub(crate) fn can_serve_any_client(&self) -> bool {
-        let context = self.context;
-        let enough =
-            |resources: &Resources| filters::meets_minimum(resources, &context.loosest_minimum);
-        let quotas_may_allow = self.stage == Stage::Guarantees
-            || self.remainder.has_quota_exempt_scalar()
-            || self.exhausted_roles.n_roles < context.active_roles.len();
+        self.can_offer_unreserved() || self.can_offer_reserved()
+    }
+
+    fn can_offer_unreserved(&self) -> bool {
+        let are_all_roles_exhausted =
+            self.exhausted_roles.n_roles >= self.context.active_roles.len();
+        // Exhaustion restricts neither the serving of guarantees nor resources to which quotas do not apply.
+        let quotas_may_allow = !are_all_roles_exhausted
+            || self.stage == Stage::Guarantees
+            || self.remainder.has_quota_exempt_scalar();
         let unreserved = self.remainder.unreserved();
-        if quotas_may_allow && !unreserved.is_empty() && enough(unreserved) {
-            return true;
-        }
-        // Otherwise only a role with a reservation on this agent can be served.
-        enough(self.remainder.all())
+        quotas_may_allow && !unreserved.is_empty() && self.meets_loosest_minimum(unreserved)
+    }
+
+    fn can_offer_reserved(&self) -> bool {
+        self.meets_loosest_minimum(self.remainder.all())
             && self
                 .remainder
                 .reserved_roles()
-                .any(|role| context.has_active_clients_within(role))
+                .any(|role| self.context.has_active_clients_within(role))
+    }
+
+    fn meets_loosest_minimum(&self, resources: &Resources) -> bool {
+        filters::meets_minimum(resources, &self.context.loosest_minimum)
     }
 }

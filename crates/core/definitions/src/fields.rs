@@ -87,29 +87,38 @@ fn convert_object(
     json
 }
 
-/// Warnings for fields of an app that Marathon accepts but ignores.
-fn ineffective_fields(members: &[Member], app: &Value) -> Vec<FieldWarning> {
-    let has_elements = |pointer| {
-        app.pointer(pointer)
-            .and_then(Value::as_array)
-            .is_some_and(|it| !it.is_empty())
-    };
+/// Whether the field at a JSON pointer is a list that is not empty.
+fn has_elements(app: &Value, pointer: &str) -> bool {
+    app.pointer(pointer)
+        .and_then(Value::as_array)
+        .is_some_and(|it| !it.is_empty())
+}
+
+/// Whether an app asks for the network of its host, or gets it by default.
+fn uses_host_network(app: &Value) -> bool {
     let modes = [
         app.pointer("/networks/0/mode"),
         app.pointer("/container/docker/network"),
     ];
-    let uses_host_network = match modes.into_iter().flatten().find_map(Value::as_str) {
+    match modes.into_iter().flatten().find_map(Value::as_str) {
         Some(mode) => mode.eq_ignore_ascii_case("host"),
-        None => !has_elements("/networks") && app["ipAddress"].is_null(),
-    };
-    let has_mappings =
-        has_elements("/container/portMappings") || has_elements("/container/docker/portMappings");
-    let uris = app["uris"].as_array().into_iter().flatten();
-    let is_fetched = |uri: &Value| {
-        app["fetch"]
-            .as_array()
-            .is_some_and(|all| all.iter().any(|it| it["uri"] == *uri))
-    };
+        None => !has_elements(app, "/networks") && app["ipAddress"].is_null(),
+    }
+}
+
+/// Whether every entry of the field `uris` is also in the field `fetch`.
+fn fetch_includes_all_uris(app: &Value) -> bool {
+    let mut uris = app["uris"].as_array().into_iter().flatten();
+    uris.all(|uri| {
+        let mut fetched = app["fetch"].as_array().into_iter().flatten();
+        fetched.any(|it| it["uri"] == *uri)
+    })
+}
+
+/// Warnings for fields of an app that Marathon accepts but ignores.
+fn ineffective_fields(members: &[Member], app: &Value) -> Vec<FieldWarning> {
+    let has_mappings = has_elements(app, "/container/portMappings")
+        || has_elements(app, "/container/docker/portMappings");
     let mut warnings = Vec::new();
     let mut warn = |key: &str, text: &str| {
         let member = members.iter().find(|member| member.key == key);
@@ -119,16 +128,16 @@ fn ineffective_fields(members: &[Member], app: &Value) -> Vec<FieldWarning> {
             is_unknown_field: false,
         });
     };
-    if uses_host_network && has_mappings {
+    if uses_host_network(app) && has_mappings {
         warn(
             "container",
             "portMappings have no effect on the network of the host; set networks: [{mode: container/bridge}]",
         );
     }
-    if has_elements("/fetch") && !uris.into_iter().all(is_fetched) {
+    if has_elements(app, "/fetch") && !fetch_includes_all_uris(app) {
         warn("uris", "uris have no effect beside fetch");
     }
-    if has_elements("/ipAddress/groups") {
+    if has_elements(app, "/ipAddress/groups") {
         warn("ipAddress", "ipAddress.groups have no effect");
     }
     warnings

@@ -98,14 +98,19 @@ pub fn translate_all(node: &mut Node, warnings: &mut Vec<FieldWarning>) -> Resul
                 translate_all(members, warnings).map_err(|error| error.prefixed_with(key))?;
             }
         }
-        let pods = elements_at(node, "pods").to_vec();
-        if !pods.is_empty() && matches!(node.get("apps"), None | Some(Node::List(_))) {
-            let apps = [elements_at(node, "apps").to_vec(), pods].concat();
-            take_field(node, "pods");
-            set_field(node, "apps", Node::List(apps), NO_LINE);
-        }
+        move_translated_pods_to_apps(node);
     }
     Ok(())
+}
+
+/// Appends the `pods` of a group, which are apps by now, to its `apps`. A malformed `apps` is left as it is.
+fn move_translated_pods_to_apps(group: &mut Node) {
+    let pods = elements_at(group, "pods").to_vec();
+    if !pods.is_empty() && matches!(group.get("apps"), None | Some(Node::List(_))) {
+        let apps = [elements_at(group, "apps").to_vec(), pods].concat();
+        take_field(group, "pods");
+        set_field(group, "apps", Node::List(apps), NO_LINE);
+    }
 }
 
 fn is_pod(node: &Node) -> bool {
@@ -181,7 +186,7 @@ fn take_constraints(pod: &mut Node) -> Node {
 /// Moves the image, variables, disk and gpus of the main container to the app.
 fn move_main_fields(main: &mut Node, others: &[Node], app: &mut Node) {
     // Sidecars would inherit the image and the variables of the main task, so those move only
-    // where no sidecar is affected.
+    // where no sidecar is affected. Otherwise they are left over, and the pod is refused.
     if others.iter().all(|it| it.get("image").is_some()) {
         move_fields(main, app, &[("image.id", "container.docker.image")]);
     }

@@ -37,6 +37,7 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<Node>> {
     let text = &text.replace("\n\u{feff}", "\n");
     if !is_meant_as_json(text) {
         return read_yaml(text).map_err(|error| {
+            // The parser's advice on duplicate keys is for programmers, not for the author of the file.
             let message = error
                 .to_string()
                 .replace(", set DuplicateKeyPolicy in Options if acceptable", "");

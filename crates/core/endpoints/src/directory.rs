@@ -20,6 +20,7 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn read(catalog: &Catalog, has_acls: bool) -> Self {
         let apps = catalog.apps(&Unrestricted).map(|(service, newest)| {
+            // While a new version waits, such as at its canary, the names and routes of the old one stay in force.
             let definition = service.published_version().map_or(newest, AsRef::as_ref);
             let publication = catalog.publication(definition, has_acls);
             let app = PublishedApp {
@@ -58,7 +59,7 @@ fn read_ports(catalog: &Catalog) -> BTreeMap<u16, StablePort> {
     for (port, record) in PortTable::read(catalog.newest_state()).records() {
         let declared = VipKey::from_record(record).and_then(|key| vips.remove(&key));
         let (backends, vip) = match (&record.target, declared) {
-            // Tasks expect different targets at a contested port, so it leads nowhere.
+            // Tasks disagree on the target of this port. It gets no backends, so that none reaches the wrong app.
             _ if record.is_contested => (Vec::new(), None),
             (PortTarget::App(target), _) => (vec![target.clone()], None),
             (PortTarget::Vip(vip), Some(declared)) => (declared.backends, Some(vip.clone())),

@@ -39,7 +39,8 @@ pub fn problems(
         }
     }
     let table = PortTable::read(apps.newest_state());
-    // Below this size, any principal can still get a port. The rest of the range is a reserve.
+    // No VIP is refused a port until the shared part of the range is used up. The rest is a reserve for users who have
+    // few ports, so from then on a VIP may get none although the range is not full.
     if table.records().len() < range.shared_size() {
         return problems;
     }

@@ -22,7 +22,8 @@ const RESOURCE_PORTS_MAX: usize = 100;
 /// One endpoint for each port, or a single one without a port if the task has none. A task that has ended or
 /// is unreachable has no endpoints.
 pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
-    if !task.is_charged() {
+    let is_live_and_reachable = task.is_charged();
+    if !is_live_and_reachable {
         return Vec::new();
     }
     let Some(agent) = catalog.newest_state().agent(&task.agent) else {

@@ -1,5 +1,5 @@
 //! The glue between replicated state and allocator: builds the cluster view, and splits offer plans into log entries of
-//! bounded size.
+//! bounded size. It also gives the reasons for which an agent or a framework is left out of offers.
 //!
 //! A *claim* keeps resources on named agents for a waiting run or app. An agent is *attached*, and a framework
 //! *connected*, while it has an open stream to this leader.
@@ -315,7 +315,8 @@ pub fn entries(plans: Vec<OfferPlan>, timeout: Option<DurationMs>) -> Vec<IssueO
         .collect()
 }
 
-/// About how many bytes a plan takes in the log; the text form is never the shorter one.
+/// A generous estimate of the bytes that a plan takes in the log: its names, twice the length of its resources as
+/// text, and a fixed overhead.
 #[must_use]
 pub fn size(plan: &OfferPlan) -> usize {
     plan.framework.as_str().len()

@@ -17,8 +17,8 @@ use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
 /// Least time for which a decline counts: the default duration of a Mesos filter. It keeps frameworks that decline
 /// everything from being offered an agent each time that another one launches a task there.
 const DECLINE_RETENTION_MIN: DurationMs = DurationMs::from_secs(5);
-/// Offers that may follow declines between two full rounds, even in a small cluster. A large one allows as many as it
-/// has agents: idle frameworks must not pass all agents around without pause.
+/// Reoffers between two full rounds are limited to the number of agents, or to this if it is greater. Without a limit,
+/// frameworks that decline everything would pass the agents around without pause.
 const REOFFERS_MIN: usize = 100;
 /// Bytes that a remembered decline may take on average.
 const BYTES_PER_DECLINE: usize = 1024;

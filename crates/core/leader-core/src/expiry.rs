@@ -9,7 +9,7 @@ use regency_types::{ClusterTime, OfferId};
 const OFFERS_MAX: usize = 1000;
 
 /// The expiry commands that are due at `now`. `overdue` are the offers that
-/// [`HeldOffers`](crate::held_offers::HeldOffers) selected.
+/// [`HeldOffers`](crate::held_offers::HeldOffers) selected: their deadline has passed, and another framework waits.
 #[must_use]
 pub fn due(state: &State, overdue: &[&Offer], now: ClusterTime) -> Vec<Command> {
     let mut commands = Vec::new();

@@ -46,7 +46,8 @@ impl ListeningGaps {
     /// between.
     pub fn report(&mut self, now_ms: u64, was_admitting: bool) -> u64 {
         let last_ms = std::mem::replace(&mut self.reported_ms, now_ms);
-        let from_ms = last_ms + if was_admitting { LATE_AFTER_MS } else { 0 };
+        let listened_ms = if was_admitting { LATE_AFTER_MS } else { 0 };
+        let from_ms = last_ms + listened_ms;
         if from_ms >= now_ms {
             return 0;
         }

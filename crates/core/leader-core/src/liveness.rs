@@ -115,11 +115,7 @@ impl Thresholds {
             has_had_contact,
             ..
         } = presence;
-        let grace_min = if has_had_contact {
-            self.grace
-        } else {
-            self.grace_min
-        };
+        let grace_min = self.grace_min_for(presence);
         let Some(since) = agent.suspect_since else {
             return if silent >= grace_min {
                 Judgement::Suspect
@@ -131,19 +127,7 @@ impl Thresholds {
             return Judgement::ClearSuspicion;
         }
         let suspected_for = now.since(since).to_std();
-        let is_silent_throughout = silent >= self.timeout;
-        // Time in which the leader did not listen extends the timeout, unless it has listened for a whole timeout.
-        let excused = if is_silent_throughout {
-            Duration::ZERO
-        } else {
-            not_listening_for
-        };
-        // After a contact, the state keeps the outdated suspicion until its clearing is committed.
-        let is_suspicion_reliable = is_silent_throughout || !has_had_contact;
-        if is_suspicion_reliable
-            && let Some(overdue) = suspected_for.checked_sub(self.timeout + excused)
-            && silent >= self.grace.saturating_sub(overdue / 3).max(grace_min)
-        {
+        if self.is_unreachable(presence, suspected_for) {
             return Judgement::MarkUnreachable(since);
         }
         let overstates_silence =
@@ -161,6 +145,36 @@ impl Thresholds {
         } else {
             Judgement::Unchanged
         }
+    }
+
+    /// The least silence at this leader after which it suspects or marks this agent.
+    fn grace_min_for(&self, presence: Presence) -> Duration {
+        if presence.has_had_contact {
+            self.grace
+        } else {
+            self.grace_min
+        }
+    }
+
+    /// Whether a suspected agent has exceeded the timeout, and this leader has also waited long enough for it.
+    fn is_unreachable(&self, presence: Presence, suspected_for: Duration) -> bool {
+        let silent = presence.silent;
+        let grace_min = self.grace_min_for(presence);
+        let is_silent_throughout = silent >= self.timeout;
+        // Time in which the leader did not listen extends the timeout, unless it has listened for a whole timeout.
+        let excused = if is_silent_throughout {
+            Duration::ZERO
+        } else {
+            presence.not_listening_for
+        };
+        // After a contact, the state keeps the outdated suspicion until its clearing is committed.
+        let is_suspicion_reliable = is_silent_throughout || !presence.has_had_contact;
+        let Some(overdue) = suspected_for.checked_sub(self.timeout + excused) else {
+            return false;
+        };
+        is_suspicion_reliable
+            // The longer the agent is overdue, the less a new leader waits for it.
+            && silent >= self.grace.saturating_sub(overdue / 3).max(grace_min)
     }
 }
 

@@ -110,9 +110,10 @@ impl LivenessSchedule {
     /// The time for which an agent needs no judgement; `None` if it is not settled.
     fn settled_for(&self, agent: &Agent, presence: Presence) -> Option<Duration> {
         let is_attached = presence.has_had_contact && !presence.left;
-        // Time that counts as not listening now may count as silence later.
-        let grace_left =
-            grace(self.timeout).saturating_sub(presence.silent + presence.not_listening_for);
+        // `silent` leaves out the time in which the leader itself was not listening. A later measurement may count that
+        // time as silence after all, so the deadline assumes that it does.
+        let since_contact = presence.silent + presence.not_listening_for;
+        let grace_left = grace(self.timeout).saturating_sub(since_contact);
         if !is_attached || agent.suspect_since.is_some() || grace_left.is_zero() {
             return None;
         }

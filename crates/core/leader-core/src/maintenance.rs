@@ -39,7 +39,7 @@ pub fn evacuation_commands(
     wall: WallTime,
     lead: Option<DurationMs>,
 ) -> Vec<Command> {
-    // Only services and jobs act on an evacuation, and both have documents.
+    // Only services and jobs act on an evacuation, and a state without stored documents has neither.
     if state.feature_level() < FEATURE_LEVEL_AUTOSCALING || state.n_documents() == 0 {
         return Vec::new();
     }
@@ -47,16 +47,21 @@ pub fn evacuation_commands(
         |window: Unavailability| lead.is_some_and(|lead| is_near_or_open(window, wall, lead));
     let change = |agent: &Agent| {
         let has_near_window = state.unavailability_of(&agent.spec).is_some_and(is_near);
-        let evacuation = match agent.evacuation {
-            None if has_near_window && agent.drain.is_none() => Some(Evacuation::Maintenance),
-            Some(Evacuation::Maintenance) if !has_near_window => None,
-            // Nothing changes for this agent.
-            _ => return None,
+        let set_evacuation = |evacuation| {
+            Command::SetEvacuation(SetEvacuation {
+                agent: agent.id.clone(),
+                evacuation,
+            })
         };
-        Some(Command::SetEvacuation(SetEvacuation {
-            agent: agent.id.clone(),
-            evacuation,
-        }))
+        let should_begin = has_near_window && agent.evacuation.is_none() && agent.drain.is_none();
+        let should_end = !has_near_window && agent.evacuation == Some(Evacuation::Maintenance);
+        if should_begin {
+            Some(set_evacuation(Some(Evacuation::Maintenance)))
+        } else if should_end {
+            Some(set_evacuation(None))
+        } else {
+            None
+        }
     };
     state
         .agents()

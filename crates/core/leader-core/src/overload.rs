@@ -82,8 +82,9 @@ impl Backlog {
         let is_current = |episode: OverloadEpisode| {
             // Fewer offers would not free file descriptors, and the shortage lasts until an
             // operator acts.
-            episode.overload != Overload::OpenFiles
-                && now_ms <= episode.last_ms + 2 * REPORT_INTERVAL_MS
+            let do_fewer_offers_help = episode.overload != Overload::OpenFiles;
+            let is_within_two_heartbeats = now_ms <= episode.last_ms + 2 * REPORT_INTERVAL_MS;
+            do_fewer_offers_help && is_within_two_heartbeats
         };
         self.overload().is_some() || episode.is_some_and(is_current)
     }
@@ -94,7 +95,7 @@ impl Backlog {
 pub struct Observation {
     /// The leader's lease has lapsed, so it cannot be sure that it still leads.
     pub in_doubt: bool,
-    /// The port for agents takes no further connection.
+    /// The port for agents takes no further connection, because of the limit of open files.
     pub port_is_full: bool,
     /// That port kept connections waiting, or dropped them.
     pub port_fell_behind: bool,
@@ -114,8 +115,8 @@ impl Observation {
         !self.in_doubt && port_was_open && !self.turned_away && !self.has_many_disconnects()
     }
 
-    /// Whether many agents disconnected. Those of releases 0.1 and 0.2 give up an attempt to attach after 2 s,
-    /// often before the leader learns who they are.
+    /// Whether many agents disconnected. That may be the only trace of agents that could not attach: those of releases
+    /// 0.1 and 0.2 give up after 2 s, often before the leader learns who they are.
     fn has_many_disconnects(self) -> bool {
         self.n_disconnects > DISCONNECTS_MAX
     }
@@ -133,6 +134,7 @@ impl Observation {
         } else if self.has_many_disconnects() {
             Some(Overload::Disconnects)
         } else if missed_ms > 0 && !self.in_doubt {
+            // Time without a lease counts as missed too, but is no overload. Here only late threads are left as a cause.
             Some(Overload::AgentThreads)
         } else {
             self.backlog.overload()

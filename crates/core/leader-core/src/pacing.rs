@@ -1,4 +1,5 @@
-//! Rate limits of the leader: ping intervals and reattach delays by cluster size, and offers per round under overload.
+//! Rate limits of the leader: ping intervals and reattach delays by cluster size, retry times of deferred
+//! registrations, and offers per round under overload.
 //!
 //! For example, 2,000 agents with an agent timeout of 75 s are pinged every 4 s, and give up a stream after 14 s of
 //! silence. If they lose their leader, they spread their returns over 400 ms.
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 /// The ping interval of a small cluster, which earlier releases have in any cluster.
 const PING_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// An agent must be pinged during the probe of a conflict with another agent; see `last_contact`.
+/// When a new agent claims the id or address of a known one, the known agent has 10 s to show that it is alive (see
+/// `last_contact`). A ping must reach it in that time.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(8);
 /// The targeted rate of pings: the interval grows by one second for every 500 agents.
 const PINGS_PER_SECOND: usize = 500;
@@ -42,9 +44,12 @@ impl PingSchedule {
         let seconds_to_ping_all = n_agents / PINGS_PER_SECOND;
         let interval =
             Duration::from_secs(seconds_to_ping_all as u64).clamp(PING_INTERVAL_MIN, longest);
-        let spread_ms = seconds_to_ping_all * PINGS_PER_SECOND * 1000 / RETURNS_PER_SECOND;
+        // Rounded down, so that a cluster of fewer than 500 agents has no spread.
+        let n_agents_rounded = seconds_to_ping_all * PINGS_PER_SECOND;
+        let spread_ms = n_agents_rounded * 1000 / RETURNS_PER_SECOND;
         Self {
             interval,
+            // Three intervals in a small cluster, and nearly four in a large one.
             timeout: interval * 4 - PING_INTERVAL_MIN,
             reattach_spread: Duration::from_millis(spread_ms as u64),
         }

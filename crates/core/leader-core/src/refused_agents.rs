@@ -34,6 +34,7 @@ impl RefusedAgents {
     /// Records the refusal of an attach request.
     pub fn record(&mut self, address: &str, name: &str, refusal: &AttachRefusal, now_ms: u64) {
         let delay_ms = match refusal.reason {
+            // These are routine: the agent asked the wrong master, or has a newer session.
             Reason::NotLeader | Reason::Superseded => return,
             Reason::WrongCluster | Reason::WrongEpoch | Reason::BadInfo => 0,
             Reason::Gone | Reason::Retry => LASTING_MS,

@@ -75,7 +75,8 @@ impl Resumption {
         }
     }
 
-    /// The record, with what was measured until the first commit.
+    /// The record of the leader change. `until_commit` has the stages up to the new leader's first commit, which were
+    /// measured elsewhere; this adds the later ones.
     #[must_use]
     pub fn record(
         &self,

@@ -1,5 +1,5 @@
 //! The retry schedule for unacknowledged status updates of tasks and operations. As on Mesos agents: after 10 s, then
-//! doubling up to 10 minutes.
+//! doubling up to 10 minutes. Also the index of the tasks that have such an update, by framework.
 
 use std::collections::{BTreeMap, BTreeSet};
 

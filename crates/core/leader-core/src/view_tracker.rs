@@ -162,14 +162,7 @@ impl ViewTracker {
             .collect();
         let claimed = state.unoffered_claims_by_agent();
         if let Some(only) = only {
-            let mut others = self.totals.clone();
-            for agent in selection {
-                others.adjust_by_agent(Sign::Minus, agent, is_attached(agent));
-            }
-            for (id, claimed) in claimed.iter().filter(|(id, _)| !only.contains(*id)) {
-                let withheld = self.claimed_headroom(id, claimed);
-                others.headroom.count(Sign::Minus, withheld.scalar_sums());
-            }
+            let others = self.totals_without(only, &selection, &claimed);
             agents.push(others.to_artificial_agent());
         }
         let frameworks = state.frameworks().map(|framework| {
@@ -199,6 +192,24 @@ impl ViewTracker {
         view
     }
 
+    /// The totals of the agents that a partial round leaves out. What is `claimed` on them is no headroom.
+    fn totals_without(
+        &self,
+        selected_ids: &BTreeSet<AgentId>,
+        selection: &[&Agent],
+        claimed: &BTreeMap<AgentId, Resources>,
+    ) -> AgentTotals {
+        let mut others = self.totals.clone();
+        for agent in selection {
+            others.adjust_by_agent(Sign::Minus, agent, self.attached.contains(&agent.id));
+        }
+        for (id, claimed) in claimed.iter().filter(|(id, _)| !selected_ids.contains(*id)) {
+            let withheld = self.claimed_headroom(id, claimed);
+            others.headroom.count(Sign::Minus, withheld.scalar_sums());
+        }
+        others
+    }
+
     /// The part of an agent's headroom that is `claimed`, that is, kept for waiting runs and apps.
     fn claimed_headroom(&self, id: &AgentId, claimed: &Resources) -> Resources {
         let is_attached = self.attached.contains(id);
@@ -207,7 +218,8 @@ impl ViewTracker {
         let agent = self.state.agent(id).filter(may_be_offered);
         let available = agent.map(|agent| agent.available()).unwrap_or_default();
         let unclaimed = available.saturating_sub(claimed);
-        available.saturating_sub(&unclaimed).filter(is_charged)
+        let available_and_claimed = available.saturating_sub(&unclaimed);
+        available_and_claimed.filter(is_charged)
     }
 
     fn roles(&self, framework: &Framework) -> Vec<FrameworkRole> {

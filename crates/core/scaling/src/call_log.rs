@@ -35,6 +35,7 @@ pub(crate) struct MachineListing {
 #[derive(Debug, Default)]
 pub(crate) struct CallLog {
     calls: BTreeMap<Operation, CallRecord>,
+    /// The output of the last `list`, until the next round takes and checks it.
     pub(crate) unchecked_listing: Option<MachineListing>,
 }
 
@@ -59,10 +60,10 @@ impl CallLog {
                 continue;
             }
             if let Operation::Create(machine) | Operation::Destroy(machine) = &call.operation {
-                if record.has_succeeded
-                    || busy_machines.len() >= running_max
-                    || busy_machines.contains(machine)
-                {
+                let must_wait =
+                    busy_machines.len() >= running_max || busy_machines.contains(machine);
+                // Unlike `list`, these calls are repeated only after a failure.
+                if record.has_succeeded || must_wait {
                     continue;
                 }
                 busy_machines.insert(machine.clone());

@@ -56,15 +56,19 @@ impl HostSamples {
 
     /// The groups whose sampled hosts are all excluded by the constraints of these tasks.
     pub(crate) fn excluded_groups(&self, tasks: &PendingTasks<'_>) -> Vec<&str> {
-        let excludes = |shape: &Shape<'_>, host: &Host| {
-            let demand = &shape.needs.demand;
-            let counts = ConstraintCounts::new(demand.constraints, std::iter::empty());
-            counts.first_violated_index(host, demand.count).is_some()
-        };
+        // The tasks have one shape, with its constraints, for each role that they may run in.
         let is_excluded = |host: &Arc<Host>| tasks.shapes.iter().all(|shape| excludes(shape, host));
         let samples = self.0.iter().filter(|(_, sample)| {
             sample.hosts.len() >= HOSTS_MIN && sample.hosts.iter().all(is_excluded)
         });
         samples.map(|(name, _)| name.as_str()).collect()
     }
+}
+
+/// Whether the constraints of `shape` rule out `host` even while no other task is placed.
+fn excludes(shape: &Shape<'_>, host: &Host) -> bool {
+    let demand = &shape.needs.demand;
+    let no_placed_tasks = std::iter::empty();
+    let counts = ConstraintCounts::new(demand.constraints, no_placed_tasks);
+    counts.first_violated_index(host, demand.count).is_some()
 }

@@ -90,15 +90,16 @@ impl MachineLifecycle<'_, '_> {
         commands
     }
 
-    /// The next step of a machine that has an agent. What the agent reveals about the template is noted in `group`.
+    /// The next step of a machine that has an agent. Also corrects the template of `group`, the description of its
+    /// future machines, by what this real agent has.
     fn transition_with_agent(
         &self,
         member: &GroupMember<'_>,
         agent: &Agent,
         group: Option<&mut Group>,
     ) -> MachineTransition {
-        let GroupMember { name, record, .. } = member;
-        // The orphan was to be destroyed, but has got an agent since, which cancels the order.
+        let record = &member.record;
+        // An orphan has a record only so that it gets destroyed. An agent now runs on it, which cancels that.
         if record.is_orphan() {
             return MachineTransition::RemoveRecord;
         }
@@ -114,23 +115,38 @@ impl MachineLifecycle<'_, '_> {
             }
             return MachineTransition::UpdateRecord(updated_record);
         }
+        // An agent gains abilities if its service discovery starts after it has registered.
         if let Some(group) = group
             && group.template.lacks_abilities_of(agent)
         {
             group.template.observe(agent);
         }
-        // Once the agents have reported after a restore, a rewrite marks the record as newer than the backup.
+        self.transition_while_running(member, agent, updated_record)
+    }
+
+    /// The next step of a machine whose record already names its agent.
+    fn transition_while_running(
+        &self,
+        member: &GroupMember<'_>,
+        agent: &Agent,
+        updated_record: Machine,
+    ) -> MachineTransition {
+        let GroupMember { name, record, .. } = member;
+        // A record from a backup may be outdated, so its machine is never destroyed automatically. Once the agents have
+        // reported to the restored cluster, the record is written with the current time, which ends that protection.
         let needs_rewrite_after_restore =
             self.snapshot.is_from_backup(record) && !self.snapshot.awaits_agents_after_restore;
         let has_volume_change = updated_record.may_have_volumes != record.may_have_volumes
             || updated_record.may_have_unreported_volumes != record.may_have_unreported_volumes;
         if needs_rewrite_after_restore || has_volume_change {
-            MachineTransition::UpdateRecord(updated_record)
-        } else if !self.snapshot.awaits_agents_after_restore
+            return MachineTransition::UpdateRecord(updated_record);
+        }
+        // The agent is unreachable, and the operator's program no longer lists its machine.
+        let has_vanished = !self.snapshot.awaits_agents_after_restore
             && self
                 .listings
-                .justify_marking_gone(self.snapshot, name, agent)
-        {
+                .justify_marking_gone(self.snapshot, name, agent);
+        if has_vanished {
             MachineTransition::MarkAgentGone(agent.id.clone())
         } else {
             MachineTransition::Unchanged
@@ -177,7 +193,8 @@ impl MachineLifecycle<'_, '_> {
         group: Option<&mut Group>,
     ) -> MachineTransition {
         let failure = self.calls.failure(&Operation::Create(name.clone()));
-        // The fault may be in the masters' network, so the machine is not destroyed yet.
+        // If many agents are disconnected, the fault may be in the masters' network. A machine that was created is then
+        // kept, unless its group is being emptied with a maximum of 0.
         let agent_may_be_cut_off = self.snapshot.has_many_disconnected_agents
             && failure.is_none()
             && group.as_ref().is_some_and(|group| group.max > 0);
@@ -200,7 +217,7 @@ impl MachineLifecycle<'_, '_> {
         }
     }
 
-    /// The records of the listed machines that have an agent of a group.
+    /// New records for the machines that the program lists, that have no record, and whose agent names a group.
     fn adoption_writes(&self) -> Vec<DocumentWrite> {
         let mut writes = Vec::new();
         for (name, agent, group) in self.listings.adoptable_machines(self.snapshot) {

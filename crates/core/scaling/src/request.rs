@@ -81,8 +81,8 @@ fn empty_group(name: &GroupName, machines: &BTreeMap<MachineName, Machine>) -> G
         idle_seconds: IDLE_SECONDS_DEFAULT,
         ..Group::default()
     };
-    // An unreadable group may have left machines. Starting from their highest revision, which `with_settings`
-    // raises, keeps them from passing for machines of the new template.
+    // If this replaces an unreadable group, that group's machines still exist. Each records the revision of its
+    // template, so the new template must get a higher one, or they would look up to date. `with_settings` adds 1.
     let members = machines.values().filter(|machine| machine.group == *name);
     group.template.revision = members
         .filter_map(|machine| machine.revision)
@@ -199,26 +199,31 @@ pub fn remove(state: &State, name: &str) -> Result<DocumentWrite, Error> {
     if !exists {
         return Err(Error::unknown("Agent group", name));
     }
-    let machines = Machine::read_all(state);
-    let members = machines
-        .readable
-        .values()
-        .filter(|it| it.group.as_str() == name);
-    // A machine with an unreadable record counts if its agent names this group.
-    let presumed_members = state
-        .agents()
-        .filter(|_| !machines.unreadable.is_empty())
-        .map(|it| Host::from_agent(it))
-        .filter(|host| {
-            let machine = host.value(MACHINE_ATTRIBUTE);
-            host.group() == Some(name) && machine.is_some_and(|it| machines.unreadable.contains(it))
-        });
-    match members.count() + presumed_members.count() {
+    match count_machines(state, name) {
         0 => Ok(write),
         n => Err(Error::Conflict(format!(
             "agent group '{name}' has {n} machine(s); they leave with --min 0 --max 0 --spare 0, and 'regency agents group list' says why one stays"
         ))),
     }
+}
+
+/// The number of machines in a group. One with an unreadable record counts if its agent names the group.
+fn count_machines(state: &State, group: &str) -> usize {
+    let machines = Machine::read_all(state);
+    let n_readable = machines
+        .readable
+        .values()
+        .filter(|it| it.group.as_str() == group)
+        .count();
+    if machines.unreadable.is_empty() {
+        return n_readable;
+    }
+    let hosts = state.agents().map(|it| Host::from_agent(it));
+    let unreadable = hosts.filter(|host| {
+        let machine = host.value(MACHINE_ATTRIBUTE);
+        host.group() == Some(group) && machine.is_some_and(|it| machines.unreadable.contains(it))
+    });
+    n_readable + unreadable.count()
 }
 
 /// Orders that an orphan machine of the scaler's last `status` be destroyed, with all its data.

@@ -19,6 +19,7 @@ pub(crate) fn commands(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Com
         commands.extend(evacuation_step(sizer, plan, member));
     }
     for member in members {
+        // Cancelling destroys the machine. One that may hold data is instead left to the operator, as an orphan.
         if plan.requests_to_cancel.contains(&member.name)
             && !sizer.snapshot.must_become_orphan(&member.record)
         {
@@ -43,6 +44,7 @@ fn evacuation_step(
     if agent.evacuation != Some(Evacuation::ScaleIn) {
         return None;
     }
+    // The agent is already leaving. Volumes and reservations would be lost with its machine, so they make it stay.
     let may_have_volumes_or_reservations = !agent.checkpointed.is_empty()
         || may_have_unreported_volumes(sizer.inputs.state, &member.record, agent);
     if may_have_volumes_or_reservations {

@@ -48,7 +48,7 @@ pub struct ScalerInputs<'a> {
     pub pending: &'a [PendingTasks<'a>],
     /// The needs of the apps with `everyAgent`, which start on each new agent that matches before other work.
     pub on_every_agent: &'a [regency_planner::Shape<'a>],
-    /// See [`Replacements`].
+    /// What it would take to empty an agent.
     pub replacements: &'a dyn Fn(&Agent) -> Replacements<'a>,
     /// Without a program the round changes nothing.
     pub program: Option<ProgramSettings<'a>>,
@@ -78,6 +78,7 @@ pub struct Scaler {
     hosts: Hosts,
     host_samples: HostSamples,
     calls: CallLog,
+    /// The machines that exist according to the program.
     listings: ListedMachines,
     /// Since when each agent has been less than half used.
     underused_since: BTreeMap<AgentId, ClusterTime>,
@@ -110,27 +111,25 @@ impl Scaler {
         self.update_hosts(inputs.state);
         let hosts = self.hosts.clone();
         let replacements = |agent: &Agent| (inputs.replacements)(agent);
-        // `ScalerInputs` is invariant in its lifetime, so it is rebuilt to borrow for this round
-        // only.
+        // The snapshot needs `inputs` and the local `hosts` with one lifetime. The compiler cannot shorten that of
+        // `ScalerInputs`, which is invariant, so it is copied field by field.
+        let inputs = ScalerInputs {
+            state: inputs.state,
+            is_attached: inputs.is_attached,
+            is_pool_idle: inputs.is_pool_idle,
+            runs: inputs.runs,
+            pending: inputs.pending,
+            on_every_agent: inputs.on_every_agent,
+            replacements: &replacements,
+            program: inputs.program,
+            now: inputs.now,
+        };
         let ScalerInputs {
             state,
-            is_attached,
-            pending,
             program,
             now,
             ..
         } = inputs;
-        let inputs = ScalerInputs {
-            is_pool_idle: inputs.is_pool_idle,
-            runs: inputs.runs,
-            state,
-            is_attached,
-            pending,
-            on_every_agent: inputs.on_every_agent,
-            replacements: &replacements,
-            program,
-            now,
-        };
         let snapshot = GroupSnapshot::new(&inputs, &hosts);
         let mut round = ScalerRound::default();
         self.update_underused_since(state, &snapshot, now);
@@ -159,6 +158,7 @@ impl Scaler {
         };
         let plan = sizer.plan();
         round.status = status::group_list(&sizer, &plan, &self.listings);
+        // A cluster that was just restored from a backup does not know yet what its agents run, so no group is resized.
         if let Some(program) = program
             && !snapshot.awaits_agents_after_restore
         {
@@ -231,8 +231,8 @@ impl Scaler {
         Some(Command::WriteDocuments(WriteDocuments { writes }))
     }
 
-    /// Whether an existing machine without a record may be about to join a group. That machine would count against
-    /// the group's maximum, so requests for new machines wait.
+    /// Whether a group may be about to take over a machine that exists but is not in the state, such as one created
+    /// after a restored backup. That machine would count against the group's maximum, so requests for new ones wait.
     fn may_adopt_machines(&self, snapshot: &GroupSnapshot<'_>) -> bool {
         let has_list_ended = self.calls.has_succeeded(&Operation::List)
             || self.calls.failure(&Operation::List).is_some();

@@ -161,12 +161,15 @@ impl<'a> GroupSnapshot<'a> {
         self.restored_at.is_some_and(|at| record.since <= at)
     }
 
-    /// Whether a machine without an agent must become an orphan instead of being destroyed: it may have data, and no
-    /// operator has ordered its destruction. A record from a backup may be outdated, and an empty group is how releases
-    /// up to 0.3.0 recorded an orphan.
+    /// Whether a machine without an agent must be kept as an orphan instead of being destroyed, because it may have data.
     pub(crate) fn must_become_orphan(&self, record: &Machine) -> bool {
-        !record.has_destroy_order
-            && (record.may_have_volumes || record.is_orphan() || self.is_from_backup(record))
+        if record.has_destroy_order {
+            return false;
+        }
+        // A record from a backup does not know of volumes that were created after that backup.
+        let may_have_data = record.may_have_volumes || self.is_from_backup(record);
+        // Releases up to 0.3.0 kept a record for each orphan. Such a machine stays an orphan.
+        may_have_data || record.is_orphan()
     }
 
     /// The group in the attributes of an agent, if it exists and can be read.
@@ -178,11 +181,13 @@ impl<'a> GroupSnapshot<'a> {
     /// The number of machines that a group may still get. A machine whose group is unknown counts against the
     /// maximum of every group.
     pub(crate) fn headroom(&self, name: &GroupName) -> usize {
-        let presumed = self.groups_of_unreadable_records.iter();
-        let n_presumed = presumed
-            .filter(|presumed| presumed.as_ref().is_none_or(|group| group == name))
+        let n_unreadable = self
+            .groups_of_unreadable_records
+            .iter()
+            .filter(|group| group.as_ref().is_none_or(|group| group == name))
             .count();
-        (self.groups[name].max as usize).saturating_sub(self.members_in(name).count() + n_presumed)
+        let n_machines = self.members_in(name).count() + n_unreadable;
+        (self.groups[name].max as usize).saturating_sub(n_machines)
     }
 
     pub(crate) fn members_in<'f>(

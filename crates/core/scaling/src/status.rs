@@ -74,8 +74,8 @@ fn machine_status(
 ) -> MachineStatus {
     let agent_id = member.agent.map(|agent| &agent.id);
     let begins_to_leave = agent_id.is_some_and(|id| plan.agents_to_evacuate.contains(id));
-    let is_kept =
-        member.is_staying() || agent_id.is_some_and(|id| plan.leaving_agents_to_keep.contains(id));
+    let is_needed_again = agent_id.is_some_and(|id| plan.leaving_agents_to_keep.contains(id));
+    let stays_after_round = (member.is_staying() || is_needed_again) && !begins_to_leave;
     let reason = if member.is_leaving() {
         let pause_reason = sizer.why_scale_in_is_paused(&member.record.group);
         let reason = pause_reason.unwrap_or("its instances move, and its other tasks are awaited");
@@ -90,7 +90,7 @@ fn machine_status(
         state: member.state_name().to_owned(),
         agent: agent_id.map(ToString::to_string),
         tasks: member.agent.map_or(0, |agent| agent.tasks.len()),
-        removable: begins_to_leave || !is_kept,
+        removable: !stays_after_round,
         outdated: member
             .record
             .revision

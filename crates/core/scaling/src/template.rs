@@ -39,6 +39,7 @@ pub(crate) struct Template {
 /// The differences of a real agent from its template.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ObservedAgent {
+    /// Its lasting abilities. An agent lists passing conditions, such as faults, among them; those are left out.
     abilities: Vec<String>,
     /// Its real amount of each resource that the template overstates.
     #[serde(rename = "smaller")]
@@ -114,8 +115,8 @@ impl Template {
         (agent, host)
     }
 
-    /// Whether an agent with a `regency discovery` has more abilities than were observed. That happens if
-    /// the discovery starts after the agent has registered. *Lasting* abilities leave out faults and unbound ports.
+    /// Whether an agent must be observed again, because `regency discovery` started on its machine only after the
+    /// agent had registered and was observed. A running discovery counts as one more ability of the agent.
     pub(crate) fn lacks_abilities_of(&self, agent: &Agent) -> bool {
         let observed = self.observed.as_ref();
         agent.spec.has_discovery()

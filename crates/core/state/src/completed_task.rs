@@ -102,8 +102,8 @@ pub(crate) fn push_compacted(history: &mut Vector<Arc<Task>>, mut task: Arc<Task
     let record = Arc::make_mut(&mut task);
     record.info = compact(&record.info, task_info);
     record.status = compact_status(&record.status);
-    // The number of tasks is bounded too, so small tasks together fill at most half of the bytes. Only a large task
-    // needs the sum: it trims the history to the other half.
+    // Summing the history for every task would be slow, so only a large task does it, and trims the history to half of
+    // the bound. The small tasks that follow fit into the other half, because the number of tasks is limited too.
     let half = COMPLETED_TASKS_BYTES_MAX / 2;
     let small_task_bytes_max = half / COMPLETED_TASKS_PER_FRAMEWORK_MAX;
     if size_bytes(&task) > small_task_bytes_max {
@@ -117,7 +117,7 @@ pub(crate) fn push_compacted(history: &mut Vector<Arc<Task>>, mut task: Arc<Task
     history.push_back(task);
 }
 
-/// Compacts the tasks that completed before the cluster reached the feature level of this form.
+/// Compacts the tasks that completed before the cluster reached the feature level that enables compaction.
 pub(crate) fn compact_all(state: &mut State) {
     let convert = |framework: &mut Framework| {
         for task in std::mem::take(&mut framework.completed_tasks) {

@@ -21,7 +21,7 @@ use crate::state::indexes::Indexes;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{rule}: {what}")]
 pub struct Violation {
-    /// The rule, by its number in the design (I2, I3, …) or in this crate's words.
+    /// The rule, with its number (I2, I3, …) if `docs/contributing/invariants.md` lists it.
     pub rule: &'static str,
     /// The record that violates it.
     pub what: String,
@@ -154,12 +154,11 @@ impl State {
                 Some(AgentCommand::LaunchExecutor { executor: waiting, instance })
                     if waiting == key && *instance == executor.instance
             );
-            let holds = executor.key == *key
-                && self.frameworks.contains_key(&key.framework)
-                && executor.instance.0 <= self.counters.generation
-                && (is_launch_confirmed || is_launch_queued);
+            let has_framework = self.frameworks.contains_key(&key.framework);
+            let was_instance_issued = executor.instance.0 <= self.counters.generation;
+            let is_record_valid = executor.key == *key && has_framework && was_instance_issued;
             check(
-                holds,
+                is_record_valid && (is_launch_confirmed || is_launch_queued),
                 "an executor is its framework's and on its way",
                 || format!("{}: {key}#{}", agent.id, executor.instance),
             )?;
@@ -328,15 +327,17 @@ impl State {
         Ok(())
     }
 
-    /// Checks that an inverse offer belongs to one framework and one agent, and carries that agent's unavailability.
+    /// An inverse offer asks a framework to leave an agent before maintenance. Both list it, and it carries that
+    /// agent's unavailability.
     fn check_inverse_offers(&self) -> Result<(), Violation> {
         let mut recipients = BTreeSet::new();
         for offer in self.inverse_offers.values() {
             let subject = || format!("inverse offer {}", offer.id.0);
+            // Offers and inverse offers take their ids from the same counter.
+            let is_id_of_offer =
+                self.offers.contains_key(&offer.id) || self.consumed_offers.contains_key(&offer.id);
             check(
-                offer.id.0 < self.counters.offer
-                    && !self.offers.contains_key(&offer.id)
-                    && !self.consumed_offers.contains_key(&offer.id),
+                offer.id.0 < self.counters.offer && !is_id_of_offer,
                 "I6 ids are below their counter",
                 subject,
             )?;
@@ -484,20 +485,22 @@ impl State {
     /// I14: role configurations are valid, and no empty one is kept.
     fn check_roles(&self) -> Result<(), Violation> {
         for (name, config) in &self.role_configs {
-            let weight = config
+            let is_weight_valid = config
                 .weight
-                .map_or(Ok(()), |w| check_weight_range(name, w));
-            let quota = if config.quota.is_empty() {
-                Ok(())
-            } else {
-                config.quota.check_amounts(name)
-            };
+                .is_none_or(|weight| check_weight_range(name, weight).is_ok());
+            let is_quota_valid =
+                config.quota.is_empty() || config.quota.check_amounts(name).is_ok();
+            let is_top_level = !name.contains('/');
             let is_name_valid = config.role == *name && is_valid_at_any_level(name);
             let is_policy_valid = config
                 .pool
-                .is_none_or(|policy| policy.check().is_ok() && !name.contains('/'));
+                .is_none_or(|policy| policy.check().is_ok() && is_top_level);
             check(
-                is_name_valid && !config.is_empty() && weight.and(quota).is_ok() && is_policy_valid,
+                is_name_valid
+                    && !config.is_empty()
+                    && is_weight_valid
+                    && is_quota_valid
+                    && is_policy_valid,
                 "I14 quotas and weights can be",
                 || format!("{config:?}"),
             )?;
@@ -531,15 +534,16 @@ impl State {
     /// Changes of leader are in the order of their terms, at most one for each, and not beyond the newest term.
     fn check_leader_changes(&self) -> Result<(), Violation> {
         let terms = self.leader_changes.iter().map(|change| change.term);
-        let began = self.term.as_ref().map(|record| record.term);
+        let newest_term = self.term.as_ref().map(|record| record.term);
         check(
-            terms.clone().is_sorted_by(|a, b| a < b) && terms.last() <= began,
+            terms.clone().is_sorted_by(|a, b| a < b) && terms.last() <= newest_term,
             "each change of leader is that of a term",
-            || format!("{:?}, newest term {began:?}", self.leader_changes),
+            || format!("{:?}, newest term {newest_term:?}", self.leader_changes),
         )?;
-        let counted = |change: &LeaderChange| change.agents_returned <= change.agents_expected;
+        let is_count_valid =
+            |change: &LeaderChange| change.agents_returned <= change.agents_expected;
         check(
-            self.leader_changes.iter().all(counted),
+            self.leader_changes.iter().all(is_count_valid),
             "no more agents return than are expected",
             || format!("{:?}", self.leader_changes),
         )
@@ -557,6 +561,7 @@ impl State {
             && self.completed_frameworks.len() <= bounds::COMPLETED_FRAMEWORKS_MAX;
         let are_documents_bounded = self.documents.len() <= document_limits.total_documents
             && self.documents_bytes <= document_limits.total_bytes;
+        // `owners` has no limit of its own: it is bounded if it names only existing agents and frameworks.
         let do_owned_ids_exist = self.owners.keys().all(|owned| match owned {
             OwnedId::Agent(id) => self.agents.contains_key(id),
             OwnedId::Framework(id) => self.frameworks.contains_key(id),
@@ -580,10 +585,10 @@ impl State {
 /// I14: an agent's total is its declared resources with the checkpointed resources applied, and persistence ids are
 /// unique.
 fn check_volumes(agent: &Agent) -> Result<(), Violation> {
+    let expected_total = agent.spec.total.with_checkpointed(&agent.checkpointed);
+    let has_only_reservations_and_volumes = agent.checkpointed.checkpointed() == agent.checkpointed;
     check(
-        // Checkpointed resources are dynamic reservations and persistent volumes, and must contain nothing else.
-        agent.spec.total.with_checkpointed(&agent.checkpointed) == Ok(agent.total.clone())
-            && agent.checkpointed.checkpointed() == agent.checkpointed,
+        expected_total == Ok(agent.total.clone()) && has_only_reservations_and_volumes,
         "I14 an agent's total is what it says with what operations made of it",
         || format!("{}: {} in all", agent.id, agent.total),
     )?;

@@ -172,8 +172,9 @@ impl Command {
             Self::SetOwner(_) | Self::RemoveSecrets(_) => FEATURE_LEVEL_ACCESS,
             Self::WriteDocuments(_) => FEATURE_LEVEL_DOCUMENTS,
             Self::Transaction(c) if !c.withdrawals.is_empty() => FEATURE_LEVEL_DISCOVERY,
-            Self::Transaction(c) if c.claims.is_empty() => FEATURE_LEVEL_TRANSACTIONS,
-            Self::Transaction(_) | Self::UpdatePool(_) => FEATURE_LEVEL_POOLS,
+            Self::Transaction(c) if !c.claims.is_empty() => FEATURE_LEVEL_POOLS,
+            Self::Transaction(_) => FEATURE_LEVEL_TRANSACTIONS,
+            Self::UpdatePool(_) => FEATURE_LEVEL_POOLS,
             Self::Batch(_) => FEATURE_LEVEL_SCALE,
             Self::AtomicBatch(c) => {
                 let inner = c.commands.iter().map(Self::feature_level);

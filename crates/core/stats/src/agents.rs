@@ -72,7 +72,7 @@ impl AgentState {
         match agent.phase {
             AgentPhase::Unreachable { .. } => Self::Unreachable,
             AgentPhase::Down { .. } => Self::Down,
-            // This includes an agent that services leave before a maintenance window: it is still offered.
+            // This includes an agent that is being emptied for a maintenance window, since it is still offered.
             AgentPhase::Registered if !agent.deactivated => Self::Active,
             AgentPhase::Registered => match agent.drain_progress() {
                 Some(DrainProgress::Draining) => Self::Draining,
@@ -91,10 +91,16 @@ pub(crate) struct StateCounts {
     pub(crate) tasks: u64,
 }
 
+/// What one agent adds to the [`StateCounts`] of its state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct CountedAgent {
+    state: AgentState,
+    tasks: u64,
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Agents {
-    /// The state that each agent is counted in, with its number of tasks.
-    state_and_tasks: BTreeMap<AgentId, (AgentState, u64)>,
+    by_id: BTreeMap<AgentId, CountedAgent>,
     by_state: BTreeMap<AgentState, StateCounts>,
     /// The number of registered agents that report each fault.
     pub(crate) by_fault: BTreeMap<String, u64>,
@@ -115,9 +121,13 @@ impl Agents {
             self.move_to_state(&agent.id, after.map(|agent| AgentState::from_agent(agent)));
         }
         self.follow_unreachable(agent);
-        let counted = |agent: &&Arc<Agent>| agent.is_registered();
-        let old = before.filter(counted);
-        let new = after.filter(counted);
+        let old = before.filter(|agent| agent.is_registered());
+        let new = after.filter(|agent| agent.is_registered());
+        self.follow_faults(old, new);
+        self.follow_resources(old, new);
+    }
+
+    fn follow_faults(&mut self, old: Option<&Arc<Agent>>, new: Option<&Arc<Agent>>) {
         for fault in new.into_iter().flat_map(|agent| agent.spec.faults()) {
             *self.by_fault.entry(fault.to_owned()).or_default() += 1;
         }
@@ -125,6 +135,9 @@ impl Agents {
             *self.by_fault.entry(fault.to_owned()).or_default() -= 1;
         }
         self.by_fault.retain(|_, n_agents| *n_agents > 0);
+    }
+
+    fn follow_resources(&mut self, old: Option<&Arc<Agent>>, new: Option<&Arc<Agent>>) {
         let update_sum = |sum: &mut Quantities, resources_of: fn(&Agent) -> &Resources| {
             let old = old.map(|agent| resources_of(agent));
             let new = new.map(|agent| resources_of(agent));
@@ -145,25 +158,25 @@ impl Agents {
 
     /// Counts an agent and its tasks as `state`, or not at all.
     fn move_to_state(&mut self, id: &AgentId, state: Option<AgentState>) {
-        let state_and_tasks = self.state_and_tasks.get(id).copied();
-        if state_and_tasks.map(|(state, _)| state) == state {
+        let old = self.by_id.get(id).copied();
+        if old.map(|old| old.state) == state {
             return;
         }
-        if let Some((old, tasks)) = state_and_tasks {
-            let count = self.by_state.entry(old).or_default();
+        if let Some(old) = old {
+            let count = self.by_state.entry(old.state).or_default();
             count.agents -= 1;
-            count.tasks -= tasks;
+            count.tasks -= old.tasks;
         }
         match state {
             Some(state) => {
-                let tasks = state_and_tasks.map_or(0, |(_, tasks)| tasks);
+                let tasks = old.map_or(0, |old| old.tasks);
                 let count = self.by_state.entry(state).or_default();
                 count.agents += 1;
                 count.tasks += tasks;
-                self.state_and_tasks.insert(id.clone(), (state, tasks));
+                self.by_id.insert(id.clone(), CountedAgent { state, tasks });
             }
             None => {
-                self.state_and_tasks.remove(id);
+                self.by_id.remove(id);
             }
         }
     }
@@ -198,8 +211,8 @@ impl Agents {
             return;
         }
         for (agent, delta) in [(new, 1), (old, -1)] {
-            let state_and_tasks = agent.and_then(|agent| self.state_and_tasks.get_mut(&agent));
-            if let Some((state, tasks)) = state_and_tasks {
+            let counted = agent.and_then(|agent| self.by_id.get_mut(&agent));
+            if let Some(CountedAgent { state, tasks }) = counted {
                 *tasks = tasks.saturating_add_signed(delta);
                 let count = self.by_state.entry(*state).or_default();
                 count.tasks = count.tasks.saturating_add_signed(delta);

@@ -177,11 +177,11 @@ impl Demand {
             .map(|waiting| waiting.framework)
             .collect();
         let keeps_declining = |framework: &FrameworkDemand| {
-            framework
-                .decline_streak
-                .is_some_and(|DeclineStreak { first, last }| {
-                    last.since(first) >= DECLINING_MIN && now.since(last) < DECLINING_MIN
-                })
+            framework.decline_streak.is_some_and(|streak| {
+                let is_long = streak.last.since(streak.first) >= DECLINING_MIN;
+                let is_recent = now.since(streak.last) < DECLINING_MIN;
+                is_long && is_recent
+            })
         };
         self.frameworks
             .iter()

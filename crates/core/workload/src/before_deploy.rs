@@ -47,7 +47,10 @@ pub struct JobOrder<'a> {
     pub author: Option<&'a str>,
 }
 
-/// The jobs of one state. The writes of one call are refused if other writes of jobs come before them.
+/// The jobs of one replicated state.
+///
+/// No method changes anything: the caller commits the returned writes. That commit is refused if other writes of jobs
+/// come first.
 pub trait JobRunner {
     /// The ids of the apps that have a `beforeDeploy` job.
     fn apps(&self) -> Vec<&str>;

@@ -20,30 +20,13 @@ pub fn nearest_miss(
     let Some((miss, nearest_host)) = misses.first() else {
         return "no agent is attached and active".to_owned();
     };
-    let n_agents = misses
+    let n_nearest = misses
         .iter()
         .filter(|(other, _)| other.n_checks_passed() == miss.n_checks_passed())
         .count();
-    let describe_passed_checks = |n_scalars: usize| {
-        let passed_scalars: Vec<&str> = SCALARS
-            .into_iter()
-            .zip(amounts)
-            .take(n_scalars)
-            .filter(|(_, amount)| !amount.is_zero())
-            .map(|(name, _)| name)
-            .collect();
-        if passed_scalars.is_empty() {
-            format!("{} eligible", agent_count_with_verb(n_agents, "is", "are"))
-        } else {
-            let names = passed_scalars.join(" and ");
-            format!(
-                "{} the {names}",
-                agent_count_with_verb(n_agents, "has", "have")
-            )
-        }
-    };
+    let nearest_misses = &misses[..n_nearest];
     let any_agent_has_port = |port: u16| {
-        misses[..n_agents]
+        nearest_misses
             .iter()
             .any(|(_, host)| host.ports.has(port.into()))
     };
@@ -83,23 +66,23 @@ pub fn nearest_miss(
         Mismatch::Ability(missing) => format!("no eligible agent can run it. {missing}"),
         Mismatch::Scalar(index, free) => format!(
             "{}, none has {} {} free; the nearest is {} with {free}",
-            describe_passed_checks(*index),
+            describe_agents_having(n_nearest, &amounts[..*index]),
             amounts[*index],
             SCALARS[*index],
             nearest_host.name
         ),
         Mismatch::Port(ANY_PORT) => format!(
             "{}, none has enough ports free",
-            describe_passed_checks(SCALARS.len())
+            describe_agents_having(n_nearest, &amounts)
         ),
         Mismatch::Port(port) if !any_agent_has_port(*port) => format!(
             "{}, none has port {port} in its port ranges; {} has {}",
-            describe_passed_checks(SCALARS.len()),
+            describe_agents_having(n_nearest, &amounts),
             nearest_host.name,
             nearest_host.ports
         ),
         Mismatch::Port(port) => {
-            let all_lack_this_port = misses[..n_agents].iter().all(|(other, _)| other == miss);
+            let all_lack_this_port = nearest_misses.iter().all(|(other, _)| other == miss);
             let others = if all_lack_this_port {
                 ""
             } else {
@@ -107,9 +90,25 @@ pub fn nearest_miss(
             };
             format!(
                 "{}, none has port {port}{others} free",
-                describe_passed_checks(SCALARS.len())
+                describe_agents_having(n_nearest, &amounts)
             )
         }
+    }
+}
+
+/// A phrase such as "3 agents have the cpus and mem". `amounts` are those of the first few [`SCALARS`].
+fn describe_agents_having(n_agents: usize, amounts: &[Milli]) -> String {
+    let names: Vec<&str> = SCALARS
+        .into_iter()
+        .zip(amounts)
+        .filter(|(_, amount)| !amount.is_zero())
+        .map(|(name, _)| name)
+        .collect();
+    if names.is_empty() {
+        format!("{} eligible", agent_count_with_verb(n_agents, "is", "are"))
+    } else {
+        let agents_have = agent_count_with_verb(n_agents, "has", "have");
+        format!("{agents_have} the {}", names.join(" and "))
     }
 }
 

@@ -61,6 +61,7 @@ pub fn into_accepts_and_unused(offered: Vec<MergedOffer<'_>>) -> (Vec<Call>, Vec
     let mut accepts = Vec::new();
     let mut unused = Vec::new();
     for MergedOffer { accept, .. } in offered {
+        // `create` needs no check: volumes are created only together with the task that uses them.
         if accept.tasks.is_empty() && accept.destroy.is_empty() {
             unused.extend(accept.offers);
         } else {

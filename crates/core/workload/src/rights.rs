@@ -38,8 +38,8 @@ impl From<Denial> for Error {
     }
 }
 
-/// The permissions of one caller. `None` means something that belongs to no app or job, such as an empty group, and
-/// is for administrators.
+/// The permissions of one caller. An `app` of `None` means something that belongs to no app or job, such as an empty
+/// group, and is for administrators.
 pub trait Rights {
     /// The caller's principal.
     fn principal(&self) -> Option<&str>;

@@ -36,7 +36,8 @@ pub(super) fn on_stream_closed(core: &mut Core, stream: StreamNo) {
     }
 }
 
-/// Incoming bytes prove that the leader is alive. The pong proves to the leader that they arrive.
+/// Handles a ping that is overdue because it waits behind bytes that are still arriving. Those bytes count as the ping
+/// and get its pong, so that neither side times out on a slow link.
 pub(super) fn on_receiving(core: &mut Core, stream: StreamNo, cx: &mut Cx<'_>) {
     let command_seq = core.durable.command_seq;
     if let Some(attachment) = core.connection.attached_mut()
@@ -97,7 +98,7 @@ pub(super) fn on_master_message(
     attachment.last_contact_ms = cx.now_ms;
     match message {
         MasterMessage::Commands(batch) => commands::execute_batch(core, batch, cx),
-        // The number is not checkpointed: the next attachment repeats it.
+        // `seq` needs no checkpoint: after a restart, the handshake brings it again as `applied_report_seq`.
         MasterMessage::ReportsCommitted(seq) => {
             if seq >= attachment.in_flight.last_report_seq {
                 attachment.in_flight = ReportsInFlight::default();
@@ -130,8 +131,10 @@ pub(super) fn on_master_message(
     }
 }
 
-/// Completes the handshake, unless the master has the wrong cluster, term or agent id. With an `adoption`, the master
-/// declares that its cluster continues the cluster `adoption.former`.
+/// Completes the handshake, unless the master has the wrong cluster, term or agent id.
+///
+/// A cluster that was restored from a backup has a new id. The agent accepts that id only if the master's `adoption`
+/// names the agent's own cluster as the former one.
 fn complete_handshake(
     core: &mut Core,
     attachment: Attachment,
@@ -183,8 +186,7 @@ fn complete_handshake(
     }
 }
 
-/// Moves the agent to a cluster that was restored from its own, or is otherwise related to it. The move is durable
-/// before the agent acts for the new cluster.
+/// Checkpoints the move to the cluster that continues the agent's own, before the agent acts for that cluster.
 fn join_adopting_cluster(
     core: &mut Core,
     fence: Fence,

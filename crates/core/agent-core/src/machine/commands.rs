@@ -12,7 +12,7 @@ use super::{executors, groups, kills, members, subscriptions};
 use crate::check::KillCause;
 use crate::durable::{Record, TaskPhase};
 use crate::executor::{Executor, ExecutorPhase};
-use crate::launch::{KILL_GRACE_DEFAULT, Launch, LaunchId};
+use crate::launch::{ContainerId, KILL_GRACE_DEFAULT, Launch, LaunchId};
 use crate::member::MemberSpec;
 use crate::message::{Command, NumberedCommand};
 use crate::reason::Reason;
@@ -210,20 +210,22 @@ fn kill_for_drain(
     if task.phase == TaskPhase::Ended {
         return;
     }
-    let task_grace = task.launch.kill_grace;
-    let policy = task.launch.kill_policy();
-    let grace_override = max_grace.filter(|max| policy.is_none_or(|policy| *max < policy));
-    let grace = grace_override.unwrap_or(task_grace);
-    // An earlier cause, such as a failed health check, takes precedence over the drain.
-    let is_first_cause = !task.is_being_killed() || task.kill_cause == KillCause::Requested;
-    if is_first_cause {
-        if task.is_started() {
-            return kills::kill_started(core, id, grace, cause, cx);
-        }
-        // `kill` below takes no cause, so the cause is recorded here.
+    let grace_override = match task.launch.kill_policy() {
+        Some(own_grace) => max_grace.filter(|max_grace| *max_grace < own_grace),
+        None => max_grace,
+    };
+    let grace = grace_override.unwrap_or(task.launch.kill_grace);
+    // A task that is already being killed for a cause of its own, such as a failed health check, keeps that cause.
+    let has_earlier_cause = task.is_being_killed() && task.kill_cause != KillCause::Requested;
+    if has_earlier_cause {
+        kill(core, id, grace_override, cx);
+    } else if task.is_started() {
+        kills::kill_started(core, id, grace, cause, cx);
+    } else {
+        // `kill` takes no cause, so the cause is recorded first.
         core.record(Record::KillDecided(id.clone(), grace, cause), cx);
+        kill(core, id, grace_override, cx);
     }
-    kill(core, id, grace_override, cx);
 }
 
 /// Drops a task's oldest update if it has this uuid. The next update is then reported; after the terminal one the
@@ -243,6 +245,7 @@ fn acknowledge(core: &mut Core, id: &LaunchId, uuid: UpdateUuid, cx: &mut Cx<'_>
     let has_more = task.updates.len() > 1;
     let old_seq = task.report_seq;
     let container = task.launch.container;
+    // Updates reach the masters in numbered reports, so the task needs a new number for its next update.
     let report_seq = if has_more && !is_terminal {
         Some(core.assign_report_seq(id))
     } else {
@@ -259,6 +262,14 @@ fn acknowledge(core: &mut Core, id: &LaunchId, uuid: UpdateUuid, cx: &mut Cx<'_>
     }
 }
 
+/// The fields of a task that the shutdown of its framework still needs after the task's record is removed.
+struct TaskToEnd {
+    id: LaunchId,
+    phase: TaskPhase,
+    report_seq: u64,
+    container: ContainerId,
+}
+
 /// Kills what a removed framework runs, and forgets the rest of its tasks and executors.
 fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>) {
     let grace = core.timing.task_shutdown_grace();
@@ -268,13 +279,11 @@ fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>)
         .tasks
         .iter()
         .filter(|(id, task)| id.key.framework == *framework && !task.is_framework_gone)
-        .map(|(id, task)| {
-            (
-                id.clone(),
-                task.phase,
-                task.report_seq,
-                task.launch.container,
-            )
+        .map(|(id, task)| TaskToEnd {
+            id: id.clone(),
+            phase: task.phase,
+            report_seq: task.report_seq,
+            container: task.launch.container,
         })
         .collect();
     let unstarted_executors: Vec<_> = core
@@ -289,16 +298,22 @@ fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>)
         cx.act(Action::Abort(id.clone()));
         core.clean_up_forgotten(&id, report_seq, container, cx);
     }
-    for (id, phase, report_seq, container) in tasks {
+    for task in tasks {
+        let TaskToEnd {
+            id,
+            phase,
+            report_seq,
+            container,
+        } = task;
         core.reports.remove(&report_seq);
         match phase {
             TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
-                let kill = core
+                let ordered_grace = core
                     .durable
                     .tasks
                     .get(&id)
                     .and_then(|task| task.ordered_kill_grace);
-                kills::terminate(core, &id, kill.unwrap_or(grace), cx);
+                kills::terminate(core, &id, ordered_grace.unwrap_or(grace), cx);
             }
             TaskPhase::Intended => {
                 cx.act(Action::Abort(id.clone()));

@@ -1,4 +1,5 @@
-//! The state of the agent's connection to a master, with flow control for reports in flight.
+//! The state of the agent's connection to a master, with flow control for reports in flight. A report tells the
+//! masters a task's newest state and its oldest unacknowledged status update.
 
 use regency_types::DurationMs;
 

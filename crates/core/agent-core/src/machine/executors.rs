@@ -109,6 +109,7 @@ pub(super) fn on_exit(
             core.queue_status_update(&task, update_draft::for_limitation(limitation.clone()), cx);
         }
     }
+    // The message of an exit is worded for the command of a task.
     let message = exit.message().replacen("Command", "Executor", 1);
     record_exit(core, id, exit, &message, cx);
 }
@@ -130,7 +131,9 @@ fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: 
     let is_framework_gone = executor.is_framework_gone;
     let container = executor.container;
     let state = match cause {
+        // The agent restarted before the executor had started, so its tasks never ran.
         Reason::AgentRestarted => TaskState::Dropped,
+        // The executor outlived a restart of the agent, but did not subscribe again.
         Reason::ExecutorReregistrationTimeout => TaskState::Gone,
         _ => TaskState::Failed,
     };
@@ -225,24 +228,27 @@ pub(super) fn shutdown_all(core: &mut Core, only_framework: Option<&FrameworkId>
 }
 
 /// Ends an idle executor. A built-in one ends with its last task. A custom one is shut down if all of its first tasks
-/// ended before they were handed over, as in Mesos. Those tasks arrive in the command after the executor's own, so it
-/// is not idle before that.
+/// ended before they were handed over, as in Mesos.
 pub(super) fn end_if_idle(core: &mut Core, id: &InstanceId, cx: &mut Cx<'_>) {
     let Some(executor) = core.durable.executors.get(id) else {
         return;
     };
+    // The masters launch an executor with one command, and its first tasks with the next. In between it has no tasks,
+    // but is not idle.
     let has_received_first_tasks = core.durable.command_seq > executor.command_seq;
-    if executor.phase == ExecutorPhase::Ready {
-        if (has_received_first_tasks || executor.ending) && core.live_tasks_of(id).is_empty() {
+    let is_running_built_in = executor.phase == ExecutorPhase::Ready;
+    if is_running_built_in {
+        let awaits_first_tasks = !has_received_first_tasks && !executor.ending;
+        if !awaits_first_tasks && core.live_tasks_of(id).is_empty() {
             on_exit(core, id, Exit::Exited(0), None, cx);
         }
-        return;
-    }
-    let is_idle = !executor.was_handed_a_task
-        && has_received_first_tasks
-        && core.live_tasks_of(id).is_empty();
-    if is_idle && core.subscribed_executors.contains(id) {
-        shutdown(core, id, None, cx);
+    } else {
+        let all_tasks_ended_before_handover = !executor.was_handed_a_task
+            && has_received_first_tasks
+            && core.live_tasks_of(id).is_empty();
+        if all_tasks_ended_before_handover && core.subscribed_executors.contains(id) {
+            shutdown(core, id, None, cx);
+        }
     }
 }
 
@@ -290,7 +296,9 @@ pub(super) fn recover(
                 );
             }
             RecoveredProcess::Ended(exit, limitation, _) => {
-                if has_rebooted && exit == Exit::Lost && limitation.is_none() {
+                let was_ended_by_reboot =
+                    has_rebooted && exit == Exit::Lost && limitation.is_none();
+                if was_ended_by_reboot {
                     for task in core.live_tasks_of(id) {
                         core.queue_status_update(&task, update_draft::machine_restarted(), cx);
                     }

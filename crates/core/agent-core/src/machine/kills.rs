@@ -1,7 +1,8 @@
 //! Killing of tasks: SIGTERM and SIGKILL for running ones, aborting unstarted ones, tombstones for unknown ones.
 //!
 //! The *grace* is the time between the two signals. A task is `Intended` before its process starts, and
-//! `WaitingForMembers` while its init steps or sidecars start or stop without its own command running.
+//! `WaitingForMembers` while its init steps or sidecars start or stop without its own command running. It is
+//! `HandedOver` once a framework's own executor runs it in place of the agent.
 
 use std::collections::btree_map::Entry;
 
@@ -91,7 +92,8 @@ pub(super) fn abort_unstarted(core: &mut Core, id: &LaunchId, draft: UpdateDraft
     }
 }
 
-/// Kills a task of a built-in executor, with a grace of at most `grace_max`.
+/// Kills a task of a task group that the agent runs itself, as Mesos' default executor would. `grace_max` is the grace
+/// of that executor if it is shutting down, and `None` if another task of the group has failed.
 pub(super) fn kill_in_built_in_executor(
     core: &mut Core,
     id: &LaunchId,
@@ -113,7 +115,7 @@ pub(super) fn kill_in_built_in_executor(
             let draft = UpdateDraft::from_agent(TaskState::Killed, reason, message);
             abort_unstarted(core, id, draft, cx);
         }
-        // The kill in progress continues unchanged.
+        // A second kill could only shorten the grace, and this one sets no limit.
         TaskPhase::Started(_) if task.is_being_killed() && grace_max.is_none() => {}
         TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
             let task_grace = task.launch.kill_grace;

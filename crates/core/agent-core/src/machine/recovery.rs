@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use regency_types::{BootId, TaskState};
+use regency_types::{BootId, TaskState, WallTime};
 
 use super::input::RecoveredProcess;
 use super::state::Core;
@@ -11,6 +11,7 @@ use super::{executors, kills, members, processes};
 use crate::durable::{Record, TaskPhase};
 use crate::exit::Exit;
 use crate::launch::LaunchId;
+use crate::limitation::Limitation;
 use crate::reason::Reason;
 use crate::step::Cx;
 
@@ -55,6 +56,7 @@ pub(super) fn recover(
                     UpdateDraft::from_agent(TaskState::Dropped, Reason::AgentRestarted, message);
                 core.queue_status_update(&id, draft, cx);
             }
+            // The members of a task are its init steps and sidecars, each with a process of its own.
             TaskPhase::WaitingForMembers => {
                 members::recover(core, &id, found_processes, has_rebooted, cx)
             }
@@ -69,16 +71,28 @@ pub(super) fn recover(
                         end_after_reboot(core, &id, cx)
                     }
                     RecoveredProcess::Ended(exit, limitation, ended_at) => {
-                        // The update has the time of the end, from which frameworks compute how long the task ran.
-                        let now = cx.wall;
-                        cx.wall = ended_at.map_or(now, |ended_at| ended_at.min(now));
-                        processes::on_exit(core, &id, exit, limitation, cx);
-                        cx.wall = now;
+                        end_at_exit_time(core, &id, exit, limitation, ended_at, cx)
                     }
                 }
             }
         }
     }
+}
+
+/// Ends a task whose process exited while the agent was down. Frameworks compute how long a task ran from the timestamp
+/// of its last update, so the clock in `cx` is set back to the exit while that update is made.
+fn end_at_exit_time(
+    core: &mut Core,
+    id: &LaunchId,
+    exit: Exit,
+    limitation: Option<Limitation>,
+    ended_at: Option<WallTime>,
+    cx: &mut Cx<'_>,
+) {
+    let now = cx.wall;
+    cx.wall = ended_at.map_or(now, |ended_at| ended_at.min(now));
+    processes::on_exit(core, id, exit, limitation, cx);
+    cx.wall = now;
 }
 
 /// Resumes a kill that was requested before the restart. The grace period starts over, because the elapsed part is
@@ -102,6 +116,7 @@ fn end_after_reboot(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
         .get(id)
         .is_some_and(|task| task.is_framework_gone);
     if is_framework_gone {
+        // Nobody would acknowledge an update, so `on_exit` only forgets the task.
         return processes::on_exit(core, id, Exit::Lost, None, cx);
     }
     core.queue_status_update(id, update_draft::machine_restarted(), cx);

@@ -34,6 +34,7 @@ fn kill_everything(core: &mut Core, cx: &mut Cx<'_>) {
         match phase {
             // Ended, or it ends with its executor.
             TaskPhase::HandedOver | TaskPhase::Ended => {}
+            // Its command has not run, so there is no process to kill.
             TaskPhase::Intended => {
                 let draft = UpdateDraft::from_agent(
                     TaskState::Killed,
@@ -49,5 +50,6 @@ fn kill_everything(core: &mut Core, cx: &mut Cx<'_>) {
             }
         }
     }
-    executors::shutdown_all(core, None, cx);
+    let only_framework = None;
+    executors::shutdown_all(core, only_framework, cx);
 }

@@ -195,7 +195,7 @@ impl Core {
         report_seq
     }
 
-    /// Drops a launch from the table, with everything kept for it.
+    /// Drops a launch from the durable state. [`Self::clean_up_forgotten`] drops the rest.
     pub(super) fn forget(&mut self, id: &LaunchId, cx: &mut Cx<'_>) {
         self.record(Record::Forgotten(id.clone()), cx);
     }

@@ -94,7 +94,8 @@ pub(super) fn on_subscribed(
             TaskPhase::HandedOver if entry.n_updates == 0 && !is_listed => undelivered.push(task),
             TaskPhase::HandedOver => {
                 if let Some(grace) = entry.ordered_kill_grace {
-                    // The task's own grace period is omitted: the executor has it from the `TaskInfo`.
+                    // The executor may have missed the kill, so it is sent again. It names a grace period only if
+                    // that differs from the one in the `TaskInfo`, which the executor has.
                     let grace_override =
                         Some(grace).filter(|grace| *grace != entry.launch.kill_grace);
                     send_to_executor(id, ExecutorEvent::Kill(task, grace_override), cx);
@@ -115,20 +116,22 @@ fn deliver_unless_killed(
     undelivered: &[LaunchId],
     cx: &mut Cx<'_>,
 ) {
-    let group = |task: &LaunchId| core.group_of(task);
+    let is_same_group = |a: &LaunchId, b: &LaunchId| {
+        core.group_of(a).is_some() && core.group_of(a) == core.group_of(b)
+    };
     let is_killed = |task: &LaunchId| core.durable.tasks[task].is_being_killed();
-    let is_same_group = |a: &LaunchId, b: &LaunchId| group(a).is_some() && group(a) == group(b);
-    let chunks: Vec<(Vec<LaunchId>, bool)> = undelivered
+    // Each delivery is one task group, or one task without a group.
+    let deliveries: Vec<_> = undelivered
         .chunk_by(is_same_group)
-        .map(|tasks| (tasks.to_vec(), tasks.iter().any(is_killed)))
+        .map(|tasks| (tasks, tasks.iter().any(is_killed)))
         .collect();
-    for (tasks, has_kill) in chunks {
-        if !has_kill {
-            hand_over(core, &tasks, id, cx);
-            continue;
-        }
-        for task in tasks {
-            core.queue_status_update(&task, update_draft::killed_during_launch(), cx);
+    for (tasks, has_kill) in deliveries {
+        if has_kill {
+            for task in tasks {
+                core.queue_status_update(task, update_draft::killed_during_launch(), cx);
+            }
+        } else {
+            hand_over(core, tasks, id, cx);
         }
     }
 }
@@ -196,6 +199,7 @@ pub(super) fn on_status_update(
             timestamp: cx.wall,
             status: update.status,
         };
+        // `task_seq` numbers the updates of this task, and `report_seq` those that the agent sends to the masters.
         let report_seq = core.assign_report_seq(&id);
         core.record(
             Record::Updated {
@@ -218,12 +222,12 @@ pub(super) fn forward_to_executor(
     data: Bytes,
     cx: &mut Cx<'_>,
 ) {
-    let instance = core
+    let newest_instance = core
         .subscribed_executors
         .iter()
         .rev()
         .find(|id| id.key.framework == *framework && id.key.task.as_str() == executor.as_str());
-    if let Some(instance) = instance {
+    if let Some(instance) = newest_instance {
         send_to_executor(instance, ExecutorEvent::Message(data), cx);
     }
 }

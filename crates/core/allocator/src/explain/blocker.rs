@@ -47,7 +47,8 @@ pub(super) enum Blocker {
 }
 
 impl Blocker {
-    /// In the order in which they are tried: first those that block agents which suit the framework.
+    /// The order in which an explanation tries to remove them, which differs from the order of reporting: those that
+    /// are [about suitable agents](Self::is_about_suitable_agents) come first.
     pub(super) const ALL: [Self; 13] = [
         Self::Declined,
         Self::Limit,
@@ -64,8 +65,9 @@ impl Blocker {
         Self::Reserved,
     ];
 
-    /// Whether it blocks agents that suit the framework. Only the first of these is informative: removing a later one
-    /// frees more of the same agents.
+    /// Whether it withholds resources on agents that the framework could otherwise use. Of these, only the first whose
+    /// removal yields an offer is reported: if the framework has declined an agent, it does not help to learn that
+    /// tasks use a part of that agent.
     pub(super) fn is_about_suitable_agents(self) -> bool {
         matches!(
             self,

@@ -126,6 +126,8 @@ pub(super) fn carry_out_decision(
         AdmissionDecision::Known(agent) => join(agent, step),
         AdmissionDecision::Refuse(reason, message) => step.refuse(reason, message),
         AdmissionDecision::Propose(command) => {
+            // Another agent's record may be in the way, for example at the same address. A probe then decides whether
+            // that agent may be replaced, and the admission continues in `on_conflict_resolved`.
             let is_from_former_cluster = attach.former_cluster(leader.cluster).is_some();
             match ConflictingAgent::find(state, attach, is_from_former_cluster) {
                 Some(conflicting_agent) => {
@@ -261,6 +263,7 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
         return match &attach.agent {
             // The agent registered after the snapshot from which this cluster was restored.
             Some(id) if is_adopted => admission(adopt(id)),
+            // Likewise, but without adoption it has to start over under a new id.
             Some(_) if former.is_some() => admission(register()),
             None => admission(register()),
             Some(id) => refuse_permanently(format!(
@@ -273,7 +276,8 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
         return admission(AdmissionDecision::Refuse(Reason::WrongEpoch, message));
     }
     if is_adopted && !agent.awaits_inventory {
-        // The agent is registered here, and returns from a cluster that is related by a restore.
+        // The agent has been in the other cluster since its last inventory here, so its record is outdated. Adoption
+        // makes it send a new inventory, which is needless if one is still due.
         return admission(adopt(&agent.id));
     }
     let spec = attach.storable_spec(state);
@@ -342,10 +346,10 @@ pub(crate) fn find_known_agent<'a>(
 ) -> Option<&'a Agent> {
     let of_epoch = || state.agent_of_epoch(attach.epoch);
     let known = match &attach.agent {
-        // The agent may have been assigned another id in this cluster without receiving it.
-        Some(id) => state
-            .agent(id)
-            .or_else(|| of_epoch().filter(|_| is_from_former_cluster)),
+        // This cluster may have registered the agent under a new id, and the response was lost. The agent then still
+        // names its id of the former cluster.
+        Some(id) if is_from_former_cluster => state.agent(id).or_else(of_epoch),
+        Some(id) => state.agent(id),
         None => of_epoch(),
     };
     known.map(AsRef::as_ref)

@@ -161,8 +161,8 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
                     framework: framework_description(state, &executor.framework)?,
                     executor_info: record.info.clone(),
                 },
-                // The executor was removed with its framework. Shutting down an unknown executor is
-                // harmless.
+                // The executor was removed with its framework before this launch was sent. The agent accepts no gap
+                // in the command numbers, so it gets a shutdown instead, which it ignores for an unknown executor.
                 None => Instruction::ShutdownExecutor(name),
             }
         }

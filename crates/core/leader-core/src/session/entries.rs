@@ -4,7 +4,8 @@
 //! are committed. It resends uncommitted reports when it attaches again.
 //!
 //! A *verdict* is the outcome or refusal of an applied entry. A *resync* lists all tasks and executors of the
-//! agent. Each message carries `command_seq`, the number of the last command that the agent has written to its disk.
+//! agent. Each message carries `command_seq`, the number of the leader's last command to the agent (a launch or kill,
+//! say) that the agent has written to its disk. The type `Command`, in contrast, is the content of a log entry.
 
 use std::collections::VecDeque;
 
@@ -26,8 +27,8 @@ pub(super) struct PendingEntries {
     proposed_name: &'static str,
     /// The entries that follow the proposed one.
     rest: VecDeque<Command>,
-    /// Set for a full resync: the last command that the agent had checkpointed. All later ones are sent once the resync
-    /// is committed.
+    /// The `command_seq` of the message, if that is a resync. Once all its entries are committed, the leader sends the
+    /// agent the commands after this number.
     resync_command_seq: Option<u64>,
 }
 
@@ -43,7 +44,8 @@ impl AttachedSession {
     ) {
         let agent = self.agent.clone();
         let record = state.agent(&agent);
-        let (commands, resync_command_seq) = match message {
+        let mut resync_command_seq = None;
+        let entries = match message {
             InboundMessage::Pong { command_seq } => {
                 // A pong needs an entry only if it confirms further commands.
                 if record.is_none_or(|record| record.confirmed_seq >= command_seq) {
@@ -55,7 +57,7 @@ impl AttachedSession {
                     command_seq,
                     reports: Vec::new(),
                 };
-                (vec![Command::ApplyReports(command)], None)
+                vec![Command::ApplyReports(command)]
             }
             InboundMessage::Reports {
                 reports,
@@ -68,7 +70,7 @@ impl AttachedSession {
                     reports,
                 };
                 let entries = reports::split_reports(command, leader.entry_bytes_max).into_iter();
-                (entries.map(Command::ApplyReports).collect(), None)
+                entries.map(Command::ApplyReports).collect()
             }
             InboundMessage::ExecutorExits { exits, command_seq } => {
                 let command = EndExecutors {
@@ -77,7 +79,7 @@ impl AttachedSession {
                     command_seq,
                     exits,
                 };
-                (vec![Command::EndExecutors(command)], None)
+                vec![Command::EndExecutors(command)]
             }
             InboundMessage::Resync {
                 report_seq,
@@ -93,11 +95,11 @@ impl AttachedSession {
                     executors,
                     tasks,
                 };
-                let commands = resync.into_entries(state, leader.entry_bytes_max);
-                (commands, Some(command_seq))
+                resync_command_seq = Some(command_seq);
+                resync.into_entries(state, leader.entry_bytes_max)
             }
         };
-        self.propose_first(VecDeque::from(commands), resync_command_seq, step);
+        self.propose_first(VecDeque::from(entries), resync_command_seq, step);
     }
 
     /// Proposes the first entry, if there is one, and keeps the rest until it has a verdict.
@@ -134,6 +136,7 @@ impl AttachedSession {
                 step.send(OutboundMessage::ReportsCommitted(report_seq));
             }
             Ok(Ok(_)) => {}
+            // The agent declares fewer resources than are in use on it, which no retry changes.
             Ok(Err(refusal @ Refusal::TotalBelowUsed(_))) => {
                 return step.refuse(Reason::BadInfo, refusal);
             }

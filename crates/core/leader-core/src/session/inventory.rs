@@ -1,8 +1,8 @@
-//! The entries that precede the executors and tasks of an inventory.
+//! The first log entries for an agent's inventory: the list of all that it runs, which it sends to a cluster that was
+//! restored from a backup.
 //!
-//! An *inventory* is the list of all that an agent runs, which it sends to a cluster that was restored from a
-//! backup. These entries free what has ended on the agent, and record the frameworks, reservations and volumes that
-//! the rest needs. Reservations and volumes are called *checkpointed* resources, as in Mesos.
+//! These entries free what has ended on the agent since the backup, and record its frameworks, reservations and
+//! volumes. Later entries can then add its running executors and tasks.
 
 use regency_state::model::Agent;
 use regency_state::{Command, PrepareInventory, RecoveredFramework, ReportedExecutor, TaskReport};
@@ -10,7 +10,8 @@ use regency_types::{BatchLimit, split_into_batches};
 
 use super::message::Inventory;
 
-/// One entry, or several if the descriptions of the frameworks take more than `bytes_max`.
+/// One entry, or several if the descriptions of the frameworks take more than `bytes_max`. Several entries differ only
+/// in their frameworks.
 pub(super) fn prepare_inventory_entries(
     agent: &Agent,
     command_seq: u64,
@@ -18,7 +19,7 @@ pub(super) fn prepare_inventory_entries(
     executors: &[ReportedExecutor],
     bytes_max: usize,
 ) -> Vec<Command> {
-    // Tasks and executors are only named here. Their updates and descriptions follow in later entries.
+    // A task's pending update (`head`, numbered `task_seq`) and an executor's `spec` are left for the later entries.
     let tasks = inventory.tasks.iter().map(|task| TaskReport {
         task_seq: 0,
         head: None,
@@ -28,7 +29,8 @@ pub(super) fn prepare_inventory_entries(
         spec: None,
         ..executor.clone()
     });
-    // If the agent does not store its reservations and volumes, its ended tasks show which ones it had.
+    // Reservations and volumes are called checkpointed resources, as in Mesos. If the agent does not store them, its
+    // ended tasks show which ones it had.
     let reserved_by_ended_tasks = inventory
         .tasks
         .iter()

@@ -1,11 +1,11 @@
 //! The start of an admitted agent's session: compares its cursors and digest with the state, and requests a resync if
 //! they differ.
 //!
-//! The *cursors* are the highest command number that the agent has checkpointed, and the highest
-//! report number that it has assigned.
+//! Commands to an agent and reports from it are numbered, and the highest number of each is a *cursor*. The *digest* is a
+//! hash of the agent's tasks and executors, and a *resync* is their full list.
 //!
-//! The *digest* is a hash of its tasks and executors, and a *resync* is their full list. An *inventory* is a resync
-//! with launch descriptions, which is needed from an agent of a *former* cluster, as after a restore.
+//! A restore from a backup gives the cluster a new id, so agents first attach with that of the *former* cluster. They may
+//! run tasks that the backup lacks, and are asked for an *inventory*: a resync that includes the launch descriptions.
 
 use regency_state::State;
 use regency_state::model::{Agent, AgentPhase};
@@ -93,13 +93,14 @@ impl ResyncDecision {
         attach: &AttachRequest,
         is_from_former_cluster: bool,
     ) -> Self {
-        // An agent of a former cluster has not been asked yet. `awaits_inventory` stays set until its answer is
-        // applied.
+        // `awaits_inventory` covers an agent that took the new cluster id, but lost its stream before it had answered.
         let inventory = record.awaits_inventory || is_from_former_cluster;
+        // The agent has executed commands that this state does not know, as when the state comes from a backup.
         let is_ahead = attach.command_seq > record.command_seq;
         let has_lost_reports = attach.report_seq < record.report_seq;
         let cursors_agree =
             attach.command_seq == record.command_seq && attach.report_seq == record.report_seq;
+        // While commands or reports are under way, the digests differ for that reason alone.
         let digests_differ = !inventory
             && cursors_agree
             && attach
@@ -127,10 +128,12 @@ pub fn digest(state: &State, agent: &Agent) -> Digest {
     let mut digest = DigestBuilder::default();
     for key in &agent.tasks {
         if let Some(task) = state.task(key) {
+            // Only the masters mark a task as unreachable.
+            let state_on_agent = task.state_before_unreachable.unwrap_or(task.state);
             digest.add_task(
                 key,
                 task.generation,
-                task.state_before_unreachable.unwrap_or(task.state),
+                state_on_agent,
                 task.unacked.as_ref().map(|u| u.uuid),
             );
         }

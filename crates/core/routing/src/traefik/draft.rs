@@ -105,6 +105,8 @@ impl<'a> ObjectDraft<'a> {
             _ => None,
         };
         diagnostics.errors.append(&mut self.errors);
+        // If this router is invalid or refused, a stand-in answers its requests with 503. Otherwise they would reach a
+        // router with a wider rule, which may lack its authentication.
         let stand_in = match self.settings.get(&path("rule")) {
             Some(rule) if self.key.protocol == Protocol::Http => {
                 StandInRouter::new(&settings, &rule.requirements)

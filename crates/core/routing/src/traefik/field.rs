@@ -53,16 +53,20 @@ impl Field {
             path.push(PathSegment::Key(name.to_owned()));
             path.extend(index.map(PathSegment::Index));
             let field_type = match (shape, index) {
+                // `tls`, as the last part.
                 (Shape::Switch(_), None) if parts.peek().is_none() => FieldType::Switch,
+                // `tls.` or `domains[0].`: the next part is one of the inner fields.
                 (Shape::Group(inner) | Shape::Switch(inner), None)
                 | (Shape::Groups(inner), Some(_)) => {
                     fields = inner;
                     continue;
                 }
+                // `main`, or one item of a list: `sans[0]`.
                 (Shape::One(scalar), None) | (Shape::List(scalar), Some(_)) => {
                     FieldType::One(scalar)
                 }
                 (Shape::List(scalar), None) => FieldType::List(scalar),
+                // The next part is a key of the user's choice, such as the name of a header.
                 (Shape::Map(scalar), None) => {
                     let key = parts
                         .next()
@@ -131,6 +135,7 @@ pub(super) fn nest(values: &[(&[PathSegment], &Value)], depth: usize) -> Value {
     for group in values.chunk_by(|(left, _), (right, _)| left.get(depth) == right.get(depth)) {
         let (path, value) = group[0];
         match path.get(depth) {
+            // The path ends here. Longer paths may follow and add to the value: `tls = {}`, then `tls.options`.
             None => nested = value.clone(),
             Some(PathSegment::Key(key)) => nested[key] = nest(group, depth + 1),
             Some(PathSegment::Index(_)) => match &mut nested {

@@ -132,6 +132,7 @@ fn assign_default_services(app_name: &str, protocol: Protocol, drafts: &mut Obje
         .filter(|key| is_in(key, ObjectKind::Service))
         .map(|key| key.name.clone())
         .collect();
+    // The default service has the name of the app. It borrows the label of a router that uses it.
     let mut default_service_label = None;
     for (_, router) in drafts
         .iter_mut()

@@ -1,4 +1,4 @@
-//! A checked router, service or middleware of one app.
+//! A checked router, service or middleware of one app, read from the app's labels.
 //!
 //! These three are the *objects* of Traefik: a router matches requests, a middleware processes them, and a
 //! service balances them over *servers*, the instances of apps. Apps of one *owner* (role and user) may share
@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use super::key::{ObjectKey, ObjectKind};
 use super::stand_in::StandInRouter;
 
-/// The key in published settings for what each server of the app gets, such as a weight. Traefik never sees it.
+/// The key under which an app publishes the fields for each of its servers, such as a weight. Traefik gets those fields
+/// with each server, and never sees this key.
 pub(super) const SERVER_TEMPLATE: &str = "server";
 
 #[derive(Debug)]
@@ -38,7 +39,8 @@ pub(crate) fn match_criteria(key: &ObjectKey, settings: &Value) -> Option<String
         return None;
     }
     let fields = ["rule", "entryPoints", "priority", "parentRefs"].map(|field| &settings[field]);
-    Some(json!([key.protocol.name(), fields, settings["tls"].is_object()]).to_string())
+    let uses_tls = settings["tls"].is_object();
+    Some(json!([key.protocol.name(), fields, uses_tls]).to_string())
 }
 
 impl TraefikObject {
@@ -82,7 +84,8 @@ impl Requirements {
     }
 }
 
-/// A way to reach beyond the hosts and instances of one owner.
+/// A setting that reaches beyond the hosts and instances of one owner, and is refused unless routes are unrestricted.
+/// Its text names the setting in that refusal.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Privilege {
     AnyHost,

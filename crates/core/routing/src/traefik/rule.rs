@@ -129,20 +129,22 @@ impl Parser<'_> {
     }
 
     fn parse_matcher(&mut self) -> Result<bool, RuleError> {
-        let (name, max_arguments) = self.parse_matcher_name()?;
+        let (name, v3_arguments_max) = self.parse_matcher_name()?;
         self.require("(")?;
         let mut arguments = vec![self.parse_string()?];
         while self.skip_if_next(",") {
             arguments.push(self.parse_string()?);
         }
-        if name.starts_with("Header") && arguments.len() % 2 == 1 {
+        let takes_name_value_pairs = name.starts_with("Header");
+        if takes_name_value_pairs && arguments.len() % 2 == 1 {
             return Err(self.expected("the value of the header"));
         }
         self.require(")")?;
-        self.rule.needs_syntax_v2 |= arguments.len() > max_arguments;
-        let has_templates = matches!(name, "HostRegexp" | "HostSNIRegexp" | "Path" | "PathPrefix");
-        self.rule.needs_syntax_v2 |=
-            has_templates && arguments.iter().any(|argument| has_named_pattern(argument));
+        self.rule.needs_syntax_v2 |= arguments.len() > v3_arguments_max;
+        let takes_named_patterns_in_v2 =
+            matches!(name, "HostRegexp" | "HostSNIRegexp" | "Path" | "PathPrefix");
+        self.rule.needs_syntax_v2 |= takes_named_patterns_in_v2
+            && arguments.iter().any(|argument| has_named_pattern(argument));
         let is_host = matches!(name, "Host" | "HostHeader" | "HostSNI");
         if is_host {
             self.rule.hosts.append(&mut arguments);
@@ -164,11 +166,11 @@ impl Parser<'_> {
         let matcher = matchers
             .iter()
             .find(|(name, _)| name.eq_ignore_ascii_case(written_name));
-        let &(name, max_arguments) = matcher.ok_or_else(|| self.expected(expected))?;
+        let &(name, v3_arguments_max) = matcher.ok_or_else(|| self.expected(expected))?;
         let start = self.offset();
         self.rule.text.replace_range(start..start + length, name);
         self.rest = rest;
-        Ok((name, max_arguments))
+        Ok((name, v3_arguments_max))
     }
 
     fn parse_string(&mut self) -> Result<String, RuleError> {

@@ -24,7 +24,8 @@ pub(crate) struct StandInRouter {
 
 impl StandInRouter {
     /// Builds the stand-in from the valid fields of an HTTP router. Returns `None` unless its rule selects
-    /// only some requests of a host, by a path or a second condition.
+    /// only some requests of a host, by a path or a second condition. A child of other routers gets no
+    /// stand-in either.
     pub(super) fn new(router: &Value, requirements: &Requirements) -> Option<Self> {
         let rule = router["rule"].as_str()?;
         let selects_part_of_host = rule.contains("&&") || rule.contains("Path");
@@ -32,7 +33,8 @@ impl StandInRouter {
             return None;
         }
         let mut settings = router.as_object()?.clone();
-        if settings.contains_key("parentRefs") {
+        let is_child_router = settings.contains_key("parentRefs");
+        if is_child_router {
             return None;
         }
         settings.retain(|field, _| {

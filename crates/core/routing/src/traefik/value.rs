@@ -177,13 +177,18 @@ fn split_provider(text: &str) -> Result<(&str, &str), LabelError> {
 
 /// Parses whole seconds (`90`), or an unsigned duration in Go's format (`1m30s`).
 fn parse_seconds(text: &str) -> Option<f64> {
+    let seconds: f64 = if text.bytes().all(|byte| byte.is_ascii_digit()) {
+        text.parse().ok()?
+    } else {
+        go_duration_seconds(text)?
+    };
+    (seconds <= MAX_DURATION_SECONDS).then_some(seconds)
+}
+
+fn go_duration_seconds(text: &str) -> Option<f64> {
     let is_numeric = |character: char| character.is_ascii_digit() || character == '.';
     let mut seconds = 0.0;
     let mut rest = text;
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        seconds = text.parse().ok()?;
-        rest = "";
-    }
     while !rest.is_empty() {
         let (number, tail) = rest.split_at(rest.find(|character| !is_numeric(character))?);
         let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
@@ -199,5 +204,5 @@ fn parse_seconds(text: &str) -> Option<f64> {
         seconds += number.parse::<f64>().ok()? * unit_seconds;
         rest = tail;
     }
-    (seconds <= MAX_DURATION_SECONDS).then_some(seconds)
+    Some(seconds)
 }

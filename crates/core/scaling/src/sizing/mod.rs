@@ -87,13 +87,15 @@ impl GroupSizer<'_, '_> {
     pub(crate) fn plan(&self) -> SizingPlan {
         let mut plan = SizingPlan::default();
         let potential_agents = self.potential_agents();
+        let no_stuck_claim_owners = BTreeSet::new();
         let (mut trial, mut unplaced_work) =
-            self.place_pending(&potential_agents, &BTreeSet::new());
+            self.place_pending(&potential_agents, &no_stuck_claim_owners);
         let stuck_claim_owners = self.owners_of_stuck_claims(&unplaced_work);
         if !stuck_claim_owners.is_empty() {
             plan.agents_kept_for_claims =
                 self.agents_to_keep_for_claims(&trial, &stuck_claim_owners);
-            // The first trial has ignored these claims, so it is repeated with them.
+            // These claims will keep waiting even with new machines, so other work cannot have their room. The first
+            // trial has treated that room as available, so it is repeated with the claims in place.
             (trial, unplaced_work) = self.place_pending(&potential_agents, &stuck_claim_owners);
         }
         for UnplacedWork { tasks, obstacle } in unplaced_work.iter().take(UNSERVED_MAX) {
@@ -129,7 +131,7 @@ impl GroupSizer<'_, '_> {
             .count()
     }
 
-    /// Whether a machine is requested, and its last `create` failed.
+    /// Whether a machine is requested, and the last call of the operator's program to `create` it failed.
     fn has_create_failed(&self, member: &GroupMember<'_>) -> bool {
         member.is_booting()
             && self

@@ -27,6 +27,9 @@ pub(super) struct UnplacedWork<'a> {
 
 impl<'a> GroupSizer<'a, '_> {
     /// Places all waiting work on the agents and the machines that could be added.
+    ///
+    /// The caller first passes no `stuck_claim_owners`. If the result shows that some claims will keep waiting, it
+    /// places the work again with their room blocked.
     pub(super) fn place_pending<'t>(
         &self,
         potential_agents: &'t [PotentialAgent<'a>],
@@ -79,8 +82,8 @@ impl<'a> GroupSizer<'a, '_> {
             .collect()
     }
 
-    /// A trial of the current cluster. It has the claims of `stuck_claim_owners`, and the claims that keep room
-    /// for an app that is not pending, as during a back-off.
+    /// A trial of the current cluster. Most claims are left out, because the trial places their tasks itself. It has
+    /// those of `stuck_claim_owners`, and those of apps that ask for no room at present, as during a back-off.
     fn current_cluster_trial<'t>(&self, stuck_claim_owners: &BTreeSet<&str>) -> Trial<'t>
     where
         'a: 't,
@@ -94,9 +97,11 @@ impl<'a> GroupSizer<'a, '_> {
             Cluster::for_status_queries(inputs.state, self.snapshot.hosts, knowledge, inputs.runs);
         let pending: BTreeSet<&str> = inputs.pending.iter().map(|it| it.owner.as_str()).collect();
         cluster.add_claims(|claim| {
+            let is_of_app = SERVICES.has_id(claim.framework.as_str());
+            let was_offered = claim.offers().next().is_some();
             let keeps_room_for_app = claim.is_assured
-                && SERVICES.has_id(claim.framework.as_str())
-                && claim.offers().next().is_none()
+                && is_of_app
+                && !was_offered
                 && !pending.contains(claim.owner.as_str());
             keeps_room_for_app || stuck_claim_owners.contains(claim.owner.as_str())
         });
@@ -129,11 +134,11 @@ impl<'a> GroupSizer<'a, '_> {
         trial: &Trial<'_>,
         stuck_claim_owners: &BTreeSet<&str>,
     ) -> BTreeSet<AgentId> {
-        // An agent that got work must stay. If the agent began to leave, the claim on it would end, and the work
-        // that the claim blocks would need the agent again at once.
+        // An agent may be idle only because a stuck claim keeps other work off it; `trial` has placed that work there.
+        // If the agent began to leave, the claim would end, and that work would need the agent back immediately.
         let used = trial.nodes().iter().filter(|node| node.n_placed > 0);
         let mut kept: BTreeSet<AgentId> = used.map(|node| node.agent.id.clone()).collect();
-        // So must claimed agents with app instances. The claim would move along with the instances,
+        // Claimed agents with app instances stay too. The claim would move along with the instances,
         // and take the room that they need elsewhere.
         let state = self.inputs.state;
         // Instances of apps that run on every agent do not move, and so do not count.

@@ -98,6 +98,7 @@ impl<'a> GroupSizer<'a, '_> {
         let has_failed_call = |member: &GroupMember<'_>| {
             self.has_create_failed(member) || self.has_destroy_failed(member)
         };
+        // The machine program is the operator's executable that lists, creates and destroys machines.
         let program_fails = !self.calls.has_succeeded(&Operation::List)
             || self.snapshot.members_in(group).any(has_failed_call);
         if self.snapshot.awaits_agents_after_restore {

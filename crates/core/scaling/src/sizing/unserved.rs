@@ -21,16 +21,14 @@ impl GroupSizer<'_, '_> {
         obstacle: Obstacle,
         at_maximum: &mut BTreeSet<GroupName>,
     ) -> String {
-        if obstacle == Obstacle::Budget {
-            return "was not tried, because too much else waits".to_owned();
+        match (obstacle, tasks.shapes.first()) {
+            (Obstacle::Budget, _) => "was not tried, because too much else waits".to_owned(),
+            (Obstacle::NoRoom, Some(shape)) => self.explain_lack_of_room(tasks, shape, at_maximum),
+            (Obstacle::PoolLimit, shape) | (Obstacle::NoRoom, shape @ None) => {
+                let role = shape.map_or("", |shape| shape.role());
+                format!("waits at the limit of pool '{}'", PoolName::from_role(role))
+            }
         }
-        if obstacle == Obstacle::NoRoom
-            && let Some(shape) = tasks.shapes.first()
-        {
-            return self.explain_lack_of_room(tasks, shape, at_maximum);
-        }
-        let role = tasks.shapes.first().map_or("", |shape| shape.role());
-        format!("waits at the limit of pool '{}'", PoolName::from_role(role))
     }
 
     fn explain_lack_of_room(
@@ -47,6 +45,7 @@ impl GroupSizer<'_, '_> {
                 (name, group, agent_and_host)
             })
             .collect();
+        // A constraint on host names, for example, can be judged only by the real agents that a group has had.
         let excluded = self.host_samples.excluded_groups(tasks);
         let mut reasons = Vec::new();
         let mut misses = Vec::new();
@@ -66,6 +65,7 @@ impl GroupSizer<'_, '_> {
             } else if self.is_backing_off(name, group) {
                 reasons.push(format!("the machines of {name} do not come"));
             } else if self.snapshot.headroom(name) > NEW_MACHINES_PER_ROUND_MAX {
+                // The group's maximum allows more machines than one round may add, so later rounds continue.
                 reasons.push(format!(
                     "{name} grows by {NEW_MACHINES_PER_ROUND_MAX} at a time"
                 ));
@@ -74,7 +74,8 @@ impl GroupSizer<'_, '_> {
                     "needs more than the maximum of {name}, {}",
                     group.max
                 ));
-                if group.max > 0 {
+                let is_switched_off = group.max == 0;
+                if !is_switched_off {
                     at_maximum.insert((*name).clone());
                 }
             }

@@ -1,4 +1,7 @@
 //! Commands on tasks: agents' reports and resyncs, kills, and acknowledgements of status updates.
+//!
+//! An *update* is one status of a task, which its framework must acknowledge before it gets the next. A *report* is the
+//! agent's message to the masters about that task: its oldest unacknowledged update, and its newest state.
 
 use bytes::Bytes;
 use regency_types::{AgentEpoch, AgentId, DurationMs, Generation, TaskKey, TaskState, UpdateUuid};

@@ -126,8 +126,10 @@ fn finish_accept(
         });
     }
     if !converted.is_empty() {
+        // New reservations or volumes are available, which takes a whole allocation.
         effects.push(Effect::WakeAllocator);
     } else if n_launched == 0 {
+        // The call amounts to a DECLINE, so other frameworks get the resources first.
         effects.extend(reoffer_effects(offers));
     } else if !remaining.is_empty() {
         effects.push(Effect::ReofferAgent { agent });
@@ -139,9 +141,9 @@ fn finish_accept(
     }
 }
 
-/// The first verdict, when this very call was applied before.
+/// The verdict of this very call, if it was applied before: each of its offers then records its digest and verdict.
 fn earlier_verdict(state: &State, command: &AcceptOffers) -> Option<Result<Outcome, Refusal>> {
-    let mut first = None;
+    let mut stored_verdict = None;
     for offer in &command.offers {
         // `None` stands for an offer id of another cluster.
         let id = (*offer)?;
@@ -153,12 +155,12 @@ fn earlier_verdict(state: &State, command: &AcceptOffers) -> Option<Result<Outco
             } if *content_digest == command.content_digest
                 && consumed.framework == command.framework =>
             {
-                first = Some(verdict.clone());
+                stored_verdict = Some(verdict.clone());
             }
             _ => return None,
         }
     }
-    first
+    stored_verdict
 }
 
 /// The reason for which the offers of an ACCEPT cannot be used.

@@ -1,7 +1,7 @@
 //! The handlers of `AdoptAgent` and `PrepareInventory`, which precede the inventory of an agent of another cluster.
 //!
 //! A state that was restored from a backup continues under a new cluster id, and its agents know more than it does.
-//! *Adopting* such an agent takes three steps:
+//! They come from the *other cluster*, which ran on after the backup. *Adopting* such an agent takes three steps:
 //!
 //! 1. `AdoptAgent` registers the agent. Nothing is offered on it until its *inventory*, the list of all its tasks and
 //!    executors, has been applied.
@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use regency_types::{AgentId, TaskState};
+use regency_types::{AgentId, TaskKey, TaskState};
 
 use crate::applied::ApplyResult;
 use crate::bounds;
@@ -171,7 +171,8 @@ fn complete_superseded_launches(state: &mut State, command: &PrepareInventory) {
         let is_known_launch_over = if known.agent == command.agent {
             !listed.contains(&(key, known.generation))
         } else {
-            // The known launch is on another agent. It yields to a newer one only if that agent has not confirmed it.
+            // The backup has the task on another agent, and the framework may since have relaunched it on this one.
+            // The newer launch wins only if that other agent has lost the task, or has not listed its tasks yet.
             let is_unconfirmed = known.is_lost_by_agent
                 || state
                     .agent(&known.agent)
@@ -181,13 +182,17 @@ fn complete_superseded_launches(state: &mut State, command: &PrepareInventory) {
         if !is_known_launch_over || inventory::is_completed(state, running) {
             continue;
         }
-        state.set_task_state(key, TaskState::Gone);
-        let dropped_update = state.task_mut(key).and_then(|task| task.unacked.take());
-        if dropped_update.is_some()
-            && let Some(framework) = state.framework_mut(&key.framework)
-        {
-            framework.n_unacked -= 1;
-        }
-        state.complete_task(key);
+        complete_without_update(state, key);
     }
+}
+
+fn complete_without_update(state: &mut State, key: &TaskKey) {
+    state.set_task_state(key, TaskState::Gone);
+    let dropped_update = state.task_mut(key).and_then(|task| task.unacked.take());
+    if dropped_update.is_some()
+        && let Some(framework) = state.framework_mut(&key.framework)
+    {
+        framework.n_unacked -= 1;
+    }
+    state.complete_task(key);
 }

@@ -125,18 +125,20 @@ pub(crate) fn mark_task_lost_as(
     message: &str,
     effects: &mut Vec<Effect>,
 ) {
+    // A task that has already ended keeps its state.
     state.set_task_state(key, end);
     let Some(task) = state.tasks.get(key).cloned() else {
         return;
     };
-    if task.is_lost_by_agent {
+    let was_already_lost = task.is_lost_by_agent;
+    if was_already_lost {
         return;
     }
     if let Some(task) = state.task_mut(key) {
         task.is_lost_by_agent = true;
     }
     if task.unacked.as_ref().is_some_and(|u| u.state.is_terminal()) {
-        // The head of the task's stream is already terminal; its acknowledgement completes the task.
+        // The framework learns of the end from this update, and its acknowledgement completes the task.
         return;
     }
     let status = master_status(key, Some(&task.agent), task.state, reason, message);
@@ -172,7 +174,8 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
     // The new description may name another machine, with another maintenance window.
     let has_other_window =
         state.unavailability_of(&agent.spec) != state.unavailability_of(&command.spec);
-    // An outstanding offer may be used for a task that needs the lost ability.
+    // An ability is a feature of the agent that tasks may require. An outstanding offer could still be used for a task
+    // that needs one which the agent no longer has.
     let is_kept = |ability| command.spec.abilities.contains(ability);
     let has_lost_ability = !agent.spec.abilities.iter().all(is_kept);
     let has_changed =
@@ -180,10 +183,12 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
     if has_other_window || has_lost_ability || has_changed {
         rescind_offers_on_agent(state, &command.agent, &mut effects);
     }
-    // Masters below this feature level keep the filters, and all must apply an entry alike.
+    // Older releases keep the decline filters. All masters must reach the same state, so the filters are forgotten
+    // only once the feature level shows that no such master is left.
     if agent.spec.info != command.spec.info && state.feature_level() >= FEATURE_LEVEL_MESOS_CALLS {
         forget_filters(state, &command.agent);
     }
+    let is_returning = !agent.is_registered();
     let wall = state.wall;
     state.update_agent(&command.agent, |agent| {
         if has_other_window {
@@ -197,8 +202,7 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
         agent.reregistered = Some(wall);
         agent.phase = AgentPhase::Registered;
     });
-    // `agent` is still the record from before the update.
-    if !agent.is_registered() {
+    if is_returning {
         for key in &agent.tasks {
             restore_unreachable_task(state, key, &mut effects);
         }
@@ -249,7 +253,7 @@ pub(crate) fn suspect(state: &mut State, command: &SuspectAgents) -> ApplyResult
             && agent.is_registered()
             && agent.suspect_since.is_none()
         {
-            // A time ahead of the entry's own would make the agent overdue too late.
+            // A `since` in the future would delay the moment at which the agent becomes unreachable.
             agent.suspect_since = Some((*since).min(now));
             n += 1;
         }

@@ -21,27 +21,11 @@ pub(crate) fn change_cluster(state: &mut State, command: ChangeCluster) -> Apply
     if state.cluster != Some(command.from) || is_ancestor {
         return Refusal::WrongCluster.into();
     }
-    // No framework has an open stream before a term begins, so nothing needs to be sent.
-    let offers: Vec<_> = state.offers.keys().copied().collect();
-    for offer in offers {
-        state.consume_offer(offer, Consumption::Rescinded);
-    }
-    let inverse_offers: Vec<_> = state.inverse_offers.keys().copied().collect();
-    for offer in inverse_offers {
-        state.remove_inverse_offer(offer);
-    }
-    state.consumed_offers.clear();
+    discard_offers(state);
     state.state_hashes.clear();
-    let agents: Vec<_> = state.agents.keys().cloned().collect();
-    for id in agents {
-        // The agent is treated as ahead of this state, so that no pending launch is sent: it may have run already.
-        let checkpointed_seq = state.agents.get(&id).map_or(0, |a| a.command_seq) + 1;
-        outbox::renumber_if_agent_is_ahead(state, &id, checkpointed_seq);
-        if let Some(agent) = state.agent_mut(&id) {
-            agent.awaits_inventory = true;
-        }
-    }
+    require_inventories(state);
     state.counters.generation += bounds::GENERATIONS_SKIPPED;
+    // From this level on, a leader may hold back what the backup orders, such as drains, until an operator releases it.
     let allows_holds = state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS;
     state.ancestors.push_back(Ancestor {
         cluster: command.from,
@@ -55,6 +39,33 @@ pub(crate) fn change_cluster(state: &mut State, command: ChangeCluster) -> Apply
     }
     state.cluster = Some(command.to);
     ApplyResult::done(Vec::new())
+}
+
+/// Forgets the former cluster's offers. No framework has an open stream before a term begins, so nothing is sent.
+fn discard_offers(state: &mut State) {
+    let offers: Vec<_> = state.offers.keys().copied().collect();
+    for offer in offers {
+        state.consume_offer(offer, Consumption::Rescinded);
+    }
+    let inverse_offers: Vec<_> = state.inverse_offers.keys().copied().collect();
+    for offer in inverse_offers {
+        state.remove_inverse_offer(offer);
+    }
+    state.consumed_offers.clear();
+}
+
+/// Makes every agent owe an inventory, and drops the launches that are queued for it: the former cluster may have
+/// delivered them after the backup, and no task may run twice.
+fn require_inventories(state: &mut State) {
+    let agents: Vec<_> = state.agents.keys().cloned().collect();
+    for id in agents {
+        // Pretending that the agent has used a higher number queues its commands again, except for the launches.
+        let higher_seq = state.agents.get(&id).map_or(0, |a| a.command_seq) + 1;
+        outbox::renumber_if_agent_is_ahead(state, &id, higher_seq);
+        if let Some(agent) = state.agent_mut(&id) {
+            agent.awaits_inventory = true;
+        }
+    }
 }
 
 #[cfg(test)]

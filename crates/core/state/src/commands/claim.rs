@@ -61,24 +61,8 @@ fn put_claim(
     request: &ClaimRequest,
     effects: &mut Vec<Effect>,
 ) -> Result<(), Refusal> {
+    check_request(state, request)?;
     let owner = &request.owner;
-    if !state.frameworks.contains_key(&request.framework) {
-        return Err(Refusal::FrameworkUnknown(request.framework.clone()));
-    }
-    let is_usable = |resources: &Resources| {
-        !resources.is_empty()
-            && resources
-                .iter()
-                .all(|(key, _)| key.is_allocatable_to(&request.role) && !key.shared)
-    };
-    let has_room = state.claims.len() < bounds::CLAIMS_MAX || state.claims.contains_key(owner);
-    let n_agents = request.resources.len();
-    let is_agent_count_valid = (1..=bounds::CLAIM_AGENTS_MAX).contains(&n_agents);
-    if !has_room || !is_agent_count_valid || !request.resources.values().all(is_usable) {
-        return Err(Refusal::OperationInvalid(format!(
-            "the claim of {owner} is one too many, has too many agents, or names resources that its role cannot use"
-        )));
-    }
     let part = |resources: &Resources| ClaimPart {
         resources: resources.clone(),
         offer: None,
@@ -107,6 +91,30 @@ fn put_claim(
         }
     }
     rescind_conflicting_offers(state, &claim, effects);
+    Ok(())
+}
+
+fn check_request(state: &State, request: &ClaimRequest) -> Result<(), Refusal> {
+    let owner = &request.owner;
+    if !state.frameworks.contains_key(&request.framework) {
+        return Err(Refusal::FrameworkUnknown(request.framework.clone()));
+    }
+    let is_usable = |resources: &Resources| {
+        !resources.is_empty()
+            && resources
+                .iter()
+                .all(|(key, _)| key.is_allocatable_to(&request.role) && !key.shared)
+    };
+    let is_claim_count_valid =
+        state.claims.len() < bounds::CLAIMS_MAX || state.claims.contains_key(owner);
+    let n_agents = request.resources.len();
+    let is_agent_count_valid = (1..=bounds::CLAIM_AGENTS_MAX).contains(&n_agents);
+    if !is_claim_count_valid || !is_agent_count_valid || !request.resources.values().all(is_usable)
+    {
+        return Err(Refusal::OperationInvalid(format!(
+            "the claim of {owner} is one too many, has too many agents, or names resources that its role cannot use"
+        )));
+    }
     Ok(())
 }
 
@@ -151,7 +159,8 @@ fn rescind_offers_of_claimed_resources(
             return false;
         };
         let missing = claimed.saturating_sub(&agent.unused_and_unoffered());
-        missing.saturating_sub(&offer.resources) != missing
+        let missing_after_rescind = missing.saturating_sub(&offer.resources);
+        missing_after_rescind != missing
     };
     let agents = claim.parts.keys().filter_map(|id| state.agent(id));
     let on_agents: BTreeSet<OfferId> = agents
@@ -237,22 +246,27 @@ fn offer_claim(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Res
         });
         offers.push(id);
     }
-    let pool = top(&claim.role);
-    let amounts = claim.charged();
-    let quota = state.quota_of(pool);
-    // The pool's consumption and offers, including those just made.
-    let consumed_or_offered = state.consumed_quota(pool).including_offers();
-    if exceeded_limits(&quota, &consumed_or_offered).any(|name| amounts.has(name)) {
-        return Err(Refusal::QuotaExceeded(format!(
-            "the claim of {owner} exceeds the limits '{}' of role '{pool}'",
-            quota.limits_text()
-        )));
-    }
+    check_pool_limits(state, owner, &claim)?;
     let framework = claim.framework.clone();
     if !offers.is_empty() {
         effects.push(Effect::SendOffers { framework, offers });
     }
     state.claims.insert(owner.to_owned(), Arc::new(claim));
+    Ok(())
+}
+
+/// Refuses if the pool's consumption and offers, including those of the claim, exceed its limit of a claimed resource.
+fn check_pool_limits(state: &State, owner: &str, claim: &Claim) -> Result<(), Refusal> {
+    let pool = top(&claim.role);
+    let claimed = claim.charged();
+    let quota = state.quota_of(pool);
+    let consumed_or_offered = state.consumed_quota(pool).including_offers();
+    if exceeded_limits(&quota, &consumed_or_offered).any(|name| claimed.has(name)) {
+        return Err(Refusal::QuotaExceeded(format!(
+            "the claim of {owner} exceeds the limits '{}' of role '{pool}'",
+            quota.limits_text()
+        )));
+    }
     Ok(())
 }
 

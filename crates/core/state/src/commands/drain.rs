@@ -148,41 +148,28 @@ pub(crate) fn mark_drained(state: &mut State, command: &AgentDrained) -> ApplyRe
     ApplyResult::done(effects)
 }
 
-/// Begins or ends an evacuation. Refused for an operator while the agent's tasks are being killed.
+/// Begins or ends an evacuation. `Drain` and `Decommission` come from an operator, and are refused while the agent's
+/// tasks are being killed. The leader itself asks for `ScaleIn` when the agent's group shrinks, and for `Maintenance`
+/// when its maintenance window is near.
 pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> ApplyResult {
     use Evacuation::{Decommission, Drain, Maintenance, ScaleIn};
     let agent = match agent_unless_down(state, &command.agent) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    let ignored = ApplyResult::done(Vec::new());
+    let is_by_operator = matches!(command.evacuation, Some(Drain | Decommission));
+    if is_by_operator && agent.is_draining() {
+        return Refusal::AgentDraining(command.agent.clone()).into();
+    }
+    if !may_change_evacuation(&agent, command.evacuation) {
+        return ApplyResult::done(Vec::new());
+    }
     let deactivated = match command.evacuation {
-        // An operator's evacuation replaces any other.
-        Some(Drain | Decommission) => {
-            if agent.is_draining() {
-                return Refusal::AgentDraining(command.agent.clone()).into();
-            }
-            true
-        }
-        Some(ScaleIn) => {
-            if agent.deactivated {
-                return ignored;
-            }
-            true
-        }
-        // Maintenance replaces no drain or other evacuation, and neither deactivates nor reactivates.
-        Some(Maintenance) => {
-            if agent.evacuation.is_some() || agent.drain.is_some() {
-                return ignored;
-            }
-            agent.deactivated
-        }
-        // Only the leader's own evacuations end this way. A cancelled scale-in reactivates the agent.
-        None => match agent.evacuation {
-            Some(ScaleIn) => false,
-            Some(Maintenance) if agent.drain.is_none() => agent.deactivated,
-            _ => return ignored,
-        },
+        Some(Drain | Decommission | ScaleIn) => true,
+        // A cancelled scale-in reactivates the agent.
+        None if agent.evacuation == Some(ScaleIn) => false,
+        // Frameworks of Mesos expect offers before a maintenance window, so that evacuation leaves this as it is.
+        Some(Maintenance) | None => agent.deactivated,
     };
     let mut effects = Vec::new();
     if deactivated {
@@ -201,6 +188,21 @@ pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> Appl
         }
     }
     ApplyResult::done(effects)
+}
+
+/// An operator's evacuation replaces any other. The leader never overrides an operator, and ends only its own.
+fn may_change_evacuation(agent: &Agent, requested: Option<Evacuation>) -> bool {
+    use Evacuation::{Decommission, Drain, Maintenance, ScaleIn};
+    match requested {
+        Some(Drain | Decommission) => true,
+        Some(ScaleIn) => !agent.deactivated,
+        Some(Maintenance) => agent.evacuation.is_none() && agent.drain.is_none(),
+        None => match agent.evacuation {
+            Some(ScaleIn) => true,
+            Some(Maintenance) => agent.drain.is_none(),
+            Some(Drain | Decommission) | None => false,
+        },
+    }
 }
 
 /// Stops offering the agent's resources; its tasks keep running. An evacuation for scale-in is cancelled.

@@ -39,7 +39,8 @@ pub(crate) fn add(
     framework.filters.insert(agent.clone(), filters);
 }
 
-/// Forgets filters and claims whose time is over.
+/// Removes the expired filters, and returns their number. The same command also expires claims, which keep resources
+/// for waiting apps and runs.
 pub(crate) fn expire(state: &mut State) -> ApplyResult {
     let now = state.now;
     let mut n = 0;

@@ -12,8 +12,8 @@ use crate::model::Consumption;
 use crate::outcome::Refusal;
 use crate::state::State;
 
-/// Replaces a framework's description. The same entry rescinds its offers for roles that it left, and those that the
-/// command does not list as fitting; offers for roles that it suppresses stay, as after SUPPRESS.
+/// Replaces a framework's description, its `FrameworkInfo` and offer constraints, and rescinds the offers that no longer
+/// fit. Offers for roles that it only suppresses stay, as after SUPPRESS.
 pub(crate) fn update(state: &mut State, command: &UpdateFramework) -> ApplyResult {
     let Some(framework) = state.frameworks.get(&command.framework) else {
         return Refusal::FrameworkUnknown(command.framework.clone()).into();
@@ -55,8 +55,10 @@ pub(crate) fn update(state: &mut State, command: &UpdateFramework) -> ApplyResul
     ApplyResult::done(effects)
 }
 
-/// Rescinds the offers that do not fit a framework's new description, drops its decline filters in roles that it left,
-/// and invalidates offers planned for the old description. Returns the rescinded offers.
+/// Rescinds the offers that do not fit a framework's new description, and drops its decline filters in roles that it
+/// left. Returns the rescinded offers.
+///
+/// An offer fits if its role is among the new `roles`, and the leader has listed it in `offers_to_keep`.
 pub(crate) fn invalidate_for_new_description(
     state: &mut State,
     id: &FrameworkId,
@@ -84,8 +86,9 @@ pub(crate) fn invalidate_for_new_description(
         state.consume_offer(*offer, Consumption::Rescinded);
     }
     if let Some(framework) = state.framework_mut(id) {
+        // Offers that the allocator has already planned carry the old version, so they will not be made.
         framework.description_version += 1;
-        let mut rest = OrdMap::new();
+        let mut kept_filters = OrdMap::new();
         for (agent, filters) in &framework.filters {
             let filters: Vec<_> = filters
                 .iter()
@@ -93,10 +96,10 @@ pub(crate) fn invalidate_for_new_description(
                 .cloned()
                 .collect();
             if !filters.is_empty() {
-                rest.insert(agent.clone(), filters);
+                kept_filters.insert(agent.clone(), filters);
             }
         }
-        framework.filters = rest;
+        framework.filters = kept_filters;
     }
     unfit
 }

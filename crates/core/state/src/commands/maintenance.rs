@@ -110,9 +110,10 @@ fn replace_schedule(
     };
     let before = unavailabilities(state);
     let old_machines = state.scheduled_machines.clone();
-    state.set_maintenance_windows(windows, |name| {
+    let stays_down = |name: &MachineId| {
         old_machines.get(name).is_some_and(|machine| machine.down) && !up.contains(name)
-    });
+    };
+    state.set_maintenance_windows(windows, stays_down);
     let after = unavailabilities(state);
     let scheduled_agents: BTreeSet<&AgentId> = before.keys().chain(after.keys()).collect();
     for id in scheduled_agents {
@@ -212,7 +213,8 @@ fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
         let is_live = !task.is_terminal();
         let generation = task.generation;
         if is_live && let Some(agent) = state.agent_mut(id) {
-            // In case the agent returns without having received the order to kill its tasks.
+            // The task is reported as lost below. If it still runs when the agent returns after the maintenance, this
+            // command ends it.
             agent.queue_command(AgentCommand::Kill {
                 task: key.clone(),
                 generation,

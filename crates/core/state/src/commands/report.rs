@@ -70,8 +70,9 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
         );
     }
     let mut effects = Vec::new();
-    // Renumbering continues from this number, so it is capped, lest the numbers run out. The raw value is safe below:
-    // `confirm_commands_up_to` clamps it itself, and otherwise it is only compared.
+    // After a restore, the agent may have seen higher command numbers than this state has given out. Numbering then
+    // continues from the agent's number, which is capped so that an absurd one cannot use up the range. The uses below
+    // need no cap: they only clamp or compare it.
     let checkpointed_seq = command.command_seq.min(bounds::REPORTED_COMMAND_SEQ_MAX);
     outbox::renumber_if_agent_is_ahead(state, &command.agent, checkpointed_seq);
     if let Some(agent) = state.agent_mut(&command.agent) {

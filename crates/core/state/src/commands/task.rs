@@ -24,12 +24,12 @@ pub(crate) fn kill(state: &mut State, command: &KillTask) -> ApplyResult {
         return ApplyResult::ok(Outcome::TaskUnknown, Vec::new());
     };
     let names_other_agent = command.agent.as_ref().is_some_and(|a| a != &task.agent);
-    // A kill with `signal_at` comes from `mark_for_delayed_kill`, and has not been queued yet.
-    let repeated = task
-        .kill
-        .as_ref()
-        .is_some_and(|k| k.grace == command.grace && k.signal_at.is_none());
-    if names_other_agent || repeated || task.is_terminal() {
+    let is_already_queued = task.kill.as_ref().is_some_and(|kill| {
+        // `mark_for_delayed_kill` sets `signal_at`, and queues nothing.
+        let is_delayed = kill.signal_at.is_some();
+        kill.grace == command.grace && !is_delayed
+    });
+    if names_other_agent || is_already_queued || task.is_terminal() {
         return ApplyResult::done(Vec::new());
     }
     let order = AgentCommand::Kill {

@@ -41,6 +41,7 @@ fn apply_parts(state: &mut State, command: &Transaction) -> Result<ApplyResult, 
     for acknowledgement in &command.acknowledgements {
         let applied = task::acknowledge(state, acknowledgement);
         match applied.verdict {
+            // A status update that no longer waits, such as one acknowledged before, does not fail the other parts.
             Ok(_) | Err(Refusal::UpdateUnknown) => all.effects.extend(applied.effects),
             Err(refusal) => return Err(refusal),
         }
@@ -68,14 +69,14 @@ fn accept_whole(state: &mut State, command: &AcceptOffers) -> Result<ApplyResult
     let applied = accept::accept(state, command);
     let outcome = applied.verdict.clone()?;
     let has_refused_launch = matches!(outcome, Outcome::Accepted { n_refused: 1.., .. });
-    let has_refusals = has_refused_launch
-        || applied
-            .operations
-            .iter()
-            .any(|operation| !operation.finished);
-    if !has_refusals {
+    let has_refused_operation = applied
+        .operations
+        .iter()
+        .any(|operation| !operation.finished);
+    if !has_refused_launch && !has_refused_operation {
         return Ok(applied);
     }
+    // The reason for a refused launch is in the status that the framework would have been sent.
     let reason = applied.effects.into_iter().find_map(|effect| match effect {
         Effect::SendStatus { status, .. } => {
             Some(format!("task {}: {}", status.task_id, status.message))

@@ -69,8 +69,8 @@ pub enum Evacuation {
     Decommission,
     /// The agent's group is scaled in.
     ScaleIn,
-    /// Its maintenance window is near. Unlike with the others it is not deactivated, because frameworks of Mesos expect
-    /// its offers.
+    /// Its maintenance window is near. Only in this case the agent is not deactivated, because Mesos frameworks
+    /// expect offers for an agent that is scheduled for maintenance.
     Maintenance,
 }
 
@@ -85,7 +85,7 @@ pub struct Agent {
     pub boot: BootId,
     /// The agent's description of itself.
     pub spec: AgentSpec,
-    /// The resources that operations created: dynamic reservations and persistent volumes.
+    /// Dynamic reservations and persistent volumes, which Mesos calls checkpointed resources.
     pub checkpointed: Resources,
     /// All of the agent's resources: those it declares, with the checkpointed resources applied.
     pub total: Resources,
@@ -108,9 +108,9 @@ pub struct Agent {
     pub registered: WallTime,
     /// The time of the last re-registration, for display.
     pub reregistered: Option<WallTime>,
-    /// Highest report number applied.
+    /// The number of the last report that was applied. The agent numbers its reports of task changes.
     pub report_seq: u64,
-    /// Highest command number minted.
+    /// Highest command number issued.
     pub command_seq: u64,
     /// Highest command number that the agent confirmed as checkpointed.
     pub confirmed_seq: u64,
@@ -182,7 +182,7 @@ impl Agent {
         self.is_registered() && !self.deactivated
     }
 
-    /// Whether it is being emptied and is not empty yet.
+    /// Whether its `drain` is in progress. An evacuation does not count.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         let drain = self.drain.as_ref();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
+use regency_types::{FrameworkId, TaskKey};
 
 use crate::model::{Agent, AuditRecord, CompletedFramework, Executor, Framework, OwnedId, Task};
 use crate::state::State;
@@ -65,7 +66,7 @@ impl State {
         });
         view.claims = filter_values(&self.claims, |claim| visible.role(&claim.role));
         view.role_configs = filter_values(&self.role_configs, |config| visible.role(&config.role));
-        // Frameworks and agents list their tasks, so those lists are filtered too.
+        // A framework lists its tasks, so those lists are filtered too.
         let with_visible_tasks = |f: &Framework| {
             let mut copy = f.clone();
             copy.tasks = view.tasks_of(f).map(|task| task.key.task.clone()).collect();
@@ -99,19 +100,7 @@ impl State {
         view.completed_frameworks = completed;
         view.frameworks = active;
         for (id, agent) in &self.agents {
-            let mut agent = agent.as_ref().clone();
-            agent.tasks = agent
-                .tasks
-                .iter()
-                .filter(|key| view.tasks.contains_key(*key))
-                .cloned()
-                .collect();
-            agent.executors = filter_values(&agent.executors, |executor| {
-                frameworks
-                    .get(&executor.key.framework)
-                    .is_some_and(|f| visible.executor(f, executor))
-            });
-            hide_reservations(&mut agent, visible);
+            let agent = filter_agent(agent, &frameworks, &view.tasks, visible);
             view.agents.insert(id.clone(), Arc::new(agent));
         }
         view.indexes = super::indexes::Indexes::from_state(&view);
@@ -123,6 +112,29 @@ impl State {
         }
         view
     }
+}
+
+/// Copies an agent without its hidden tasks, executors and reservations.
+fn filter_agent(
+    agent: &Agent,
+    visible_frameworks: &OrdMap<FrameworkId, Arc<Framework>>,
+    visible_tasks: &OrdMap<TaskKey, Arc<Task>>,
+    visible: &impl Visibility,
+) -> Agent {
+    let mut agent = agent.clone();
+    agent.tasks = agent
+        .tasks
+        .iter()
+        .filter(|key| visible_tasks.contains_key(*key))
+        .cloned()
+        .collect();
+    agent.executors = filter_values(&agent.executors, |executor| {
+        visible_frameworks
+            .get(&executor.key.framework)
+            .is_some_and(|f| visible.executor(f, executor))
+    });
+    hide_reservations(&mut agent, visible);
+    agent
 }
 
 /// Removes the resources that are reserved for hidden roles from all of the agent's sums.

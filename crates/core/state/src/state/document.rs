@@ -1,4 +1,6 @@
 //! Accessors of [`State`] for documents: by key, by prefix, and by change.
+//!
+//! A document is a versioned key-value record that the state stores for services and jobs, and never interprets.
 
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
@@ -33,7 +35,7 @@ impl State {
         differences(&before.documents, &self.documents)
     }
 
-    /// Returns the number of entries that wrote documents.
+    /// Returns the number of log entries that wrote documents.
     #[must_use]
     pub fn documents_version(&self) -> u64 {
         self.documents_version

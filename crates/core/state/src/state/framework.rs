@@ -67,8 +67,8 @@ impl State {
         is_issued_here || self.ancestors.iter().any(is_issuer)
     }
 
-    /// The removed framework with this id, if it was never confirmed and ran no task. Such a framework may subscribe
-    /// again.
+    /// The removed framework with this id, if it was never confirmed and ran no task. Unlike other removed
+    /// frameworks, it may subscribe again with that id.
     pub(crate) fn resumable_completed_framework(&self, id: &FrameworkId) -> Option<&Framework> {
         let mut completed = self
             .completed_frameworks
@@ -91,6 +91,7 @@ impl State {
 
     /// Records that a framework used its id.
     pub(crate) fn confirm_framework(&mut self, id: &FrameworkId) {
+        // Checked first, because `framework_mut` copies a record that older states share.
         if self.frameworks.get(id).is_some_and(|f| !f.has_used_its_id)
             && let Some(framework) = self.framework_mut(id)
         {

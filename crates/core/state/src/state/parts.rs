@@ -27,10 +27,10 @@ pub struct Parts {
     pub term: Option<TermRecord>,
     /// See [`State::counters`].
     pub counters: Counters,
-    /// All agents. `total`, `allocated`, `offered`, `tasks`, `offers` and `inverse_offers` are not
-    /// read.
+    /// All agents. `total`, `allocated`, `offered`, `tasks`, `offers` and `inverse_offers` are ignored
+    /// and derived again.
     pub agents: Vec<Agent>,
-    /// All frameworks. `tasks`, `offers`, `inverse_offers` and `n_unacked` are not read.
+    /// All frameworks. `tasks`, `offers`, `inverse_offers` and `n_unacked` are ignored and derived again.
     pub frameworks: Vec<Framework>,
     /// Frameworks that ended, oldest first.
     pub completed: Vec<CompletedFramework>,

@@ -32,14 +32,14 @@ impl<'a> ConstraintCounts<'a> {
         }
     }
 
-    /// The index of the first constraint that one more instance on `host` would violate.
+    /// The index of the first constraint that one more task on `host` would violate, of `wanted` tasks in all.
     pub fn first_violated_index(&self, host: &Host, wanted: usize) -> Option<usize> {
         self.0.iter().position(|(constraint, placed)| {
             !constraint.admits(host.value(&constraint.field), placed, wanted)
         })
     }
 
-    /// Counts the instances that share a GROUP_BY group with `host`.
+    /// Counts the tasks that share a GROUP_BY group with `host`.
     pub fn n_tasks_in_same_groups(&self, host: &Host) -> usize {
         self.0
             .iter()
@@ -50,7 +50,7 @@ impl<'a> ConstraintCounts<'a> {
 }
 
 impl Constraint {
-    /// Whether one more instance may go where the field has `value`, given how many each value has and how
+    /// Whether one more task may go where the field has `value`, given how many each value has and how
     /// many are `wanted` in all.
     fn admits(&self, value: Option<&str>, placed: &BTreeMap<&str, usize>, wanted: usize) -> bool {
         // An agent that lacks the field satisfies only UNLIKE.
@@ -58,6 +58,7 @@ impl Constraint {
             return matches!(self.operator, Operator::Unlike(_));
         };
         let n_at_value = placed.get(value).copied().unwrap_or(0);
+        let has_fewest = || placed.values().all(|n_at_other| n_at_value <= *n_at_other);
         match &self.operator {
             Operator::Is(expected) => {
                 // Numbers are compared by value, so `2.0` is `2`.
@@ -67,23 +68,24 @@ impl Constraint {
             // A match that takes too many steps gives `None`, which satisfies neither operator.
             Operator::Like(pattern) => pattern.matches(value) == Some(true),
             Operator::Unlike(pattern) => pattern.matches(value) == Some(false),
+            // All tasks must have the value that the first one got.
             Operator::Cluster => n_at_value > 0 || placed.is_empty(),
-            // The code that places tasks does this spreading, since it knows which hosts are full.
+            // `hostname:GROUP_BY` refuses no host: the caller prefers the host with the fewest tasks that has room.
             Operator::GroupBy(_) if self.is_spread_over_hosts() => true,
-            Operator::GroupBy(n_values) => {
-                let has_fewest = placed.values().all(|n_at_other| n_at_value <= *n_at_other);
-                let are_all_values_used = placed.len() >= n_values.unwrap_or(1);
-                if n_at_value == 0 || (has_fewest && are_all_values_used) {
-                    return true;
-                }
-                n_values.is_some_and(|n| is_below_share(n_at_value, placed, wanted, n))
+            Operator::GroupBy(None) => n_at_value == 0 || has_fewest(),
+            Operator::GroupBy(Some(n_values)) => {
+                // With `rack:GROUP_BY:3` and tasks on two racks, it is the third rack that has the fewest.
+                let are_all_values_used = placed.len() >= *n_values;
+                n_at_value == 0
+                    || (are_all_values_used && has_fewest())
+                    || is_below_share(n_at_value, placed, wanted, *n_values)
             }
             Operator::MaxPer(n) => n_at_value < *n,
         }
     }
 }
 
-/// Whether a value has less than its share of the `wanted` instances. Of 7 instances on 3 racks,
+/// Whether a value has less than its share of the `wanted` tasks. Of 7 tasks on 3 racks,
 /// each rack gets 2, and the remainder of 1 goes to the first rack that takes a third.
 ///
 /// A value may get its share before the others have theirs, so that a full rack holds back no other

@@ -19,7 +19,7 @@ use crate::Error;
 /// The size of the changed fields in one plan, after which no further definitions are compared.
 const FIELDS_BYTES_MAX: usize = 4 << 20;
 
-/// The size of the changed fields that one plan lists. A small request can replace many large definitions.
+/// Limits the total size of the changes in one plan, because a small request can replace many large definitions.
 #[derive(Debug, Default)]
 pub struct FieldBudget {
     used_bytes: usize,
@@ -80,6 +80,7 @@ pub fn field_changes(before: &Value, after: &Value) -> Vec<FieldChange> {
 
 /// Adds the differences at and below `path` to `changes`.
 fn compare_values(path: &str, before: &Value, after: &Value, changes: &mut Vec<FieldChange>) {
+    // An app has its config files under `files`, and a job under `run.files`.
     if matches!(path, ".files" | ".run.files") {
         let n_earlier = changes.len();
         compare_files(path, before, after, changes);

@@ -70,14 +70,22 @@ impl HeldDrain {
     pub(super) fn release_command(&self, state: &State, mode: DrainRelease) -> Option<Command> {
         let agent_record = self.agent_if_still_held(state)?;
         let is_down = matches!(agent_record.phase, AgentPhase::Down { .. });
-        let agent = self.agent.clone();
+        // The state reactivates an agent that is down for maintenance only if the agent has not
+        // reported its tasks since the restore, because that maintenance may be long over.
         let can_be_reactivated = !is_down || agent_record.awaits_inventory;
-        if mode == DrainRelease::Discard && can_be_reactivated {
-            return Some(Command::ReactivateAgent(ReactivateAgent { agent }));
+        match mode {
+            DrainRelease::Discard if can_be_reactivated => {
+                Some(Command::ReactivateAgent(ReactivateAgent {
+                    agent: self.agent.clone(),
+                }))
+            }
+            DrainRelease::Resume if !is_down => self.resume_command(state, agent_record),
+            DrainRelease::Discard | DrainRelease::Resume => None,
         }
-        if is_down {
-            return None;
-        }
+    }
+
+    fn resume_command(&self, state: &State, agent_record: &Agent) -> Option<Command> {
+        let agent = self.agent.clone();
         if self.is_evacuation {
             let evacuation = Some(if self.mark_gone {
                 Evacuation::Decommission

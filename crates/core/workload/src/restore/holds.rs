@@ -1,5 +1,5 @@
-//! The end of the *holds* of a restored cluster: the drains and maintenance of the backup, which are suspended and kept
-//! in documents until an operator resumes or discards them.
+//! The release of *holds*. A backup may have agent drains and machine maintenance that have since been called off. A
+//! restore therefore suspends each and stores it as a hold, until an operator resumes or discards it.
 
 use regency_state::{DocumentWrite, State};
 use serde::de::DeserializeOwned;
@@ -17,7 +17,8 @@ pub(super) fn read_holds<T: DeserializeOwned>(state: &State, prefix: &str) -> Ve
         .collect()
 }
 
-/// The removals of holds on which an operator has decided by another command.
+/// The removals of obsolete holds: an operator has since reactivated, drained or removed the agent, or scheduled the
+/// machine for maintenance again.
 pub(super) fn removals_of_superseded_holds(state: &State) -> Vec<DocumentWrite> {
     let drains = read_holds::<HeldDrain>(state, DRAIN_PREFIX)
         .into_iter()

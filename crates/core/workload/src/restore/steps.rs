@@ -39,7 +39,8 @@ fn write_command(writes: Vec<DocumentWrite>) -> Command {
     Command::WriteDocuments(WriteDocuments { writes })
 }
 
-/// Whether a leader must commit the [`preparation`] before it serves.
+/// Whether a leader must commit the [`preparation`] before it serves. Holds can be committed only
+/// before the first agent reports.
 #[must_use]
 pub fn needs_preparation(state: &State) -> bool {
     phase(state) == RestorePhase::Unprepared && !has_any_agent_reported(state)
@@ -122,7 +123,7 @@ fn have_all_agents_reported(state: &State) -> bool {
         .any(|agent| agent.awaits_inventory && agent.is_registered())
 }
 
-/// One log entry of a release.
+/// One log entry that ends holds, changes the phase, or does both.
 #[derive(Debug, Default)]
 pub struct HoldRelease {
     /// The removals of the holds that end, and any change of phase.

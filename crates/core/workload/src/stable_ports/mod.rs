@@ -104,6 +104,7 @@ pub struct PortTable<'a> {
     state: &'a State,
     records: BTreeMap<u16, PortRecord>,
     port_by_record: BTreeMap<PortRecord, u16>,
+    /// The owner of a port is the principal that first wrote its record.
     n_ports_by_owner: BTreeMap<Owner, usize>,
     /// The last change of each port since the table was read.
     writes: BTreeMap<u16, DocumentWrite>,
@@ -187,20 +188,21 @@ impl<'a> PortTable<'a> {
             Some(port) => *port,
             None => self.take_free_port(&record, range, Owner::new(principal))?,
         };
-        // An existing port is rewritten too, so that this entry conflicts with a concurrent
-        // removal.
+        // An existing port is rewritten too. If another log entry removes it as unused at the same
+        // time, the two writes conflict, so no task is left with a port that is gone.
         self.put(port, record, principal);
         Some(port)
     }
 
-    /// Chooses a free port by a hash. That makes it unlikely that a number which a restore has
-    /// forgotten is reused, or that two clusters on one machine choose the same.
+    /// Chooses a free port by a hash, not the lowest one. After a restore, tasks may still use ports
+    /// that the backup lacks, and another cluster on the same machine may have the same range.
     fn take_free_port(
         &mut self,
         record: &PortRecord,
         range: PortRange,
         owner: Owner,
     ) -> Option<u16> {
+        // Beyond its shared size, the range is kept for principals with fewer ports than the largest user.
         if !has_free_slot(&self.n_ports_by_owner, &owner, range.shared_size()) {
             return None;
         }

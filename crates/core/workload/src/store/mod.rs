@@ -1,9 +1,9 @@
 //! The stores into which all documents are divided, and their capacities.
 //!
 //! A *document* is a keyed value in the replicated state, such as an app or a secret. Each belongs
-//! to one [`Store`], so that too many jobs, for example, leave room for apps. A store's *size* is
-//! open to anybody, and a *reserve* of a quarter more to all but the largest user.
-//! Stopping and removing need writes too, so they have a limit of their own.
+//! to one [`Store`], so that too many jobs, for example, leave room for apps. Any principal may fill a store up
+//! to its *size*. Beyond that is a *reserve*, which the principal who uses the most may not fill, so that the others
+//! can still write. Stopping and removing need writes too, so they have a limit of their own.
 
 mod size;
 mod usage;
@@ -30,7 +30,7 @@ const LEGACY_TOTAL_LIMIT: StoreSize = StoreSize::new(
     DocumentLimits::FIRST.total_documents,
     DocumentLimits::FIRST.total_bytes,
 );
-/// A shared limit is this many times as large as its reserve.
+/// A limit that principals share, such as the size of a store, is this many times as large as its reserve.
 const RESERVE_DIVISOR: usize = 4;
 
 /// A part of the documents with a capacity of its own.
@@ -119,8 +119,12 @@ impl Store {
                 removal_limit: self.size_max_with_reserves(),
             };
         }
-        // Below that level services and jobs get half of one total each. Services get all of it
-        // while there are no documents of jobs.
+        self.legacy_capacity(state, size_from_flags)
+    }
+
+    /// The limits below [`FEATURE_LEVEL_SHARED_STORE`], where all documents count against one total. Services and jobs
+    /// get half of it each. Services get all of it while there are no documents of jobs.
+    fn legacy_capacity(self, state: &State, size_from_flags: StoreSize) -> Capacity {
         let has_whole_total =
             self == Self::Services && state.documents(JOBS_PREFIX).next().is_none();
         let limit = if has_whole_total {
@@ -140,7 +144,8 @@ impl Store {
         }
     }
 
-    /// The size that an operator has set. An unreadable one counts as the largest, so that no history is pruned for it.
+    /// The size that an operator has set. An unreadable one counts as the largest, because a store that seems
+    /// full loses its history, such as old runs.
     #[must_use]
     pub fn setting(self, state: &State) -> Option<StoreSize> {
         let stored = state.document(&self.setting_key())?;

@@ -1,15 +1,16 @@
 //! The use of a shared limit by principal, and the rules that keep one principal from taking all of it.
 //!
-//! For a store of documents with a size of 1000 bytes and a *reserve* of 250:
+//! For a store of documents with a size of 1000 bytes and a *reserve* of 250 more for all but its largest user:
 //!
 //! | total use | rule |
 //! |---|---|
 //! | above 750 | the store is *tight*: owners above an equal share of 750 lose history |
 //! | above 1000 | the largest user may write no more |
-//! | above 1062 | all owners lose history |
+//! | above 1062 (7/8 of the size, and 3/4 of the reserve) | all owners lose history |
 //! | above 1250 | nobody may write more |
 //!
-//! Apps and jobs pass a limit somewhat below the size, which lowers both bounds on writing.
+//! Writes of apps and jobs are checked against a `limit` somewhat below the size, which takes the place of the 1000
+//! in both rules on writing.
 //! *History* is what is kept only for looking back, such as old versions and finished runs.
 
 use std::collections::BTreeMap;
@@ -72,7 +73,7 @@ impl StoreUsage {
         self.change(owner, |used| used - size);
     }
 
-    /// Follows the change of a document that is charged by its size, to its principal.
+    /// Takes back the charge for the old version of a document, and charges the owner of the new one.
     pub fn replace(&mut self, before: Option<&Arc<Document>>, after: Option<&Arc<Document>>) {
         if let Some(document) = before {
             self.subtract(
@@ -176,7 +177,8 @@ impl StoreUsage {
     }
 }
 
-/// Whether an owner gets one more of `max` slots, or of their reserve, given the number that each owner has.
+/// Whether an owner gets one more slot, such as an open stream, given the number that each owner has `taken`. As in a
+/// store, anybody may fill `max`, and all but the largest user may also fill a reserve beyond it.
 #[must_use]
 pub fn has_free_slot<K: Ord>(taken: &BTreeMap<K, usize>, owner: &K, max: usize) -> bool {
     let n_taken: usize = taken.values().sum();

@@ -192,6 +192,7 @@ pub(crate) fn report_refusal(
         task,
     });
     if let Some(task) = key.filter(|key| state.tasks.contains_key(key)) {
+        // Until all masters are upgraded to this level, the launch gets no reply at all.
         if state.feature_level() >= FEATURE_LEVEL_DUPLICATE_LAUNCH_REPLY {
             let message = status.message;
             effects.push(Effect::SendTaskState { task, message });
