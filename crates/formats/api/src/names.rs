@@ -67,28 +67,35 @@ fn match_whole(input: &str, id: &str, names: &[&str]) -> Option<NameMatch> {
 /// Matches a task by its id, the name of its app or job, or an abbreviation.
 #[must_use]
 pub fn match_task(input: &str, id: &str) -> Option<NameMatch> {
-    let (whole_match, is_abbreviation) = if let Some((app, uuid)) =
-        id.rsplit_once(INSTANCE_SEPARATOR)
-    {
-        let flat_input = flat_app_id(input);
-        let is_prefix = flat_input.len() > app.len()
-            && (id.starts_with(&flat_input) || short_id::task(id).starts_with(&flat_input));
-        let is_abbreviation = is_prefix || short_id::abbreviates_uuid(&flat_input, uuid);
-        (match_whole(&flat_input, id, &[app]), is_abbreviation)
+    if let Some((app, uuid)) = id.rsplit_once(INSTANCE_SEPARATOR) {
+        match_instance(&flat_app_id(input), id, app, uuid)
     } else if let Some(job) = job_of_task(id) {
-        let is_abbreviation = input.len() > job.len() && is_prefix_keeping_short_words(input, id);
-        (match_whole(input, id, &[job]), is_abbreviation)
+        match_attempt(input, id, job)
     } else {
-        let is_abbreviation = match chosen_name(id) {
-            "" => short_id::abbreviates_uuid(input, id),
-            name => input.len() >= name.len() && is_prefix_keeping_short_words(input, id),
-        };
-        (match_whole(input, id, &[]), is_abbreviation)
-    };
-    if whole_match.is_none() && is_abbreviation {
-        return Some(NameMatch::Abbreviation);
+        match_other_task(input, id)
     }
-    whole_match
+}
+
+/// `web.instance-1a2b3c4d-…` is abbreviated by `web.instance-1a`, `web.1a` or `1a2b`, but not by `we`.
+fn match_instance(input: &str, id: &str, app: &str, uuid: &str) -> Option<NameMatch> {
+    let is_prefix =
+        input.len() > app.len() && (id.starts_with(input) || short_id::task(id).starts_with(input));
+    let is_abbreviation = is_prefix || short_id::abbreviates_uuid(input, uuid);
+    match_whole(input, id, &[app]).or(is_abbreviation.then_some(NameMatch::Abbreviation))
+}
+
+fn match_attempt(input: &str, id: &str, job: &str) -> Option<NameMatch> {
+    let is_abbreviation = input.len() > job.len() && is_prefix_keeping_short_words(input, id);
+    match_whole(input, id, &[job]).or(is_abbreviation.then_some(NameMatch::Abbreviation))
+}
+
+/// `cache.1a2b3c` is abbreviated by `cache` or `cache.1a`.
+fn match_other_task(input: &str, id: &str) -> Option<NameMatch> {
+    let is_abbreviation = match chosen_name(id) {
+        "" => short_id::abbreviates_uuid(input, id),
+        name => input.len() >= name.len() && is_prefix_keeping_short_words(input, id),
+    };
+    match_whole(input, id, &[]).or(is_abbreviation.then_some(NameMatch::Abbreviation))
 }
 
 /// As [`match_task`], for commands that only read. They also take any other prefix of the id, as earlier releases did.
@@ -151,6 +158,7 @@ fn chosen_name(id: &str) -> &str {
             .find(|at| is_generated(first_word(&id[at + 1..])))
             .map(|at| &id[..at])
     };
+    // A dot is tried first, since a chosen name can look like hex digits too: `facade` in `facade.1a2b3c`.
     if let Some(name) = before_generated(&['.']) {
         return name;
     }

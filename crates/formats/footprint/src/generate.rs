@@ -45,6 +45,12 @@ pub fn layouts(set: &FileDescriptorSet) -> String {
     for message in messages.values() {
         write_message(message, &messages, &mut out);
     }
+    write_request_layout(set, &messages, &mut out);
+    out
+}
+
+/// Writes the function `request_layout`, if there are any methods.
+fn write_request_layout(set: &FileDescriptorSet, messages: &Messages<'_>, out: &mut String) {
     let mut methods = String::new();
     for file in &set.file {
         for service in &file.service {
@@ -56,12 +62,11 @@ pub fn layouts(set: &FileDescriptorSet) -> String {
         }
     }
     if !methods.is_empty() {
-        out +=
+        *out +=
             "pub(crate) fn request_layout(path: &str) -> Option<&'static Layout> { match path {\n";
-        out += &methods;
-        out += "_ => None } }\n";
+        *out += &methods;
+        *out += "_ => None } }\n";
     }
-    out
 }
 
 /// Adds these messages and their nested ones. `scope` is their parent's name in protobuf, and `module` their Rust

@@ -12,7 +12,7 @@ const MALFORMED_FACTOR: usize = 1024;
 /// For each byte of a packed list: a number of eight bytes, in a `Vec` that doubles.
 const PACKED_FACTOR: usize = 16;
 
-/// The memory of `bytes` and of the message that is decoded from them.
+/// The memory of `bytes` and of the message that is decoded from them. Counting stops once it exceeds `limit`.
 #[must_use]
 pub fn protobuf(layout: &Layout, bytes: &[u8], limit: usize) -> usize {
     // The bytes count twice: once as the input, and once for the strings that are copied out of it.
@@ -49,6 +49,7 @@ fn count_fields(
         *total += field.value_bytes(is_first);
         occurred_fields |= bit;
         match field.kind {
+            // Only a packed list of numbers has content.
             Kind::Number => *total += PACKED_FACTOR * content.len(),
             Kind::Text | Kind::Bytes => *total += field.copies_bytes(content.len()),
             Kind::Message(_) | Kind::MapEntry(_) if depth == DEPTH_MAX => return None,
@@ -63,7 +64,7 @@ fn count_fields(
 /// The number of the next field, and its content if it has a length. Fields within a group count as outside of it.
 fn next_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
     let (number, wire_type) = decode_key(bytes).ok()?;
-    let length = match wire_type {
+    let bytes_to_skip = match wire_type {
         WireType::LengthDelimited => {
             let length = usize::try_from(decode_varint(bytes).ok()?).ok()?;
             return Some((number, bytes.split_off(..length)?));
@@ -76,6 +77,6 @@ fn next_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
         WireType::ThirtyTwoBit => 4,
         WireType::StartGroup | WireType::EndGroup => 0,
     };
-    let _skipped = bytes.split_off(..length)?;
+    let _skipped = bytes.split_off(..bytes_to_skip)?;
     Some((number, &[]))
 }

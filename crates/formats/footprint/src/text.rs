@@ -8,7 +8,7 @@ const LIST_BYTES: usize = 512;
 const ELEMENT_BYTES: usize = 256;
 
 /// The memory of `bytes` and of what is decoded from them. Punctuation counts also within strings and when it is
-/// percent-encoded, since forms hold JSON.
+/// percent-encoded, since forms hold JSON. Counting stops as soon as the estimate exceeds `limit`.
 #[must_use]
 pub fn text(bytes: &[u8], limit: usize) -> usize {
     // The whole input may be one string.

@@ -83,6 +83,24 @@ enum WalkStop {
     Malformed,
 }
 
+/// The last list element that a scan has seen, for the paths in errors. One position suffices for all lists of a
+/// message, because the elements of a list are adjacent.
+#[derive(Default)]
+struct ListPosition {
+    field_number: u32,
+    index: usize,
+}
+
+impl ListPosition {
+    /// Moves to the next element of this field, and returns its index.
+    fn advance(&mut self, field_number: u32) -> usize {
+        let is_same_list = self.field_number == field_number;
+        self.index = if is_same_list { self.index + 1 } else { 0 };
+        self.field_number = field_number;
+        self.index
+    }
+}
+
 /// Adds the paths of the required fields that a message lacks to `missing`: its own before those of nested messages.
 fn walk(
     shape: &'static Shape,
@@ -92,10 +110,7 @@ fn walk(
 ) -> Result<(), WalkStop> {
     let mut seen = SeenFields::default();
     let insert_at = missing.len();
-    // The field number and index of the last list element, for the paths in errors. One counter suffices, because a
-    // list's elements are adjacent.
-    let mut list_number = 0_u32;
-    let mut list_index = 0_usize;
+    let mut list_position = ListPosition::default();
     while !bytes.is_empty() {
         let (number, value) = take_field(&mut bytes, GROUP_DEPTH_MAX).ok_or(WalkStop::Malformed)?;
         let Ok(at) = shape
@@ -125,13 +140,7 @@ fn walk(
                 walk(nested, inner, path, missing)?;
             }
             Occurs::List => {
-                list_index = if list_number == number {
-                    list_index + 1
-                } else {
-                    0
-                };
-                list_number = number;
-                path.enter(field.name, Some(list_index));
+                path.enter(field.name, Some(list_position.advance(number)));
                 walk(nested, inner, path, missing)?;
             }
             Occurs::Map => {

@@ -65,6 +65,7 @@ pub fn from_slice<M: WireMessage>(bytes: &[u8]) -> Result<M, JsonError> {
         .deserialize(&mut reader)
         .and_then(|()| reader.end());
     let recorded_error = cx.into_error_text();
+    // A missing required field is recorded without stopping the read, so a successful read can still have an error.
     let Err(error) = read else {
         return match recorded_error {
             None => Ok(message),

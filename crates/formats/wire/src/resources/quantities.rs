@@ -8,7 +8,7 @@ use super::read::read_amount;
 use super::{InvalidValue, ValueFault};
 use crate::v1::value::Scalar;
 
-/// Reads quantities; a zero is kept only in so far as [`Quantities`] keeps it.
+/// Reads quantities; amounts of zero are left out.
 ///
 /// # Errors
 /// At the first amount that is negative or not a finite number.
