@@ -64,18 +64,18 @@ impl LeaderFinder {
         }
         let cluster = self.cluster.clone();
         // A round that began during an election may be stuck at a frozen master, so also watch for any new leader.
-        let elected = async {
+        let delayed_watch = async {
             tokio::time::sleep(WATCH_DELAY).await;
             cluster.newer_leader(&Leader::default()).await
         };
-        // A successor that is being elected responds to a watch sooner than to the next round.
+        // If the previous leader has failed, an election is likely, so its successor is watched for without that delay.
         let previous = cluster.leader();
-        let has_failed = self.failed_leader.as_ref() == Some(&previous.address);
+        let has_previous_failed = self.failed_leader.as_ref() == Some(&previous.address);
         tokio::select! {
             biased;
             result = self.query_until_named(retries_tls_mismatch) => result,
-            leader = cluster.newer_leader(&previous), if has_failed => Ok(leader),
-            leader = elected => Ok(leader),
+            leader = cluster.newer_leader(&previous), if has_previous_failed => Ok(leader),
+            leader = delayed_watch => Ok(leader),
         }
     }
 

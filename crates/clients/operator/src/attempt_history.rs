@@ -26,6 +26,9 @@ pub(crate) struct AttemptHistory {
 impl AttemptHistory {
     /// Records one attempt. Returns the address that responded and its response, or `None` if the next master should be
     /// tried. Fails if the caller is denied access.
+    ///
+    /// An attempt is *hedged*: if its master is silent, a copy goes to a second master (`was_repeated`). Only one
+    /// result comes back, and the other copy may have been carried out too.
     pub(crate) fn record_delivery(
         &mut self,
         hedged: Hedged<Delivery>,

@@ -68,23 +68,34 @@ impl OperatorClient {
             other = Box::pin(self.wait_for_alternative(master, kind)) => other,
         };
         let mut second = Box::pin(send(other.clone()));
-        let (mut source, mut result, slower_source, slower) = tokio::select! {
+        let (source, result) = tokio::select! {
             biased;
-            result = &mut first => (master, result, other.as_str(), second),
-            result = &mut second => (other.as_str(), result, master, first),
+            result = &mut first => {
+                // A failure of the original master is replaced by any result of the other one.
+                if !is_success(&result)
+                    && let Ok(later) = timeout(RESPONSE_GRACE, second).await
+                {
+                    (other.as_str(), later)
+                } else {
+                    (master, result)
+                }
+            }
+            result = &mut second => {
+                // If both copies went to one address, such as a load balancer, they are treated alike.
+                let is_same_address = other == master;
+                // The second copy of a write may have been refused only because the first was carried out.
+                let is_worth_waiting = kind == RequestKind::Write || is_same_address;
+                if !is_success(&result)
+                    && is_worth_waiting
+                    && let Ok(later) = timeout(RESPONSE_GRACE, first).await
+                    && (is_success(&later) || is_same_address)
+                {
+                    (master, later)
+                } else {
+                    (other.as_str(), result)
+                }
+            }
         };
-        // After a failure, the slower copy is awaited in two cases. The result of the alternative master replaces a
-        // failure of the original master. And one copy of a write can be refused because the other was carried out.
-        let is_alternative_pending = source == master;
-        let is_worth_waiting = kind == RequestKind::Write || is_alternative_pending;
-        if !is_success(&result)
-            && is_worth_waiting
-            && let Ok(later) = timeout(RESPONSE_GRACE, slower).await
-            && (is_success(&later) || is_alternative_pending)
-        {
-            source = slower_source;
-            result = later;
-        }
         self.prefer(source);
         Hedged {
             master: source.to_owned(),
@@ -149,26 +160,10 @@ impl OperatorClient {
 
     /// Completes when `master` is silent while others respond. Later requests then go to one of those.
     pub async fn silence(&self, master: &str) -> MasterSilent {
-        // If `master` is the first address and yet another is preferred, an earlier search has already waited for
-        // `master` in vain, so this wait is shorter.
-        let is_first_address = self
-            .cluster
-            .addresses()
-            .first()
-            .is_some_and(|first| first == master);
-        let was_passed_over = is_first_address
-            && self
-                .preferred()
-                .is_some_and(|preferred| preferred != master);
-        let silence_max = if was_passed_over {
-            HEDGE_DELAY
-        } else {
-            SILENCE_MAX
-        };
-        // A new connection with TLS to a distant master takes three round trips.
-        let silence_max = silence_max.max(self.cluster.election_timeout());
+        let silence_max = self.tolerated_silence(master);
         let leader = self.cluster.leader();
-        // This runs only if `master` is a follower. For a leader, `successor` refreshes the members.
+        let is_leader = leader.address == master;
+        // Keeps the list of masters current while `master` is a follower. For a leader, `successor` does that.
         let refreshes = async {
             loop {
                 self.cluster.refresh_members_after_interval(master).await;
@@ -187,11 +182,34 @@ impl OperatorClient {
         };
         let other = tokio::select! {
             other = self.cluster.wait_for_faster_master(master, silence_max) => other,
-            other = successor, if leader.address == master => other,
-            never = refreshes, if leader.address != master => never,
+            other = successor, if is_leader => other,
+            never = refreshes, if !is_leader => never,
         };
         self.prefer(&other);
         MasterSilent(master.to_owned())
+    }
+
+    /// The time for which `master` may be silent before it is abandoned.
+    fn tolerated_silence(&self, master: &str) -> Duration {
+        // If `master` is the first address and yet another is preferred, an earlier search has already waited for
+        // `master` in vain, so this wait is shorter.
+        let is_first_address = self
+            .cluster
+            .addresses()
+            .first()
+            .is_some_and(|first| first == master);
+        let was_passed_over = is_first_address
+            && self
+                .preferred()
+                .is_some_and(|preferred| preferred != master);
+        let silence_max = if was_passed_over {
+            HEDGE_DELAY
+        } else {
+            SILENCE_MAX
+        };
+        // Connecting to a distant master can take longer than that. The election timeout that the masters report
+        // grows with the distance between them, so it serves as a lower bound.
+        silence_max.max(self.cluster.election_timeout())
     }
 
     /// Runs `work`, which waits for `master`, until [`Self::silence`].
@@ -217,11 +235,14 @@ impl OperatorClient {
             sleep(WATCH_DELAY).await;
             self.cluster.newer_leader(&leader).await
         };
+        // The masters only forward a request for a peer, which is another cluster. That cluster's leader carries it
+        // out, so a change of the leader that this client watches is no reason to give up.
+        let depends_on_known_leader = leader.node.is_some() && !self.is_for_peer();
         let mut work = pin!(work);
         let newer = tokio::select! {
             biased;
             result = &mut work => return Ok(result),
-            newer = newer, if leader.node.is_some() && !self.is_for_peer() => newer,
+            newer = newer, if depends_on_known_leader => newer,
         };
         let result = timeout(RESPONSE_GRACE, work).await;
         result.map_err(|_elapsed| LeaderReplaced(newer.address))

@@ -87,6 +87,7 @@ impl MembersError {
 
 /// The result of one search for the leader.
 enum LeaderSearch {
+    /// The address of the leader, or of a master that forwards to it.
     Leader(String),
     /// Some masters respond, but no leader was found.
     NoLeader,
@@ -189,7 +190,8 @@ impl OperatorClient {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
             let members = self.members().await?;
-            if members.body.leader == Some(members.body.node_id) {
+            let is_reported_by_leader = members.body.leader == Some(members.body.node_id);
+            if is_reported_by_leader {
                 return Ok(members);
             }
             if Instant::now() >= deadline {
@@ -238,6 +240,8 @@ impl OperatorClient {
                 LeaderSearch::NoLeader => {
                     Ok(AttemptOutcome::NotApplied("no known leader".to_owned()))
                 }
+                // If no master responds, give up early, unless an attempt may have made the change: its outcome is
+                // worth the whole `leader_timeout`.
                 LeaderSearch::NoResponse(reason)
                     if start.elapsed() >= NO_RESPONSE_TIMEOUT && unknown_outcome.is_none() =>
                 {
@@ -369,17 +373,22 @@ impl OperatorClient {
             return LeaderSearch::Leader(leader.address);
         }
         // The leader may be out of this client's reach, as behind a load balancer. A follower forwards to it.
-        let probe = self
-            .cluster
-            .first_response(std::slice::from_ref(&address), READ_TIMEOUT)
-            .await;
-        let status = probe
-            .and_then(|probe| probe.status)
-            .filter(|status| status.leader.is_some());
-        match status.and_then(|status| status.last_leader_contact_ms) {
-            Some(ms) if Duration::from_millis(ms) < READ_TIMEOUT => LeaderSearch::Leader(address),
-            _ => LeaderSearch::NoLeader,
+        if self.has_recent_leader_contact(&address).await {
+            LeaderSearch::Leader(address)
+        } else {
+            LeaderSearch::NoLeader
         }
+    }
+
+    /// Whether a follower knows a leader, and has heard from it within [`READ_TIMEOUT`].
+    async fn has_recent_leader_contact(&self, follower: &str) -> bool {
+        let addresses = [follower.to_owned()];
+        let probe = self.cluster.first_response(&addresses, READ_TIMEOUT).await;
+        probe
+            .and_then(|probe| probe.status)
+            .filter(|status| status.leader.is_some())
+            .and_then(|status| status.last_leader_contact_ms)
+            .is_some_and(|ms| Duration::from_millis(ms) < READ_TIMEOUT)
     }
 
     fn no_leader(&self, reason: String) -> MembersError {

@@ -65,6 +65,7 @@ pub async fn master_status(http: &Http, address: &str, timeout: Duration) -> Opt
 
 impl OperatorClient {
     /// The status of the first master that responds, with or without a leader. Tries each master once.
+    /// The status of a peer is instead forwarded and retried like any other read.
     pub async fn status(&self) -> Result<Parsed<Status>, CallError> {
         if self.is_for_peer() {
             Box::pin(self.get_parsed(routes::STATUS)).await
@@ -85,6 +86,7 @@ impl OperatorClient {
         }
         let master = &probe.address;
         let result = match Denial::of(&probe.result) {
+            // In a client for a peer, a retry with `self.http` would be forwarded, and return the status of that peer.
             Some(Denial::RateLimited) if !self.is_for_peer() => {
                 retry_rate_limited(|| self.http.get(master, routes::STATUS, STATUS_TIMEOUT)).await
             }

@@ -41,6 +41,7 @@ impl MasterSearch<'_> {
         self.remaining.retain(|address| *address != master);
         self.client.prefer(&master);
         if self.kind == RequestKind::Write {
+            // A follower forwards the write, so its leader must not be frozen either.
             Box::pin(self.client.cluster.await_responsive_leader(&master)).await;
         }
         Some(master)
@@ -69,6 +70,7 @@ impl MasterSearch<'_> {
         match probe {
             Some(probe) if probe.has_response() => return Some(probe.address),
             Some(probe) => self.failure = probe.result.err().map(|error| error.to_string()),
+            // No address is left, or only those of other clusters. That is a failure only if no master was tried.
             None => self.failure = is_first_attempt.then(|| NO_MASTER.to_owned()),
         }
         // No master served the request, so the next round asks all of them.
@@ -91,7 +93,8 @@ impl OperatorClient {
         }
     }
 
-    /// The addresses to try, the preferred one first.
+    /// The addresses to try, the preferred one first. A pinned client keeps to the masters that it was given; any
+    /// other also tries the members that it has learned of.
     pub(crate) fn candidates(&self) -> Vec<String> {
         let mut addresses = self.masters.clone();
         if !self.is_pinned {

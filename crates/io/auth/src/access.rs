@@ -1,4 +1,4 @@
-//! Admission of HTTP requests: cross-site check, authentication and rate limit.
+//! Admission of HTTP requests: cross-site check, authentication and rate limit; and the reloading of the policy.
 //!
 //! The *policy* is the credentials, tokens, ACLs and peer clusters in force. A *realm* is a group of routes for which
 //! authentication is switched on together. An *issued* token was created by the cluster and is in no policy file. A
@@ -174,6 +174,7 @@ impl Access {
         self.0.policy.send_if_modified(|policy| {
             let is_changed = policy.peers.listed != listed;
             if is_changed {
+                // The ACLs must still know a removed peer, whose callers may have open streams, apps or jobs.
                 let ever_listed = &policy.peers.ever_listed | &listed;
                 *policy = Arc::new(policy.next_revision(
                     policy,
@@ -218,27 +219,12 @@ impl Access {
             caller.peer_cluster = Some(peer.cluster.into());
             caller.principal = peer.principal.map(Arc::from);
         }
-        let mut token_rejection = None;
-        if let Some(credential) = Credential::from_headers(&head.headers, &caller.policy)
-            && self.decides_principal(&credential, &caller)
-        {
-            let owner = self.proven_principal(&credential, &caller.policy).await;
-            if owner.is_none()
-                && let Credential::Issued(digest) = &credential
-                && let Some(store) = self.0.issued.get()
-            {
-                token_rejection = Some(store.rejection(digest));
-            }
-            if owner.is_some() {
-                caller.credential = Some(Arc::new(credential));
-            }
-            caller.principal = owner;
-        }
+        let token_rejection = self.apply_credential(head, &mut caller).await;
         if cross_site::is_forged(head, caller.principal.is_some()) {
             count_refusal("cross_site");
             return Err(AccessDenied::CrossSite);
         }
-        let address = head.extensions.get().map(|PeerAddr(peer)| peer.ip());
+        let address = head.extensions.get().map(|PeerAddr(client)| client.ip());
         if let Some(rate_limit) = &self.0.rate_limit {
             let key = match caller.principal() {
                 Some(principal) => RateLimitKey::Principal(principal.to_owned()),
@@ -253,12 +239,31 @@ impl Access {
         Ok(caller)
     }
 
+    /// Sets the caller's principal from the request's token or password, if that decides; an invalid one clears it.
+    /// Returns the reason if an issued token was rejected.
+    async fn apply_credential(&self, head: &Parts, caller: &mut Caller) -> Option<String> {
+        let credential = Credential::from_headers(&head.headers, &caller.policy)?;
+        if !self.decides_principal(&credential, caller) {
+            return None;
+        }
+        caller.principal = self.proven_principal(&credential, &caller.policy).await;
+        if caller.principal.is_some() {
+            caller.credential = Some(Arc::new(credential));
+            return None;
+        }
+        match &credential {
+            Credential::Issued(digest) => Some(self.0.issued.get()?.rejection(digest)),
+            _ => None,
+        }
+    }
+
     /// The peer cluster that sent the request, if any.
     fn identify_peer_cluster(
         &self,
         head: &Parts,
         policy: &Policy,
     ) -> Result<Option<PeerCaller>, AccessDenied> {
+        // A cluster without any access control does not ask a peer to prove its name either.
         let needs_certificate = !self.0.authenticated_realms.is_empty() || policy.acls.is_some();
         policy
             .peers

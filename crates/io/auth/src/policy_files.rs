@@ -58,6 +58,8 @@ impl Policy {
             ..loaded.clone()
         };
         if let Some(acls) = &mut next.acls {
+            // Rules for `ANY` do not cover callers from other clusters. That includes removed peers, whose callers may
+            // still have open streams.
             acls.set_peer_clusters(next.peers.ever_listed.clone());
         }
         next
@@ -194,7 +196,15 @@ impl PolicyFiles {
                 return Err(LoadError(format!(
                     "--{flag} is empty; name a file, or leave the flag out"
                 )));
-            } else if !is_inline_json {
+            }
+            if is_inline_json && kind != PolicyFileKind::Acls {
+                return Err(LoadError(format!(
+                    "--{flag} takes a file, not JSON: every user can read a command line"
+                )));
+            }
+            if is_inline_json {
+                policy.load(kind, "--acls", value)?;
+            } else {
                 let path = PathBuf::from(value.strip_prefix("file://").unwrap_or(value));
                 let file = PolicyFile {
                     kind,
@@ -204,12 +214,6 @@ impl PolicyFiles {
                 };
                 file.load_into(&mut policy)?;
                 files.push(file);
-            } else if kind == PolicyFileKind::Acls {
-                policy.load(kind, "--acls", value)?;
-            } else {
-                return Err(LoadError(format!(
-                    "--{flag} takes a file, not JSON: every user can read a command line"
-                )));
             }
         }
         Ok(Self {

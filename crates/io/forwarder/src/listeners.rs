@@ -74,8 +74,9 @@ impl Listeners {
         hosts.extend(self.exposed_ip.map(|ip| (ip, None)));
 
         let obsolete = Vec::from_iter(self.bound.extract_if(.., |address, listener| {
-            !targets.contains_key(&address.port())
-                || hosts.get(&address.ip()) != Some(&listener.gateway)
+            let is_port_wanted = targets.contains_key(&address.port());
+            let is_host_unchanged = hosts.get(&address.ip()) == Some(&listener.gateway);
+            !is_port_wanted || !is_host_unchanged
         }));
         for (address, listener) in obsolete {
             listener.close().await;

@@ -36,6 +36,7 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// neither TLS nor credentials.
 #[derive(Debug, Clone)]
 pub struct Http {
+    /// Sends all requests. It connects to masters, unless `for_agents` has replaced it with `agent_client`.
     client: Client<Connector, Full<Bytes>>,
     /// Connections are pooled by address, so those that were verified to be to agents are kept apart.
     agent_client: Client<Connector, Full<Bytes>>,
@@ -316,6 +317,7 @@ fn build_request(
     headers: &[(&'static str, &str)],
     body: Bytes,
 ) -> Result<Request<Full<Bytes>>, RequestError> {
+    // The scheme is always `http`: the connector decides about TLS.
     let url = format!("http://{address}{path}");
     let mut builder = Request::builder()
         .method(method)

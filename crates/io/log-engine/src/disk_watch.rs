@@ -29,6 +29,7 @@ impl Default for DiskWatch {
 impl DiskWatch {
     fn now_us(&self) -> u64 {
         let us = u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX);
+        // A time must not be mistaken for `IDLE`.
         us.max(1)
     }
 

@@ -235,76 +235,82 @@ impl Disk {
         random: &mut dyn FnMut() -> u64,
         tree: &mut Vec<(PathBuf, Option<Vec<u8>>)>,
     ) {
-        let durable = self.synced_names.get(&dir_id).cloned().unwrap_or_default();
-        let current = newest.get(&dir_id).and_then(|node| node.names.clone());
-        let current = current.unwrap_or_else(|| durable.clone());
-        let names = if current != durable && random().is_multiple_of(2) {
-            current
-        } else {
-            self.counts.names += u64::from(current != durable);
-            durable
-        };
-        for (name, id) in names {
+        for (name, id) in self.surviving_names(dir_id, newest, random) {
             let path = relative_path.join(name);
-            let node = newest.get(&id);
             let is_dir = self.synced_names.contains_key(&id)
-                || node.is_some_and(|node| node.names.is_some());
+                || matches!(newest.get(&id), Some(FileOrDir::Dir(_)));
             if is_dir {
                 tree.push((path.clone(), None));
                 self.collect_survivors(id, path, newest, random, tree);
-                continue;
+            } else {
+                tree.push((path, Some(self.surviving_content(id, newest, random))));
             }
-            let durable = self.synced_files.get(&id).cloned().unwrap_or_default();
-            let current = node.map(|node| &node.bytes);
-            let bytes = match current {
-                Some(current) if *current != durable => {
-                    let mixed = unsynced_content(&durable, current, random);
-                    self.counts.reverted += u64::from(mixed != *current);
-                    mixed
-                }
-                _ => durable,
-            };
-            tree.push((path, Some(bytes)));
+        }
+    }
+
+    /// The names in a directory after a power cut. Its unsynced changes are all kept or all lost, at random.
+    fn surviving_names(
+        &mut self,
+        id: FileId,
+        newest: &BTreeMap<FileId, FileOrDir>,
+        random: &mut dyn FnMut() -> u64,
+    ) -> BTreeMap<OsString, FileId> {
+        let durable = self.synced_names.get(&id).cloned().unwrap_or_default();
+        if let Some(FileOrDir::Dir(current)) = newest.get(&id)
+            && *current != durable
+        {
+            if random().is_multiple_of(2) {
+                return current.clone();
+            }
+            self.counts.names += 1;
+        }
+        durable
+    }
+
+    /// The content of a file after a power cut.
+    fn surviving_content(
+        &mut self,
+        id: FileId,
+        newest: &BTreeMap<FileId, FileOrDir>,
+        random: &mut dyn FnMut() -> u64,
+    ) -> Vec<u8> {
+        let durable = self.synced_files.get(&id).cloned().unwrap_or_default();
+        match newest.get(&id) {
+            Some(FileOrDir::File(current)) if *current != durable => {
+                let mixed = unsynced_content(&durable, current, random);
+                self.counts.reverted += u64::from(mixed != *current);
+                mixed
+            }
+            _ => durable,
         }
     }
 }
 
-/// A file or directory as it is.
+/// The newest content of a file or directory, synced or not.
 #[derive(Debug)]
-struct FileOrDir {
-    /// The names in a directory; `None` for a file.
-    names: Option<BTreeMap<OsString, FileId>>,
-    bytes: Vec<u8>,
+enum FileOrDir {
+    File(Vec<u8>),
+    Dir(BTreeMap<OsString, FileId>),
 }
 
 /// Reads all files and directories below `dir`.
 fn read_tree(dir: &Path) -> io::Result<BTreeMap<FileId, FileOrDir>> {
-    fn visit(
-        root: &Path,
-        relative_path: PathBuf,
-        nodes: &mut BTreeMap<FileId, FileOrDir>,
-    ) -> io::Result<()> {
-        let path = root.join(&relative_path);
-        let metadata = std::fs::metadata(&path)?;
-        let id = file_id(&metadata);
-        let (names, bytes) = if metadata.is_dir() {
-            (Some(names_in(&path)?), Vec::new())
+    fn visit(path: &Path, nodes: &mut BTreeMap<FileId, FileOrDir>) -> io::Result<()> {
+        let metadata = std::fs::metadata(path)?;
+        let node = if metadata.is_dir() {
+            let names = names_in(path)?;
+            for name in names.keys() {
+                visit(&path.join(name), nodes)?;
+            }
+            FileOrDir::Dir(names)
         } else {
-            (None, std::fs::read(&path)?)
+            FileOrDir::File(std::fs::read(path)?)
         };
-        let children: Vec<_> = names
-            .iter()
-            .flatten()
-            .map(|(name, _)| name.clone())
-            .collect();
-        nodes.insert(id, FileOrDir { names, bytes });
-        for name in children {
-            visit(root, relative_path.join(name), nodes)?;
-        }
+        nodes.insert(file_id(&metadata), node);
         Ok(())
     }
     let mut nodes = BTreeMap::new();
-    visit(dir, PathBuf::new(), &mut nodes)?;
+    visit(dir, &mut nodes)?;
     Ok(nodes)
 }
 

@@ -96,7 +96,7 @@ pub(crate) struct SledEngine {
     packed_first_index: u64,
     /// The running checksum after the last entry.
     chain: ChecksumChain,
-    /// The commit position still to be written, and the time of the last such write.
+    /// The commit position still to be written.
     unwritten_commit: Option<Position>,
     committed_written_at: Option<Instant>,
     /// Whether something was put into the step since the last sync.
@@ -205,6 +205,14 @@ impl SledEngine {
         Ok(())
     }
 
+    /// A sync with nothing else to write always stores the commit index. Others do so once per interval.
+    fn is_commit_write_due(&self) -> bool {
+        !self.has_unsynced_writes
+            || self
+                .committed_written_at
+                .is_none_or(|written_at| written_at.elapsed() >= COMMIT_WRITE_INTERVAL)
+    }
+
     fn sync_step(&mut self) -> io::Result<()> {
         if !self.has_unsynced_writes {
             return Ok(());
@@ -266,12 +274,12 @@ impl SledEngine {
             self.packed_first_index = record.at.index;
             link_record(record.at, self.chain).encode_to(&mut self.packed_value);
         }
-        let at = self.packed_value.len();
+        let start = self.packed_value.len();
         record.encode_to(&mut self.packed_value);
         self.packed_bytes += record.encoded_bytes();
         self.chain = self
             .chain
-            .extended_with(&self.packed_value[at..at + HEADER_BYTES]);
+            .extended_with(&self.packed_value[start..start + HEADER_BYTES]);
     }
 
     /// Splits an entry into pieces. Only the first piece begins with the link record.
@@ -289,8 +297,8 @@ impl SledEngine {
         Ok(())
     }
 
-    /// Removes the entries from `index` on that are packed into one value with earlier entries, and resets the running
-    /// checksum. All later values must already be removed.
+    /// Ends a truncation whose later values are already removed. If the last value packs the entries 5 to 9 and `index`
+    /// is 8, it is overwritten with 5 to 7. The running checksum goes back to that after the last remaining entry.
     fn truncate_last_value(&mut self, index: u64) -> io::Result<()> {
         let from = first_index_in_value(&self.db, index)?;
         let mut last_value = EntryCursor::starting_at(&self.db, from)?;
@@ -353,11 +361,9 @@ impl LogEngine for SledEngine {
 
     fn sync(&mut self) -> io::Result<()> {
         self.put_packed_value()?;
-        let can_wait = |written_at: Instant| {
-            self.has_unsynced_writes && written_at.elapsed() < COMMIT_WRITE_INTERVAL
-        };
-        let is_commit_write_due = !self.committed_written_at.is_some_and(can_wait);
-        if is_commit_write_due && let Some(at) = self.unwritten_commit.take() {
+        if self.is_commit_write_due()
+            && let Some(at) = self.unwritten_commit.take()
+        {
             self.committed_written_at = Some(Instant::now());
             let record = Record::marker(RecordKind::Committed, at);
             self.put(&COMMITTED_KEY, &record.encode())?;
@@ -388,9 +394,9 @@ impl LogEngine for SledEngine {
         )?;
         self.sync()?;
         failpoint!("sled.purge.marked");
-        self.garbage_end = self
-            .garbage_end
-            .max(first_index_in_value(&self.db, at.index + 1)?);
+        // A value that packs purged entries together with the first live one must stay.
+        let first_kept_index = first_index_in_value(&self.db, at.index + 1)?;
+        self.garbage_end = self.garbage_end.max(first_kept_index);
         while self.first_live_index <= at.index && !self.entry_sizes.is_empty() {
             let size = self.entry_sizes.pop_front();
             self.subtract_live_bytes(size);
@@ -401,8 +407,9 @@ impl LogEngine for SledEngine {
         Ok(())
     }
 
+    /// Advances a rebuild, or deletes one batch of purged entries. Returns whether there may be more to do.
     fn tidy(&mut self) -> io::Result<bool> {
-        // A database that is rebuilt needs no tidying.
+        // A rebuild copies only live entries, so the purged ones need not be deleted during it.
         let is_rebuilding = self.advance_rebuild()?;
         if is_rebuilding {
             return Ok(true);

@@ -2,8 +2,8 @@
 //!
 //! A database that finds a damaged page near the end of its own log may take it for the end of the data, and silently
 //! drop everything after it, including acknowledged entries and the vote. sled does so after a crash. So the vote, the
-//! markers and the position of a durable entry are also recorded in a separate file (`witness/meta`), always after the
-//! engine has synced. An engine that opens with less is reported as damaged.
+//! purge marker and the position of a durable entry are also recorded in a separate file (`witness/meta`), always after
+//! the engine has synced. An engine that opens with less is reported as damaged.
 //!
 //! The vote is recorded at each change. The durable entry is recorded with it, on a clean close, and otherwise with a
 //! sync at most every [`META_SAVE_INTERVAL`]. Every sync also writes that entry's position as an unsynced *tail hint*.
@@ -32,6 +32,7 @@ const NO_CHECKSUM: u64 = 0;
 pub(crate) struct VerifiedEngine<E: LogEngine> {
     engine: E,
     file: MetaFile,
+    /// What the file is to record after the next sync of the engine. Until then, its entry may not be durable yet.
     meta: Meta,
     /// The contents of the file as last saved.
     saved_meta: Meta,
@@ -98,6 +99,7 @@ impl<E: LogEngine> VerifiedEngine<E> {
 
     /// Writes down what the engine has synced.
     fn save_meta(&mut self) -> io::Result<()> {
+        // Saving also voids the tail hint, which may name an entry that is about to be truncated.
         if self.meta != self.saved_meta || self.file.has_tail_hint() {
             self.file.save(&self.meta)?;
             self.saved_meta = self.meta;
@@ -147,7 +149,8 @@ fn check_nothing_lost(
     let Some(DurableEntry { at, .. }) = recorded.durable else {
         return Ok(());
     };
-    if index(recovered.purged) >= Some(at.index) {
+    let was_purged_since = index(recovered.purged) >= Some(at.index);
+    if was_purged_since {
         return Ok(());
     }
     let records = engine

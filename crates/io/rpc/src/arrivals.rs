@@ -1,7 +1,7 @@
-//! Progress of calls: a count of the bytes that arrived, and on the port for masters a deadline for the first
-//! message, which names the caller.
+//! Two wrappers of gRPC bodies, which detect a stalled peer.
 //!
-//! The count distinguishes a slow peer from a silent one while a large message is incomplete.
+//! `Arrivals` counts the bytes that arrived, to tell a slow peer from a silent one while a large message is incomplete.
+//! `BodyWithDeadline` limits the wait for the first message on the port for masters, which names the caller.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -127,7 +127,8 @@ pub(crate) fn with_first_message_deadline(
 
 impl BodyWithDeadline {
     fn has_first_message_arrived(&self) -> bool {
-        let Some([_, length @ ..]) = self.header.first_chunk::<HEADER_BYTES>() else {
+        let Some([_compression_flag, length @ ..]) = self.header.first_chunk::<HEADER_BYTES>()
+        else {
             return false;
         };
         let length = u32::from_be_bytes(*length) as usize;

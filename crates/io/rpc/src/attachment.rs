@@ -53,6 +53,7 @@ pub struct AgentMessages {
 }
 
 impl AgentMessages {
+    /// Takes the body, and the handles that the server has put among the request's extensions, each by its type.
     fn new(mut request: Request<Body>) -> Self {
         Self {
             arrivals: request.extensions_mut().remove().unwrap_or_default(),
@@ -119,6 +120,7 @@ impl AgentMessages {
 
     /// Decodes and removes the first message of `unread`, if all of it has arrived.
     fn take_complete_message(&mut self) -> Result<Option<AgentMessage>, Status> {
+        // The header of a gRPC message is one byte that marks compression, and four with the length.
         let Some(([compressed, length @ ..], rest)) =
             self.unread.split_first_chunk::<HEADER_BYTES>()
         else {
@@ -133,7 +135,7 @@ impl AgentMessages {
         else {
             return Ok(None);
         };
-        // From a slice, so that a field that is kept does not keep the whole chunk.
+        // Decoding a slice copies the fields. Decoded from `Bytes`, one stored field would keep the whole buffer alive.
         let message =
             AgentMessage::decode(message).map_err(|error| Status::internal(error.to_string()))?;
         self.unread = self.unread.slice_ref(rest);

@@ -94,6 +94,7 @@ async fn exchange_preface(stream: &mut Stream) -> io::Result<bool> {
     stream.flush().await?;
     let mut response = [0; PREFACE.len()];
     let mut n_read = 0;
+    // A server that knows only HTTP answers with other bytes, or closes the connection.
     while n_read < response.len() && PREFACE.starts_with(&response[..n_read]) {
         match stream.read(&mut response[n_read..]).await {
             Ok(0) => break,
@@ -154,8 +155,8 @@ where
         }
         Ok(())
     };
-    // Boxed, so that an idle connection does not hold its memory.
-    let responding = Box::pin(async {
+    // Boxed, so that the memory of this future is freed once the service has responded, and not with the connection.
+    let calling_service = Box::pin(async {
         // The service leaves the future that handles the call's messages here, so that it runs in this task.
         let session = SessionSlot::default();
         let request = Request::post(ATTACH_PATH)
@@ -168,7 +169,7 @@ where
         (response.into_body(), session)
     });
     let sending = async {
-        let (response, session) = responding.await;
+        let (response, session) = calling_service.await;
         // In this order one poll reads a message, handles it and writes the reply.
         tokio::try_join!(biased; session.run().map(Ok), write_body(writer, response))?;
         tokio::time::sleep(LINGER).await;

@@ -58,6 +58,18 @@ pub(crate) fn incoming(
 }
 
 impl AcceptLoop {
+    /// Starts the handshakes of the newest queued connections. Under overload, the clients of the oldest have most
+    /// likely timed out.
+    fn start_handshakes(&mut self, count_max: usize) {
+        for _ in 0..count_max {
+            let Some(connection) = self.queue.pop_newest() else {
+                break;
+            };
+            self.handshakes
+                .spawn(handshake(self.acceptor.clone(), connection));
+        }
+    }
+
     async fn next(&mut self) -> PrefaceStream<Stream> {
         loop {
             let n_running = self.handshakes.len();
@@ -81,11 +93,9 @@ impl AcceptLoop {
                     Ok(None) => {}
                     Err(error) => tracing::debug!(%error, "handshake aborted"),
                 },
+                // Other tasks of the runtime get a turn before each batch.
                 () = tokio::task::yield_now(), if free_slots > 0 && !self.queue.is_empty() => {
-                    for _ in 0..free_slots.min(ADMISSION_BATCH_MAX) {
-                        let Some(connection) = self.queue.pop_newest() else { break };
-                        self.handshakes.spawn(handshake(self.acceptor.clone(), connection));
-                    }
+                    self.start_handshakes(free_slots.min(ADMISSION_BATCH_MAX));
                 }
                 accepted = self.listener.accept() => match accepted {
                     Ok((tcp, peer)) => self.queue.push(tcp, peer),
@@ -114,9 +124,8 @@ async fn handshake(
     } = connection;
     // Disables Nagle's algorithm; a failure only makes small messages slower.
     let _ = tcp.set_nodelay(true);
-    if agent_port_permit.is_some()
-        && let Err(error) = enable_dead_peer_detection(&tcp, DEAD_PEER_AFTER)
-    {
+    let is_agent_port = agent_port_permit.is_some();
+    if is_agent_port && let Err(error) = enable_dead_peer_detection(&tcp, DEAD_PEER_AFTER) {
         tracing::debug!(%error, %peer, "cannot enable TCP keep-alive");
     }
     match acceptor.accept(tcp, peer).await {

@@ -45,8 +45,8 @@ struct BudgetedBody {
     buffered: Bytes,
     /// The number of bytes, from the start of `buffered`, that belong to small messages. Some may not have arrived yet.
     small_bytes_ahead: usize,
-    /// Whether this is an agent's call. Its service detects silence itself, so large messages get no deadline here.
-    is_attachment: bool,
+    /// Whether this is an agent's call.
+    is_agent_call: bool,
     arrivals: Arrivals,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn with_memory_budget(
     };
     let identity = request.extensions().get().and_then(Transport::identity);
     let caller = identity.map(ToString::to_string).unwrap_or_default();
-    let is_attachment = request.uri().path() == ATTACH_PATH;
+    let is_agent_call = request.uri().path() == ATTACH_PATH;
     let arrivals: Arrivals = request.extensions().get().cloned().unwrap_or_default();
     request.map(|body| {
         let messages = BudgetedBody {
@@ -70,7 +70,7 @@ pub(crate) fn with_memory_budget(
             reservation: budget.reservation(caller.into()),
             buffered: Bytes::new(),
             small_bytes_ahead: 0,
-            is_attachment,
+            is_agent_call,
             arrivals,
         };
         let frames = futures::stream::try_unfold(messages, |mut messages| async {
@@ -86,15 +86,8 @@ impl BudgetedBody {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         self.reservation.release();
         loop {
-            while let Some(length) = self.next_message_length()
-                && length <= SMALL_BYTES_MAX
-            {
-                self.small_bytes_ahead += HEADER_BYTES + length;
-            }
-            let n_bytes = self.small_bytes_ahead.min(self.buffered.len());
-            if n_bytes > 0 {
-                self.small_bytes_ahead -= n_bytes;
-                return Ok(Some(self.buffered.split_to(n_bytes)));
+            if let Some(bytes) = self.take_bytes_of_small_messages() {
+                return Ok(Some(bytes));
             }
             if let Some(length) = self.next_message_length() {
                 return Box::pin(self.read_large_message(length)).await.map(Some);
@@ -109,9 +102,21 @@ impl BudgetedBody {
         }
     }
 
+    /// Takes the buffered bytes up to the first large message or incomplete header; `None` if there are none.
+    fn take_bytes_of_small_messages(&mut self) -> Option<Bytes> {
+        while let Some(length) = self.next_message_length()
+            && length <= SMALL_BYTES_MAX
+        {
+            self.small_bytes_ahead += HEADER_BYTES + length;
+        }
+        let n_bytes = self.small_bytes_ahead.min(self.buffered.len());
+        self.small_bytes_ahead -= n_bytes;
+        (n_bytes > 0).then(|| self.buffered.split_to(n_bytes))
+    }
+
     /// The length of the first message that is not known to be small.
     fn next_message_length(&self) -> Option<usize> {
-        let [_, length @ ..] = self
+        let [_compression_flag, length @ ..] = self
             .buffered
             .get(self.small_bytes_ahead..)?
             .first_chunk::<HEADER_BYTES>()?;
@@ -133,8 +138,7 @@ impl BudgetedBody {
         // Every footprint is at least this: the bytes and a decoded copy. The rest is reserved after the arrival.
         let result = self.reservation.grow_to(2 * length, MEMORY_WAIT).await;
         result.map_err(no_memory)?;
-        // The reader of an observed call follows the arriving bytes, and so detects silence itself too.
-        let timeout = if self.is_attachment || self.arrivals.is_observed() {
+        let timeout = if self.handler_detects_silence() {
             Duration::MAX
         } else {
             ARRIVAL_TIMEOUT + Duration::from_secs((length / BYTES_PER_SECOND_MIN) as u64)
@@ -147,6 +151,12 @@ impl BudgetedBody {
         let result = self.reservation.grow_to(footprint, MEMORY_WAIT).await;
         result.map_err(no_memory)?;
         Ok(message)
+    }
+
+    /// Whether the call's handler notices a silent peer itself, so that a slow message needs no deadline here. That of
+    /// agents does, and so does any that reads with `Arrivals::read_with_progress`.
+    fn handler_detects_silence(&self) -> bool {
+        self.is_agent_call || self.arrivals.is_observed()
     }
 
     /// Reads exactly `length` bytes into one buffer.

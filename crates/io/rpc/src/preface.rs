@@ -2,6 +2,9 @@
 //!
 //! HTTP/2 detects dead peers by pings, but only after the client's preface: a client that connects and sends nothing
 //! would stay connected for ever.
+//!
+//! At the port that agents connect to, the same wrapper also ends connections that have no open call for too long.
+//! [`ConnectionInfo`] gives each request the transport and the open calls of its connection.
 
 use std::io;
 use std::pin::Pin;

@@ -202,6 +202,7 @@ pub async fn serve(
     let is_for_masters = listener.agent_port.is_none();
     let budget_layer = MapRequestLayer::new(move |request| {
         let request = ConnectionInfo::unpack_into_extensions(request);
+        // Both branches count the bytes of the request as they arrive. Only calls of masters get a deadline here.
         let counted = if is_for_masters {
             with_first_message_deadline(request, FIRST_MESSAGE_TIMEOUT)
         } else {
@@ -225,7 +226,7 @@ pub async fn serve(
     let listener = listener.into_net().await.map_err(ServeError::Listener)?;
     // Each direct call holds a receiver, so that `closed` below waits for all of them.
     let direct_calls = tokio::sync::watch::Sender::new(());
-    // Direct connections are served here; the others are passed on to tonic.
+    // Direct connections are served here and yield `None`; the others yield their stream, for tonic.
     let connections = incoming(listener, acceptor, agent_port).map_ok(|mut stream| {
         let service = direct_service.clone();
         let in_progress = direct_calls.subscribe();

@@ -2,7 +2,7 @@
 
 use metrics::gauge;
 
-/// Label: `master` or `agent`.
+/// Label: `master`, `agent` or `discovery`.
 const COMPONENT: &str = "component";
 const VERSION: &str = "version";
 const COMMIT: &str = "commit";
@@ -28,7 +28,7 @@ pub struct BuildInfo {
 }
 
 impl BuildInfo {
-    /// Sets the metric, for `master` or `agent`.
+    /// Sets the metric, for `master`, `agent` or `discovery`.
     pub fn export(&self, component: &'static str) {
         gauge!(
             BUILD_INFO,

@@ -52,6 +52,8 @@ macro_rules! field_value {
     };
 }
 
+// Generates `ClusterEvent`, its method `log`, and `EVENTS` from the list below. Each entry has a doc comment for the
+// manual, and then `LEVEL Variant = "event name" "log message" { field: kind, … }`.
 macro_rules! events {
     ($(
         $(#[doc = $when:literal])+

@@ -20,6 +20,7 @@ const LEVEL_ALIASES: [(&str, &str); 11] = [
     ("verbose", "debug"),
     ("trace", "trace"),
 ];
+const INFO_AS_NUMBER: &str = "3";
 /// Prefixes of the modules that log.
 const TARGETS: [&str; 10] = [
     "regency", "openraft", "sled", "tonic", "tower", "hyper", "h2", "axum", "reqwest", "rustls",
@@ -47,7 +48,7 @@ pub fn log_filter(text: &str) -> Result<String, BadFilter> {
         .map(normalize_directive)
         .collect::<Result<Vec<_>, _>>()?;
     let global_level = parts.iter().rfind(|part| canonical_level(part).is_some());
-    let is_info = global_level.is_some_and(|level| level == "info" || level == "3");
+    let is_info = global_level.is_some_and(|level| level == "info" || level == INFO_AS_NUMBER);
     if is_info && !parts.iter().any(|part| part.starts_with("openraft")) {
         parts.push("openraft=warn".to_owned());
     }
@@ -62,16 +63,21 @@ fn normalize_directive(part: &str) -> Result<String, BadFilter> {
     if let Some(level) = canonical_level(part) {
         return Ok(level.to_owned());
     }
-    // Fields of spans may hold an equals sign, too; only the last one is followed by a level.
-    match part.rsplit_once('=') {
-        Some((target, word)) if !word.ends_with(']') => match canonical_level(word.trim()) {
+    // In a filter on a span, such as `[request{id=7}]`, no level follows the equals sign.
+    if let Some((target, word)) = part.rsplit_once('=')
+        && !word.ends_with(']')
+    {
+        return match canonical_level(word.trim()) {
             Some(level) if !target.trim().is_empty() => Ok(format!("{}={level}", target.trim())),
             _ => Err(BadFilter(part.to_owned())),
-        },
-        _ if TARGETS.iter().any(|target| part.starts_with(target)) || part.starts_with('[') => {
-            Ok(part.to_owned())
-        }
-        _ => Err(BadFilter(part.to_owned())),
+        };
+    }
+    let is_known_module = TARGETS.iter().any(|target| part.starts_with(target));
+    let is_span = part.starts_with('[');
+    if is_known_module || is_span {
+        Ok(part.to_owned())
+    } else {
+        Err(BadFilter(part.to_owned()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Prometheus gauges that are computed at scrape time.
 //!
-//! The recorder keeps a series until the process ends, even that of a removed role. These gauges keep no state between
-//! scrapes.
+//! The recorder of the `metrics` crate keeps a series until the process ends, even that of a removed role. These gauges
+//! keep no state between scrapes.
 
 use std::fmt::Write as _;
 

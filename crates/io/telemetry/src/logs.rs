@@ -132,9 +132,9 @@ pub fn init_tracing(format: LogFormat, filter: &str) -> Result<(), LogsError> {
             let handle = subscriber.reload_handle();
             let subscriber = subscriber.finish().with(summary.clone());
             subscriber.try_init().map_err(LogsError::AlreadySet)?;
-            let reload = move |text: &str, filter| {
+            let reload = move |text: &str, new_filter| {
                 reloaded_summary.set_filter(text);
-                handle.reload(filter)
+                handle.reload(new_filter)
             };
             verbosity::init(filter, Box::new(reload));
         }
@@ -146,9 +146,9 @@ pub fn init_tracing(format: LogFormat, filter: &str) -> Result<(), LogsError> {
             let handle = subscriber.reload_handle();
             let subscriber = subscriber.finish().with(summary.clone());
             subscriber.try_init().map_err(LogsError::AlreadySet)?;
-            let reload = move |text: &str, filter| {
+            let reload = move |text: &str, new_filter| {
                 reloaded_summary.set_filter(text);
-                handle.reload(filter)
+                handle.reload(new_filter)
             };
             verbosity::init(filter, Box::new(reload));
         }

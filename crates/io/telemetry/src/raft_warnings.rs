@@ -32,21 +32,16 @@ const LEVELS: [&str; 12] = [
     "off", "error", "warn", "info", "debug", "trace", "0", "1", "2", "3", "4", "5",
 ];
 
-/// Returns whether this filter enables more than the library's warnings: by the library's name, or else by a global
-/// level.
+/// Whether a filter asks for openraft's details: with `openraft=info` or more, or else with a global `debug` or more.
 fn logs_each_warning(filter: &str) -> bool {
-    let parts = || filter.split(',').map(str::trim).rev();
-    let by_name = parts().find_map(|part| part.strip_prefix(OPENRAFT_TARGET));
-    let level = match by_name {
+    let parts_from_last = || filter.split(',').map(str::trim).rev();
+    if let Some(rest) = parts_from_last().find_map(|part| part.strip_prefix(OPENRAFT_TARGET)) {
         // A target without `=LEVEL` enables all levels.
-        Some(rest) => rest.rsplit_once('=').map_or("trace", |(_, level)| level),
-        None => {
-            let level = parts().find(|part| LEVELS.contains(part));
-            // A global `info` keeps openraft's warnings aggregated.
-            return matches!(level, Some("debug" | "trace" | "4" | "5"));
-        }
-    };
-    !matches!(level, "off" | "error" | "warn" | "0" | "1" | "2")
+        let level = rest.rsplit_once('=').map_or("trace", |(_, level)| level);
+        return !matches!(level, "off" | "error" | "warn" | "0" | "1" | "2");
+    }
+    let global_level = parts_from_last().find(|part| LEVELS.contains(part));
+    matches!(global_level, Some("debug" | "trace" | "4" | "5"))
 }
 
 /// Warnings of one kind since the last line.

@@ -157,6 +157,18 @@ pub(crate) fn revocation_list_pem(der: &[u8]) -> String {
     format!("-----BEGIN {CRL_LABEL}-----\n{lines}-----END {CRL_LABEL}-----\n")
 }
 
+/// Undoes what pasting and concatenating do to PEM text: indentation, byte-order marks in the middle, and a block that
+/// begins on the line where the previous one ends.
+fn repair_layout(text: &str) -> String {
+    const BYTE_ORDER_MARK: char = '\u{feff}';
+    let separated = text.replace("----------BEGIN", "-----\n-----BEGIN");
+    let is_blank = |it: char| it.is_whitespace() || it == BYTE_ORDER_MARK;
+    separated
+        .lines()
+        .flat_map(|line| [line.trim_matches(is_blank), "\n"])
+        .collect()
+}
+
 impl PemFile {
     pub(crate) fn read(path: &Path) -> Result<Self, TlsError> {
         let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
@@ -169,15 +181,9 @@ impl PemFile {
                 Err(unreadable(path, &error))
             }
         })?;
-        // Pasted blocks are indented. Concatenated files have byte-order marks in the middle, or no line end.
-        let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
-        let blank = |it: char| it.is_whitespace() || it == '\u{feff}';
-        let lines = text
-            .lines()
-            .flat_map(|line| [line.trim_matches(blank), "\n"]);
         Ok(Self {
             path: path.to_owned(),
-            text: lines.collect(),
+            text: repair_layout(&text),
         })
     }
 

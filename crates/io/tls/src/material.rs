@@ -34,7 +34,8 @@ pub(crate) struct OwnCertificate {
 }
 
 impl TlsMaterial {
-    /// Validates the files. `required_identity` is `None` for clients.
+    /// Validates the files. `required_identity` is what the own certificate of a master or an agent must name; it is
+    /// `None` for clients.
     pub(crate) fn new(
         contents: &PemContents,
         required_identity: Option<Expected>,
@@ -154,12 +155,12 @@ fn trusted_cas(
 ) -> Result<Vec<Certificate>, TlsError> {
     let mut cas = Vec::new();
     for file in &contents.cas {
-        // In a directory, a revocation list has a file of its own.
+        // If `--tls-ca` is a directory, some of its files may hold only revocation lists.
         if contents.cas.len() > 1 && file.has_only_revocation_lists() {
             continue;
         }
         for ca in file.certificates()? {
-            // As a trust anchor, this certificate could sign for any identity.
+            // If the certificate of, say, an agent were trusted as a CA, that agent could sign for any identity.
             if let Some(name) = &ca.cluster_identity {
                 return Err(file.error(format!(
                     "holds the certificate of {}; --tls-ca takes only those of CAs, such as ca.pem",

@@ -86,6 +86,13 @@ pub(crate) enum CertificateRefusal {
 }
 
 impl CertificateRefusal {
+    /// Whether to report this refusal instead of that of an earlier chain. A revocation explains the most, and an
+    /// untrusted issuer the least.
+    fn explains_more_than(&self, earlier: Option<&Self>) -> bool {
+        matches!(self, Self::Revoked { .. })
+            || matches!(earlier, None | Some(Self::UntrustedIssuer(_)))
+    }
+
     pub(crate) const fn metric_label(&self) -> &'static str {
         match self {
             Self::Invalid(_) | Self::UntrustedIssuer(_) => "untrusted",
@@ -158,7 +165,7 @@ impl TrustStore {
     pub(crate) fn verify(
         &self,
         leaf: &Certificate,
-        intermediates: &[Certificate],
+        sent_intermediates: &[Certificate],
         usage: CertificateUsage,
         now: u64,
     ) -> Result<u64, CertificateRefusal> {
@@ -183,7 +190,7 @@ impl TrustStore {
         if now > leaf.not_after + grace {
             return Err(CertificateRefusal::Expired(leaf.not_after));
         }
-        let not_in_store = intermediates
+        let not_in_store = sent_intermediates
             .iter()
             .filter(|sent| self.cas().all(|ca| ca.der != sent.der));
         let candidates = not_in_store.chain(&self.intermediates).collect();
@@ -192,7 +199,7 @@ impl TrustStore {
     }
 
     /// Returns the CA expiry of the first valid chain, or else the latest one among the chains that are valid only
-    /// within `grace`. Of several refusals, a revocation is preferred, and a wrong issuer is the last choice.
+    /// within `grace`.
     fn verify_chains(
         &self,
         search: &ChainSearch<'_>,
@@ -201,16 +208,13 @@ impl TrustStore {
         grace: u64,
     ) -> Result<u64, CertificateRefusal> {
         let mut expiry_in_grace = None;
-        let mut refusal = None;
+        let mut refusal: Option<CertificateRefusal> = None;
         for chain in &search.chains {
             let result = chain.verify(usage, now, grace);
             match result.and_then(|()| self.check_revocations(chain)) {
                 Ok(()) if now <= chain.ca_not_after() => return Ok(chain.ca_not_after()),
                 Ok(()) => expiry_in_grace = expiry_in_grace.max(Some(chain.ca_not_after())),
-                Err(reason @ CertificateRefusal::Revoked { .. }) => refusal = Some(reason),
-                Err(reason)
-                    if matches!(refusal, None | Some(CertificateRefusal::UntrustedIssuer(_))) =>
-                {
+                Err(reason) if reason.explains_more_than(refusal.as_ref()) => {
                     refusal = Some(reason)
                 }
                 Err(_) => {}

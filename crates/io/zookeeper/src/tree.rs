@@ -86,13 +86,16 @@ impl BasePath {
         if path == self.leader_path(view) {
             return Some(leader_node(view));
         }
-        let below = match path {
+        if path == self.0 {
+            return Some(directory_node(view.name(), view.zxid()));
+        }
+        // With the base path `/a/b/c`, the rest below the ancestor `/a` is `b/c`, and its child is `b`.
+        let rest = match path {
             "" => return None,
             "/" => &self.0[1..],
-            _ if path == self.0 => return Some(directory_node(view.name(), view.zxid())),
             _ => self.0.strip_prefix(path)?.strip_prefix('/')?,
         };
-        let child = below.split('/').next()?;
+        let child = rest.split('/').next()?;
         // The child of an ancestor never changes, so the zxid is 0.
         Some(directory_node(child.to_owned(), 0))
     }

@@ -81,7 +81,8 @@ impl Watches {
         events
     }
 
-    /// Restores the watches of a reconnecting client. Those that changed since `set.zxid` fire.
+    /// Restores the watches of a reconnecting client. Those that changed since `set.zxid`, the last transaction that
+    /// the client saw, fire. Nodes are never modified here, so data changes only when a node is created again.
     pub(crate) fn restore(
         &mut self,
         base: &BasePath,

@@ -24,7 +24,7 @@ pub use self::term_watch::WATCH_DELAY;
 /// Limit of the addresses that are taken from the responses of masters.
 const MEMBERS_MAX: usize = 16;
 
-/// A leader. The default is older than all others.
+/// A leader. The default stands for none: its term is zero, so any reported leader replaces it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Leader {
     /// Its `host:port`.
@@ -111,7 +111,7 @@ impl ClusterView {
         self.observations().leader.clone()
     }
 
-    /// The minimum election timeout that the masters report, which covers the distance between them; zero if unknown.
+    /// The minimum election timeout that the masters report; zero if unknown. It is longer if they are far apart.
     #[must_use]
     pub fn election_timeout(&self) -> Duration {
         self.observations().election_timeout
@@ -177,7 +177,8 @@ impl ClusterView {
                 observations.verified.insert(probe.address.clone());
             }
         }
-        if status.term >= observations.leader.term {
+        let is_up_to_date = status.term >= observations.leader.term;
+        if is_up_to_date {
             let members = status.members.iter().take(MEMBERS_MAX);
             observations.members = members.map(|member| member.http.clone()).collect();
             observations.election_timeout =

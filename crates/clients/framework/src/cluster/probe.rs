@@ -58,7 +58,7 @@ impl ClusterView {
         let mut probes = JoinSet::new();
         probes.spawn(request(addresses.first()?));
         let mut has_probed_all = false;
-        // At first this is the time at which all addresses are probed. Later it ends the wait for a better response.
+        // Until this time the first address is probed alone.
         let mut deadline = Some(Instant::now() + HEDGE_DELAY);
         let mut best = None;
         let mut best_rank = ProbeRank::OtherCluster;
@@ -95,6 +95,7 @@ impl ClusterView {
                     deadline = None;
                 }
             }
+            // All addresses are probed, and one has responded. The others get a short time to respond better.
             if best_rank >= ProbeRank::NoStatus && deadline.is_none() {
                 deadline = Some(Instant::now() + HEDGE_DELAY);
             }

@@ -43,11 +43,14 @@ impl ClusterView {
     }
 
     /// Waits until the load balancer at `address` passes some requests to a silent master and others to several that
-    /// respond. Returns the leader's address, if that responds too. Never completes for the alias of one master.
+    /// respond. Returns the leader's address, if that responds too. Never completes if `address` is only another name
+    /// of a single master.
     pub async fn wait_for_balancer_bypass(&self, address: &str) -> String {
         let mut has_timed_out = false;
         let mut responders = BTreeSet::new();
-        for _ in 0..2 * self.addresses().len() {
+        // A balancer that takes the masters in turn passes about two of these probes to each.
+        let n_probes = 2 * self.addresses().len();
+        for _ in 0..n_probes {
             let probe = self.probe_status(address, PING_TIMEOUT);
             let Ok(probe) = timeout(HEDGE_DELAY, probe).await else {
                 has_timed_out = true;
@@ -58,7 +61,7 @@ impl ClusterView {
             }
             if responders.len() > 1 && has_timed_out {
                 let leader = self.leader().address;
-                if timeout(HEDGE_DELAY, self.ping(&leader)).await == Ok(true) {
+                if self.responds_promptly(&leader).await {
                     return leader;
                 }
             }
@@ -77,10 +80,15 @@ impl ClusterView {
             self.learn_from(&probe.await);
         }
         let leader = self.leader().address;
-        match timeout(HEDGE_DELAY, self.ping(&leader)).await {
-            Ok(true) => leader,
-            Ok(false) | Err(_) => address.to_owned(),
+        if self.responds_promptly(&leader).await {
+            leader
+        } else {
+            address.to_owned()
         }
+    }
+
+    async fn responds_promptly(&self, address: &str) -> bool {
+        timeout(HEDGE_DELAY, self.ping(address)).await == Ok(true)
     }
 
     /// Waits while `master` would forward to a leader that responds neither to it nor to this client.
@@ -94,19 +102,26 @@ impl ClusterView {
             }
             // A ping that fails quickly ends the wait too: only silence would stall a request.
             let ping = timeout(HEDGE_DELAY, self.ping(&leader.address)).await;
-            if ping.is_ok() {
+            let is_leader_silent = ping.is_err();
+            if !is_leader_silent {
                 return;
             }
-            let silence = started_at.elapsed();
-            let probe = self.probe_status(master, HEDGE_DELAY).await;
-            let follower = self
-                .learn_from(&probe)
-                .filter(|status| status.leader.is_some());
-            let contact_ms = follower.and_then(|status| status.last_leader_contact_ms);
-            // Stop if `master` reports no leader, or has heard from it since this wait began.
-            if contact_ms.is_none_or(|ms| Duration::from_millis(ms) < silence) {
+            if !self
+                .follows_silent_leader(master, started_at.elapsed())
+                .await
+            {
                 return;
             }
         }
+    }
+
+    /// Whether `master` reports a leader from which it has not heard for at least `silence`.
+    async fn follows_silent_leader(&self, master: &str, silence: Duration) -> bool {
+        let probe = self.probe_status(master, HEDGE_DELAY).await;
+        let Some(status) = self.learn_from(&probe) else {
+            return false;
+        };
+        let since_contact = status.last_leader_contact_ms.map(Duration::from_millis);
+        status.leader.is_some() && since_contact.is_some_and(|elapsed| elapsed >= silence)
     }
 }

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{ClusterView, Leader, MEMBERS_MAX, Probe};
 
-/// Delay before a pending request starts the watch. Most are answered by then, and no silent leader is replaced much
-/// sooner.
+/// The time for which a call to the leader may go unanswered before the client starts the watch. Most calls are
+/// answered by then, and no silent leader is replaced much sooner.
 pub const WATCH_DELAY: Duration = Duration::from_millis(100);
 /// Masters hold a request for 20 seconds.
 const POLL_TIMEOUT: Duration = Duration::from_secs(25);
@@ -32,6 +32,7 @@ struct TermPoll {
     after_term: u64,
     /// The time at which the request is sent.
     send_at: Instant,
+    /// Whether the request is sent again after its response.
     repeats: bool,
 }
 
@@ -84,7 +85,8 @@ impl ClusterView {
     /// Waits until another master of this cluster itself reports that it serves in a later term than `current`.
     pub async fn newer_leader(&self, current: &Leader) -> Leader {
         let mut polls = JoinSet::new();
-        // The addresses that need no new poll. The current leader needs none, unless others share its address.
+        // The addresses that need no new poll. The current leader is not polled, unless its address may be that of a
+        // load balancer, which also leads to the other masters.
         let mut watched = BTreeSet::new();
         if !self.may_be_load_balancer(&current.address) {
             watched.insert(current.address.clone());
@@ -92,16 +94,8 @@ impl ClusterView {
         let mut reported_leader = current.clone();
         let mut refresh = Box::pin(self.refresh_members_after_interval(&current.address));
         loop {
-            let mut addresses = self.addresses();
-            if reported_leader.term > current.term {
-                addresses.push(reported_leader.address.clone());
-            }
-            for address in addresses {
-                let has_room = watched.len() <= self.configured.len() + MEMBERS_MAX;
-                if has_room && !watched.contains(&address) {
-                    watched.insert(address.clone());
-                    polls.spawn(TermPoll::repeating(current.term).send(self.clone(), address));
-                }
+            for address in self.add_new_addresses(&mut watched, current, &reported_leader) {
+                polls.spawn(TermPoll::repeating(current.term).send(self.clone(), address));
             }
             let finished = tokio::select! {
                 biased;
@@ -111,6 +105,7 @@ impl ClusterView {
                     refresh.set(self.refresh_members_after_interval(&current.address));
                     continue;
                 }
+                // There is no master to ask, so no leader can be found.
                 else => return std::future::pending().await,
             };
             let (mut poll, probe) = match finished {
@@ -127,6 +122,7 @@ impl ClusterView {
             let was_refused = status.is_none() && probe.has_response();
             match leader {
                 Some(leader) if is_replaced => return leader,
+                // Only a hint. This master is polled again without a pause, now for a still later term.
                 Some(leader) if leader.term > poll.after_term => {
                     poll.after_term = leader.term;
                     if leader.term > reported_leader.term {
@@ -152,6 +148,28 @@ impl ClusterView {
                 watched.remove(&probe.address);
             }
         }
+    }
+
+    /// Adds the known masters and the reported leader to `watched`, up to a limit. Returns the addresses that are new.
+    fn add_new_addresses(
+        &self,
+        watched: &mut BTreeSet<String>,
+        current: &Leader,
+        reported_leader: &Leader,
+    ) -> Vec<String> {
+        let mut addresses = self.addresses();
+        if reported_leader.term > current.term {
+            addresses.push(reported_leader.address.clone());
+        }
+        let mut new_addresses = Vec::new();
+        for address in addresses {
+            let has_room = watched.len() <= self.configured.len() + MEMBERS_MAX;
+            if has_room && !watched.contains(&address) {
+                watched.insert(address.clone());
+                new_addresses.push(address);
+            }
+        }
+        new_addresses
     }
 }
 

@@ -11,8 +11,8 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The most unbound ports that a usable discovery has. A response lists at most one more, which shows that the limit is
-/// exceeded.
+/// If a discovery fails to bind more ports than this, its agent reports it as unusable. A response lists at most one
+/// more, which shows that the limit is exceeded.
 pub const UNBOUND_PORTS_MAX: usize = 256;
 
 /// The needs of a task. An empty one only gets the status.
@@ -39,7 +39,7 @@ pub struct Response {
     pub unbound_ports: Vec<u16>,
     /// The ports and VIPs that do not work.
     pub problems: Vec<String>,
-    /// Whether it has a range of VIPs, so that containers without upstreams need their gateways too.
+    /// Whether it has a range of virtual IPs (VIPs). Then even a container that requests no ports needs its gateway.
     pub has_vips: bool,
 }
 

@@ -1,4 +1,6 @@
-//! Abstract Unix sockets. They have no permissions (unix(7)), so each side checks the user of the other.
+//! The socket between an agent and the *discovery*, the process that forwards connections to apps on its machine.
+//!
+//! Abstract Unix sockets have no permissions (unix(7)), so each side checks the user of the other.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
-/// The user of the package's units.
+/// The user that the systemd units of Regency's package run as.
 const PACKAGE_USER: &str = "regency";
 const MESSAGE_BYTES_MAX: u64 = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(2);

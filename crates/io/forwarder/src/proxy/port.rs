@@ -17,7 +17,7 @@ use super::limits::{Limits, Usage};
 use super::relay::relay;
 use crate::link::Gateway;
 
-/// How long a limit that was reached remains a problem.
+/// How long a limit is still reported after it was last reached.
 const LIMIT_RETENTION: Duration = Duration::from_secs(60);
 /// Pauses after a failed `accept`, as for want of memory.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -64,6 +64,7 @@ impl StablePort {
         loop {
             match socket.accept().await {
                 // Linux takes packets for any of its addresses on any interface (RFC 1122, 3.3.4.2, "Weak ES").
+                // So another machine can reach a gateway, and is turned away here.
                 Ok((_, peer)) if gateway.is_some_and(|gateway| !gateway.contains(peer.ip())) => {
                     ResetReason::ForeignClient.record();
                 }
@@ -81,6 +82,7 @@ impl StablePort {
         }
     }
 
+    /// Forwards a connection if the limits allow it. Otherwise it is dropped, which resets it: its linger time is 0.
     fn admit(self: &Arc<Self>, client: TcpStream) {
         match self.limits.admit(&self.connections) {
             Ok(leases) => {

@@ -58,6 +58,7 @@ pub(super) async fn relay(
     };
     let (from_client, to_client) = client.split();
     let (from_backend, to_backend) = backend.split();
+    // The direction that ends first does not return, but waits in `half_close`. So the other one is not cut off.
     tokio::select! {
         copied = connection.copy(from_client, to_backend) => copied?,
         copied = connection.copy(from_backend, to_client) => copied?,
@@ -154,7 +155,8 @@ impl RelayState<'_> {
             return Ok(());
         }
         to.shutdown().await?;
-        // If the sender has closed both directions, keep-alives fail eventually.
+        // The sender may still read its response, or may be gone. If it is gone, its keep-alive probes fail, which
+        // ends this wait even if the other direction stays silent.
         from.ready(Interest::ERROR).await?;
         Err(io::ErrorKind::ConnectionReset.into())
     }

@@ -14,8 +14,9 @@ use crate::metrics::{CONNECTIONS, CONNECTIONS_MAX, OVER_LIMIT};
 
 /// Pause after a failure to accept, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Minimum interval between evictions of idle connections at a full port, and how long a new connection waits for one.
+/// Minimum interval between evictions of idle connections at a full port.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a new connection waits for an idle one to close.
 const EVICTION_WAIT: Duration = Duration::from_millis(100);
 /// Interval at which a full port is logged.
 const FULL_LOG_INTERVAL: Duration = Duration::from_mins(1);

@@ -79,7 +79,7 @@ impl InputStream {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    fn is_accepted(&self) -> bool {
+    fn may_stream_endlessly(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -174,7 +174,11 @@ impl RequestBody {
     /// or, for a body that is behind the minimum rate, from the time at which its bytes so far were due.
     fn next_deadline(&mut self) -> (Instant, BodyError) {
         let now = Instant::now();
-        if self.stream.as_ref().is_some_and(InputStream::is_accepted) {
+        if self
+            .stream
+            .as_ref()
+            .is_some_and(InputStream::may_stream_endlessly)
+        {
             return (
                 now + self.timeouts.idle,
                 BodyError::Silent(self.timeouts.idle),
@@ -202,12 +206,12 @@ impl Body for RequestBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         loop {
-            let piece = ready!(self.poll_incoming(cx));
+            let next_frame = ready!(self.poll_incoming(cx));
             // Once the mark is dealt with, or if the body is not text, frames pass unchanged.
             let Some(mut bom_buffer) = self.bom_buffer.take() else {
-                return Poll::Ready(piece);
+                return Poll::Ready(next_frame);
             };
-            let piece = match piece {
+            let new_bytes = match next_frame {
                 // The body has ended before the length of a mark: pass on the buffered bytes, if any.
                 None if bom_buffer.is_empty() => return Poll::Ready(None),
                 None => Bytes::new(),
@@ -224,9 +228,9 @@ impl Body for RequestBody {
                 },
             };
             let prefix = if bom_buffer.is_empty() {
-                piece
+                new_bytes
             } else {
-                bom_buffer.extend_from_slice(&piece);
+                bom_buffer.extend_from_slice(&new_bytes);
                 bom_buffer.freeze()
             };
             return Poll::Ready(Some(strip_bom(prefix).map(Frame::data)));

@@ -1,4 +1,6 @@
 //! Background creation of the next segment file, before the current one is full.
+//!
+//! The file is filled with zeros in advance, so that an append does not have to grow it.
 
 use std::fs::File;
 use std::io;
@@ -61,7 +63,7 @@ pub(super) fn create_blocking(path: &Path, bytes: u64) -> io::Result<()> {
 fn fill_with_zeros(
     path: &Path,
     bytes: u64,
-    after_piece: impl Fn(&File) -> io::Result<()>,
+    after_chunk: impl Fn(&File) -> io::Result<()>,
 ) -> io::Result<()> {
     let file = File::options()
         .write(true)
@@ -75,7 +77,7 @@ fn fill_with_zeros(
             usize::try_from(bytes - offset).map_or(ZEROS.len(), |left| left.min(ZEROS.len()));
         file.write_all_at(&ZEROS[..chunk_bytes], offset)?;
         offset += chunk_bytes as u64;
-        after_piece(&file)?;
+        after_chunk(&file)?;
     }
     mark_sync_failure(durable::sync_all(&file))
 }

@@ -3,8 +3,9 @@
 //! A key costs far more than a byte. So small entries that are synced together share one value, under the index of the
 //! first; only a large entry is split into pieces.
 //!
-//! Each value begins with a link record that holds the running checksum after the previous entry. So an intact entry
-//! from before a truncation does not match its successors. Values written by older versions have no link record.
+//! The *chain* is a running checksum over all entries. Each value begins with a *link record*, which holds the chain up
+//! to the previous entry. If the log was truncated and rewritten, a value left over from before is intact in itself, but
+//! breaks the chain. Values written by older versions have no link record.
 
 use std::io;
 
@@ -174,22 +175,7 @@ impl EntryCursor {
             self.index = index;
             return self.next_in_value().map(Some);
         }
-        // The entry is larger than this value, so join the pieces that follow.
-        let mut bytes = value[entries_offset..].to_vec();
-        let mut piece = 0u16;
-        while let Some(Ok((key, _))) = self.values.peek() {
-            if index_in_key(key) != Some(index) || piece_in_key(key) != piece.checked_add(1) {
-                break;
-            }
-            let (_, value) = self
-                .values
-                .next()
-                .transpose()
-                .map_err(sled_error)?
-                .unwrap_or_default();
-            bytes.extend_from_slice(&value);
-            piece += 1;
-        }
+        let bytes = self.join_pieces(index, &value[entries_offset..]);
         if bytes.len() < needed_bytes {
             self.chain = None;
             return Ok(Some(StoredEntry {
@@ -207,7 +193,21 @@ impl EntryCursor {
         }))
     }
 
-    /// Reads the preceding checksum stored in a value. Returns the offset of its entries.
+    /// The bytes of an entry that is larger than one value: `first_piece` and those after it, until one is missing.
+    fn join_pieces(&mut self, index: u64, first_piece: &[u8]) -> Vec<u8> {
+        let mut bytes = first_piece.to_vec();
+        for piece in 1..=u16::MAX {
+            let wanted_key = entry_key(index, piece);
+            let next = self
+                .values
+                .next_if(|item| matches!(item, Ok((key, _)) if key[..] == wanted_key[..]));
+            let Some(Ok((_, value))) = next else { break };
+            bytes.extend_from_slice(&value);
+        }
+        bytes
+    }
+
+    /// Reads the checksum in the link record of a value, and continues the chain from it. Returns the offset of its entries.
     fn read_link(&mut self, index: u64, value: &[u8]) -> io::Result<usize> {
         let linked = Record::claimed_kind(value) == Some(RecordKind::Chain);
         self.chain_before_value = None;

@@ -134,6 +134,7 @@ impl OwnCertificate {
     fn newer_ca(&self) -> Option<&Certificate> {
         let own = &self.chain[0];
         let is_issuer = |ca: &Certificate| own.issuer.matches(&ca.subject);
+        // A scope is a kind of identity that a CA may sign. If its only scope covers this agent, it is a CA of agents.
         let signs_only_agents =
             |ca: &Certificate| ca.scopes.len() == 1 && ca.may_sign(own.cluster_identity.as_ref());
         let all = self.chain[1..].iter().chain(&self.cas);
@@ -144,6 +145,8 @@ impl OwnCertificate {
     }
 }
 
+/// Regency dates `not_before` back, for clocks that are behind. That time is no part of the lifetime, unless the
+/// certificate is too short-lived to have been backdated.
 fn middle_of_lifetime(certificate: &Certificate) -> SystemTime {
     let after_backdating = certificate.not_before + BACKDATING.as_secs();
     let issued_at = if after_backdating < certificate.not_after {
