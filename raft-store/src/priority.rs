@@ -17,19 +17,18 @@ const BACKGROUND_NICE: i32 = 10;
 /// Builds the replication runtime. Its workers get this nice value, if the system permits; threads for blocking work
 /// keep that of the process.
 ///
-/// A worker sets the value when it first parks: tokio calls the park hook only on workers. One task per worker with a
-/// barrier could deadlock, because a worker may take two of the tasks.
+/// A worker sets the value when it first parks: tokio calls the park hook only on workers.
 ///
 /// # Errors
 /// When the threads cannot be created.
 pub(crate) fn runtime(threads: usize, nice: i32) -> io::Result<Runtime> {
-    // A thread inherits the nice value of its creator, which here is a worker.
     let process_nice = getpriority_process(None).unwrap_or(0);
     let mut builder = Builder::new_multi_thread();
     builder
         .worker_threads(threads)
         .thread_name("raft")
         .on_thread_start(move || {
+            // A thread for blocking work would inherit the raised priority of the worker that creates it.
             // This only ever lowers the priority, which needs no privilege.
             let _ = set_nice(process_nice);
         })

@@ -21,6 +21,7 @@ impl ServerChanges {
         regency_runtime::spawn(async move {
             while server.changed().await.is_ok() {
                 let current = server.borrow_watched().clone();
+                // Excludes this field from the comparison.
                 previous.last_leader_contact = current.last_leader_contact;
                 if previous != current {
                     previous = current;

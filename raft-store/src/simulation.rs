@@ -16,7 +16,8 @@ thread_local! {
     static SENT_IN_DOUBT: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
-/// The kind of message that a leader sent while in doubt since the last call, if any.
+/// The kind of message that a leader sent while in doubt since the last call, if any. A leader is in doubt while no
+/// majority has confirmed it recently, or its Raft core or disk is stalled. It must hold back its responses then.
 #[must_use]
 pub fn take_sent_in_doubt() -> Option<&'static str> {
     SENT_IN_DOUBT.take()

@@ -22,7 +22,7 @@ const HAND_OVER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const HEARTBEATS_MIN: u32 = 2;
 /// Each stretch level multiplies the silence timeout by this, so that it catches up with the election timer.
 const SILENCE_GROWTH: u32 = 3;
-/// A needless failover makes all agents reconnect. This many do so within 200 ms, and add nothing to the silence timeout.
+/// This many agents reconnect within 200 ms after a failover, and add nothing to the silence timeout.
 const SMALL_CLUSTER_AGENTS: usize = 1000;
 /// Addition to the silence timeout for each further agent, and its limit.
 const SILENCE_PER_AGENT: Duration = Duration::from_micros(50);
@@ -254,14 +254,13 @@ impl Timing {
         let wan = Profile::Wan.timing();
         let is_below_wan =
             stretched.election_min < wan.election_min && stretched.election_max < wan.election_max;
-        let base = self.election_min.max(self.election_max / 2) + self.heartbeat;
-        let grown = base.saturating_mul(SILENCE_GROWTH.saturating_pow(level));
-        let n_further = n_agents.saturating_sub(SMALL_CLUSTER_AGENTS);
-        let for_agents = SILENCE_PER_AGENT * u32::try_from(n_further).unwrap_or(u32::MAX);
         if !self.fast_election || !is_below_wan {
             return None;
         }
-        Some(grown.min(stretched.quorum_ack_age_max()) + for_agents.min(SILENCE_FOR_AGENTS_MAX))
+        let at_level_zero = self.election_min.max(self.election_max / 2) + self.heartbeat;
+        let at_level = at_level_zero.saturating_mul(SILENCE_GROWTH.saturating_pow(level));
+        let earliest_election_timer = stretched.quorum_ack_age_max();
+        Some(at_level.min(earliest_election_timer) + extra_silence_for_agents(n_agents))
     }
 
     /// Returns how long a leader whose lease has lapsed holds its responses before it closes its streams.
@@ -355,6 +354,13 @@ impl Timing {
     pub(crate) fn campaign_retry(&self) -> Duration {
         self.heartbeat / 6
     }
+}
+
+/// How much longer a large cluster waits for a silent leader, because a needless failover makes all agents reconnect.
+fn extra_silence_for_agents(n_agents: usize) -> Duration {
+    let n_further = n_agents.saturating_sub(SMALL_CLUSTER_AGENTS);
+    let extra = SILENCE_PER_AGENT * u32::try_from(n_further).unwrap_or(u32::MAX);
+    extra.min(SILENCE_FOR_AGENTS_MAX)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! The *verdict* is the state machine's result for a committed command: accepted or refused. Commands are proposed
 //! within a *session*, one uninterrupted period in which this master leads and serves. A leader is *in doubt* while no
-//! majority has confirmed it recently, or its Raft core or disk is stalled. Proposals then wait.
+//! majority has confirmed it recently, or its Raft core or disk is stalled. Proposals then wait at its *gate*.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -25,6 +25,7 @@ pub(crate) const PERMIT_BYTES: usize = 256;
 /// The share of the limits that a proposal holds while its caller waits, and while its entry has no outcome.
 struct ProposalGuards {
     _pending: PendingProposal,
+    /// Acquired once the encoded size is known, and kept across retries.
     permits: OnceLock<OwnedSemaphorePermit>,
 }
 
@@ -96,7 +97,8 @@ impl Consensus {
             match self.write(bytes, &session, Arc::clone(&guards)).await {
                 Ok(verdict) => return Ok(verdict),
                 Err(WriteError::NoLease) if started_at.elapsed() < inner.limits.propose_timeout => {
-                    // Not appended: it is safe to try again, for as long as the session lasts.
+                    // The leader's lease has expired, which may change in a moment. Nothing was appended, so it is
+                    // safe to try again.
                     tokio::time::sleep(self.timing_in_force().lease_retry()).await;
                 }
                 Err(WriteError::NoLease | WriteError::NotLeader) => {
@@ -142,7 +144,7 @@ impl Consensus {
         let inner = &*self.inner;
         let session = *inner.session.borrow();
         if let Some(session) = session {
-            // The published session may be stale: the watchdog ends a session at the gate first.
+            // When a leader steps down, its gate knows that before `inner.session` is cleared.
             if !inner.gate.has_session() {
                 return Err(self.not_leader());
             }
@@ -153,13 +155,7 @@ impl Consensus {
             if inner.halted.borrow().is_some() {
                 return Err(ProposeError::Halted(self.halt_reason()));
             }
-            let own = inner.identity.member().node.0;
-            let is_elected = {
-                let server = inner.raft.server_metrics();
-                let server = server.borrow_watched();
-                server.vote.leader_id.voted_for == own && server.current_leader == Some(own)
-            };
-            if !is_elected || tokio::time::Instant::now() >= deadline {
+            if !self.is_elected_by_raft() || tokio::time::Instant::now() >= deadline {
                 return Err(self.not_leader());
             }
             // This master is elected but not yet serving. Wait for its session, and check the election again soon.
@@ -170,11 +166,18 @@ impl Consensus {
                         return Ok(session);
                     }
                 }
-                Ok(Err(_)) => return Err(ProposeError::Halted(self.halt_reason())),
-                // It is time to check the election again.
-                Err(_) => {}
+                Ok(Err(_closed)) => return Err(ProposeError::Halted(self.halt_reason())),
+                Err(_elapsed) => {}
             }
         }
+    }
+
+    /// Whether Raft has made this master the leader, even if it does not serve yet.
+    fn is_elected_by_raft(&self) -> bool {
+        let own = self.inner.identity.member().node.0;
+        let server = self.inner.raft.server_metrics();
+        let server = server.borrow_watched();
+        server.vote.leader_id.voted_for == own && server.current_leader == Some(own)
     }
 
     /// Rejects a command while the masters' states differ and no majority agrees on one.
@@ -228,7 +231,7 @@ impl Consensus {
         let mut written = write(&inner.raft, bytes, session.term).await?;
         let mut sessions = inner.session.clone();
         let number = session.number;
-        // The result is dropped immediately: a guard must not be held across an await.
+        // `wait_for` returns the channel's read lock, which is dropped so that it is not held across an await.
         let session_end = async move {
             sessions
                 .wait_for(|current| current.is_none_or(|current| current.number != number))

@@ -42,10 +42,14 @@ impl Consensus {
                     .await
                     .is_ok()
             };
-            // A frozen leader never answers, and its successor can confirm the read just as well.
+            // A frozen leader never answers, so the attempt starts over as soon as a successor is known.
             tokio::select! {
                 biased;
-                index = self.confirm_or_pause(deadline) => if let Some(index) = index? { break index },
+                attempt = self.confirm_or_pause(deadline) => {
+                    if let Some(index) = attempt? {
+                        break index;
+                    }
+                }
                 true = newer_leader => {}
             }
         };

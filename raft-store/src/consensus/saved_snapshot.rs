@@ -111,6 +111,7 @@ impl Consensus {
             if tokio::time::Instant::now() >= deadline {
                 return Err(SaveError::Timeout);
             }
+            // A large snapshot is normally put off until the log has grown by its size. This one must not be.
             self.outgoing().schedule.forbid_next_deferral();
             let trigger_result = raft.trigger().snapshot().await;
             trigger_result.map_err(|error| stopped(&error))?;

@@ -87,6 +87,7 @@ impl Consensus {
             return Ok(());
         }
         let halted = |_| TransferError::Halted(self.halt_reason());
+        // The transfer message tells the other masters whether this leader leaves because of its disk.
         inner.peers.set_leaves_because_of_disk(false);
         inner
             .raft

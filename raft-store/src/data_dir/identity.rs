@@ -123,7 +123,7 @@ pub(crate) struct IdentityFile {
     pub(crate) cluster: Option<ClusterId>,
     /// Clusters whose log and state this directory may continue: it was restored from one of them.
     pub(crate) parents: Vec<ClusterId>,
-    /// Entries that are not applied, by index.
+    /// The log entries that an operator told this master not to apply.
     pub(crate) skips: Vec<SkippedEntry>,
     /// An operation started in the directory that must finish before a master may use it.
     pub(crate) unfinished: Option<String>,
@@ -163,6 +163,7 @@ pub(crate) struct Identity {
     dir: PathBuf,
     member: Member,
     cluster: watch::Sender<Option<ClusterId>>,
+    /// The command by which the directory was restored, if it was. It is stored in a separate file.
     pub(crate) restore_kind: RestoreKind,
     /// The file's content. Locked while the file is written.
     content: Mutex<IdentityFile>,

@@ -103,7 +103,8 @@ impl FastCampaign {
         silent_since: Instant,
         deadline: Instant,
     ) -> CampaignOutcome {
-        // The configured timing sets the pace of attempts. The stretched timing only lengthens the wait for results.
+        // Attempts are paced as configured. Waits for the result of an election use `for_log_syncs`, which is longer on
+        // slow disks, because each voter must sync its vote.
         let configured = self.networks.timing.configured();
         let rank_delay = configured.stagger() * leader.rank;
         let mut last_attempt = Instant::now();
@@ -117,8 +118,9 @@ impl FastCampaign {
                 return CampaignOutcome::Elected;
             }
             if vote != leader.vote {
-                // An election began. If it ended without a leader, the next one is open to all.
-                if last_attempt.elapsed() > stagger * 2 + rank_delay {
+                // An election has begun, and has no winner yet. If it takes too long, an ordinary one is started.
+                let is_election_overdue = last_attempt.elapsed() > stagger * 2 + rank_delay;
+                if is_election_overdue {
                     last_attempt = Instant::now();
                     let with_pre_vote = true;
                     if self.raft.trigger().elect(with_pre_vote).await.is_err() {
@@ -130,12 +132,9 @@ impl FastCampaign {
             if self.evidence.has_contact_since(silent_since) {
                 return CampaignOutcome::FalseAlarm;
             }
-            // A candidate that was just granted this master's pre-vote goes first. This master's own pre-vote takes
-            // time, so check afterwards that no election has begun and that the leader is still silent.
-            let may_elect = !self.evidence.has_granted_pre_vote_within(stagger)
-                && self.would_win(leader).await
-                && self.vote() == leader.vote
-                && !self.evidence.has_contact_since(silent_since);
+            let is_other_candidate_ahead = self.evidence.has_granted_pre_vote_within(stagger);
+            let may_elect =
+                !is_other_candidate_ahead && self.passes_pre_vote(leader, silent_since).await;
             last_attempt = Instant::now();
             if !may_elect {
                 continue;
@@ -146,6 +145,13 @@ impl FastCampaign {
             }
         }
         CampaignOutcome::Undecided
+    }
+
+    /// Whether this master wins a pre-vote during which no election begins and the leader stays silent.
+    async fn passes_pre_vote(&self, leader: &FollowedLeader, silent_since: Instant) -> bool {
+        self.would_win(leader).await
+            && self.vote() == leader.vote
+            && !self.evidence.has_contact_since(silent_since)
     }
 
     fn vote(&self) -> Vote {

@@ -57,13 +57,13 @@ type SharedLockout = Arc<Mutex<Lockout>>;
 impl ConnectionWatch {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
-        let mut server = self.server_changes.clone();
+        let mut server_changes = self.server_changes.clone();
         let mut retry = Backoff::new(RECONNECT_DELAY_FIRST, RECONNECT_DELAY_MAX);
         let mut watched_vote = None;
         let lockout = SharedLockout::default();
         loop {
             let Some(leader) = self.campaign.followed_leader() else {
-                if server.changed().await.is_err() {
+                if server_changes.changed().await.is_err() {
                     return;
                 }
                 continue;
@@ -79,7 +79,12 @@ impl ConnectionWatch {
             let watch = watch_connection(&self.networks, leader.node, &leader.info, on_open);
             let outcome = tokio::select! {
                 outcome = watch => Some(outcome),
-                has_changed = self.wait_for_leader_change(&leader) => if has_changed { None } else { return },
+                is_core_running = self.wait_for_leader_change(&leader) => {
+                    if !is_core_running {
+                        return;
+                    }
+                    None
+                }
             };
             self.evidence.set_connection_watched(false);
             let Some(outcome) = outcome else {
@@ -97,17 +102,18 @@ impl ConnectionWatch {
 
     /// Waits until this master no longer follows this leader; `false` when the core stopped.
     async fn wait_for_leader_change(&self, leader: &FollowedLeader) -> bool {
-        let mut server = self.server_changes.clone();
+        let mut server_changes = self.server_changes.clone();
         loop {
             {
-                let server = self.raft.server_metrics();
-                let server = server.borrow_watched();
-                let same = server.vote == leader.vote && server.state == ServerState::Follower;
-                if !same {
+                let receiver = self.raft.server_metrics();
+                let server = receiver.borrow_watched();
+                let still_follows =
+                    server.vote == leader.vote && server.state == ServerState::Follower;
+                if !still_follows {
                     return true;
                 }
             }
-            if server.changed().await.is_err() {
+            if server_changes.changed().await.is_err() {
                 return false;
             }
         }

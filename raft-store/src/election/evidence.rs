@@ -73,9 +73,11 @@ impl FailureEvidence {
         if let Some(ack_age) = last_quorum_ack(raft, own) {
             return ack_age > lease;
         }
-        // Both measures must agree: the timer's count lags by a tick, and the clock includes pauses of this process.
+        // The clock alone would blame the leader for a pause of this process, so the election timer must agree. Its
+        // count lags by a tick, for which one heartbeat interval is added.
         let silence = *self.silence.lock().unwrap_or_else(PoisonError::into_inner);
-        silence + self.timing.configured().heartbeat > lease
+        let is_over_by_timer = silence + self.timing.configured().heartbeat > lease;
+        is_over_by_timer
             && self
                 .contact
                 .time_since_last()
@@ -85,7 +87,8 @@ impl FailureEvidence {
     /// Whether this master may ignore its lease for the leader of `vote`.
     fn may_waive_lease(&self, raft: &Raft, vote: &Vote) -> bool {
         // openraft renews the lease of the stored leader at a start (`startup` in its `src/engine/engine_impl.rs`), for
-        // the sake of lease reads, which Regency does not use.
+        // the sake of lease reads, which Regency does not use. So a follower that has not heard from any leader since
+        // its start may vote immediately.
         let own = raft.server_metrics().borrow_watched().id;
         let is_lease_from_startup =
             vote.leader_id.voted_for != own && self.contact.time_since_last().is_none();

@@ -1,5 +1,7 @@
-//! Regency's own pre-vote round. openraft starts none while its lease for the leader lasts (`pre_elect` in openraft's
-//! `src/engine/engine_impl.rs`), and that lease is the longest timeout that can ever be in force.
+//! Regency's own pre-vote round: before it starts an election, a master asks the others whether it would win.
+//!
+//! openraft has such a round too, but starts it only after its lease for the last leader has expired (`pre_elect` in its
+//! `src/engine/engine_impl.rs`). That lease is as long as the longest possible election timeout, which is too long to wait.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,6 +17,9 @@ use crate::state::Raft;
 use crate::types::{MemberInfo, Vote, is_majority};
 
 /// Asks the other voters, apart from `except`, whether they would elect this master in the term after that of `vote`.
+///
+/// `except` is a leader that the caller has lost. `vote` is this master's vote as the caller saw it; if it has changed
+/// since, another election has begun, and the result is false.
 pub(super) async fn would_win(
     raft: &Raft,
     networks: &PeerNetworks,
@@ -51,6 +56,7 @@ pub(super) async fn would_win(
             }
         })
         .collect();
+    // During a membership change there are two sets of voters, and a majority of each is needed.
     let mut supporters = BTreeSet::from([own]);
     while !is_majority(&voter_sets, &supporters) {
         let Some(response) = responses.next().await else {

@@ -67,7 +67,7 @@ struct ElectionWait {
     vote: Option<Vote>,
     last_contact: Option<Instant>,
     /// Whether the leader of `vote` has made contact.
-    is_established: bool,
+    leader_made_contact: bool,
     /// The silence that counts towards an ordinary campaign: the sum of the ticks' `awake` times.
     silence: Duration,
     /// The part of the silence that counts towards a fast election.
@@ -166,7 +166,7 @@ impl ElectionTimer {
                 .vote
                 .is_some_and(|old| old.leader_id.term < vote.leader_id.term);
             let had_no_contact =
-                !self.wait.is_established && self.wait.last_contact == last_contact;
+                !self.wait.leader_made_contact && self.wait.last_contact == last_contact;
             if is_new_term && had_no_contact {
                 self.set_failed_campaigns(self.failed_campaigns.saturating_add(1));
             }
@@ -174,18 +174,13 @@ impl ElectionTimer {
             self.restart_wait(vote, last_contact);
         } else if self.wait.last_contact != last_contact {
             since_restart = self.contact.time_since_last().unwrap_or_default();
-            if self.wait.is_established {
-                let listened = self.wait.observed_silence.duration()
-                    + tick.listened.saturating_sub(since_restart);
-                // A tick can span several contacts, so `listened` may be longer than any real gap between two of them.
-                let gap = listened.min(longest_gap);
-                let delay = gap.saturating_sub(self.timing.in_force().heartbeat);
-                self.timing
-                    .note_late_heartbeat(delay, StretchCause::LateLeader);
+            if self.wait.leader_made_contact {
+                let listened_before_contact = tick.listened.saturating_sub(since_restart);
+                self.note_heartbeat_delay(listened_before_contact, longest_gap);
             }
             self.set_failed_campaigns(0);
             self.restart_wait(vote, last_contact);
-            self.wait.is_established = vote.committed;
+            self.wait.leader_made_contact = vote.committed;
         }
         self.wait.silence += tick.awake.min(since_restart);
         self.wait
@@ -193,6 +188,16 @@ impl ElectionTimer {
             .extend(tick.listened.min(since_restart));
         self.poll_probe_response();
         self.evidence.set_leader_silence(self.wait.silence);
+    }
+
+    /// Reports how late the contact was that ended the silence, so that the timing can stretch for a slow leader.
+    fn note_heartbeat_delay(&self, listened_before_contact: Duration, longest_gap: Duration) {
+        let listened = self.wait.observed_silence.duration() + listened_before_contact;
+        // A tick can span several contacts, so `listened` may be longer than any real gap between two of them.
+        let gap = listened.min(longest_gap);
+        let delay = gap.saturating_sub(self.timing.in_force().heartbeat);
+        self.timing
+            .note_late_heartbeat(delay, StretchCause::LateLeader);
     }
 
     /// Records the leader's response to the probe, if it has arrived.
@@ -276,7 +281,7 @@ impl ElectionTimer {
     fn silence_at_next_campaign(&self, vote: Vote) -> Duration {
         // The timing in force is only for detecting a failed leader. Any other wait may include a sync of the log, and
         // takes the longer timing for votes.
-        let is_detection = self.wait.is_established
+        let is_detection = self.wait.leader_made_contact
             && self.wait.campaigned_at.is_none()
             && !self.wait.observed_silence.leader_is_alive();
         let timing = if is_detection {
@@ -297,7 +302,10 @@ impl ElectionTimer {
         timeout_start + timing.election_min + spread
     }
 
-    /// Starts an ordinary election with a pre-vote: openraft's, or Regency's own while openraft's lease prevents that.
+    /// Starts an ordinary election with a pre-vote, which asks the voters without raising the term.
+    ///
+    /// openraft's lease is fixed at the ceiling of the timing, so it can outlast the lease of this timer. Until it ends
+    /// openraft starts no pre-vote, and `would_win` asks the voters instead.
     fn spawn_ordinary_election(&self, vote: Vote) {
         let raft = self.raft.clone();
         let networks = self.networks.clone();
@@ -307,10 +315,10 @@ impl ElectionTimer {
         // A restarted leader has no lease: openraft demotes its vote in memory, but reports the stored one.
         let follows =
             vote.committed && vote.leader_id.voted_for != networks.gate.identity().member().node.0;
-        let is_leased = follows && contact.lease_age() <= openraft_timing.election_max;
+        let has_openraft_lease = follows && contact.lease_age() <= openraft_timing.election_max;
         // A trigger fails only if the core has stopped.
         regency_runtime::spawn(async move {
-            if !is_leased {
+            if !has_openraft_lease {
                 // The library's own pre-vote also learns of higher terms.
                 let with_pre_vote = true;
                 let _ = raft.trigger().elect(with_pre_vote).await;

@@ -62,7 +62,7 @@ impl Reporter {
 }
 
 fn write_out(reports: Receiver<WatchdogReport>) {
-    let mut starting = false;
+    let mut is_startup_watchdog = false;
     for report in reports {
         match report {
             WatchdogReport::SteppedDown(unfit_reason) => {
@@ -84,7 +84,7 @@ fn write_out(reports: Receiver<WatchdogReport>) {
             }
             WatchdogReport::Stalls { core, disk } => metrics::stalls(core, disk),
             WatchdogReport::Starting(status) => {
-                starting = true;
+                is_startup_watchdog = true;
                 metrics::starting(status.step.name(), status.in_step, status.stalled_for);
             }
             WatchdogReport::StillStarting(status) => tracing::warn!(
@@ -106,7 +106,8 @@ fn write_out(reports: Receiver<WatchdogReport>) {
             }
         }
     }
-    if starting {
+    // The watchdog of the startup has its own reporter, and drops it when the startup is over.
+    if is_startup_watchdog {
         metrics::start_finished();
     }
 }

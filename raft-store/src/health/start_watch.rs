@@ -30,9 +30,9 @@ impl StartWatchdog {
         let reporter = Reporter::start()?;
         let mut status = StartStatus::new();
         let mut next_log_at = LOG_INTERVAL;
-        let thread = PeriodicThread::start("watchdog-start", CHECK_INTERVAL, move |awake| {
+        let thread = PeriodicThread::start("watchdog-start", CHECK_INTERVAL, move |elapsed| {
             let previous_step = status.step;
-            status.update(&progress, awake);
+            status.update(&progress, elapsed);
             reporter.send(WatchdogReport::Starting(status));
             if status.step != previous_step {
                 next_log_at = LOG_INTERVAL;

@@ -150,6 +150,7 @@ impl Vitals {
     pub(crate) fn unfit_reason(&self, now: Duration) -> Option<UnfitReason> {
         let quorum_acked_at_us = self.quorum_acked_at_us.load(Ordering::Acquire);
         let quorum_age = now.saturating_sub(Duration::from_micros(quorum_acked_at_us));
+        // The follower with the shortest election timeout is the first that may vote for another leader.
         let quorum_ack_age_max = self.timing.shortest_among_members().quorum_ack_age_max();
         if self.core_age(now) > quorum_ack_age_max {
             Some(UnfitReason::CoreStalled)
@@ -176,6 +177,7 @@ fn micros(duration: Duration) -> u64 {
 #[derive(Debug, Clone)]
 pub struct ServingGate {
     vitals: Arc<Vitals>,
+    /// Changes only when a session begins or ends. Unlike [`Self::is_open`], it stays true during a doubt.
     open: watch::Receiver<bool>,
 }
 

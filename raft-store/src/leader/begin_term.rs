@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use regency_state::{BeginTerm, ChangeCluster, Command, Proposal, RaiseFeatureLevel, Refusal};
+use regency_state::{
+    BeginTerm, ChangeCluster, Command, Proposal, RaiseFeatureLevel, Refusal, Verdict,
+};
 use regency_types::{ClusterId, Term};
 use tokio::sync::watch;
 
@@ -15,7 +17,7 @@ use super::proposal::{WriteError, classify_write_result, write};
 use super::session::TermStart;
 use super::term::TermTask;
 use crate::data_dir::identity::Identity;
-use crate::state::AppliedState;
+use crate::state::{AppliedState, Raft};
 
 /// A log below this index counts as that of a new cluster: it may hold nothing but memberships and elections.
 const FIRST_ENTRIES_MAX: u64 = 8;
@@ -62,110 +64,117 @@ impl TermTask {
             // openraft elects no leader without a membership, and there is no membership without a cluster.
             let cluster = identity.cluster().ok_or(BeginTermError::NoCluster)?;
             // A new cluster reaches its full feature level before any client is served.
-            let last_index = raft.metrics().borrow_watched().last_log_index;
-            let is_new = match states.borrow().state.cluster() {
-                // A state that was restored from another cluster also begins a new one.
-                Some(state_cluster) => state_cluster != cluster,
-                // The state also has no cluster while a longer log is not applied yet.
-                None => last_index.is_none_or(|last_index| last_index < FIRST_ENTRIES_MAX),
-            };
-            let mut initial_level = if is_new {
+            let mut initial_level = if is_new_cluster(&raft, &states, cluster) {
                 initial_feature_level(&raft, &peer_statuses).await
             } else {
                 None
             };
-            // This is set when `BeginTerm` is refused because the state still belongs to the cluster that it was
-            // restored from. The next proposal is then `ChangeCluster`.
-            let mut parent_cluster = None;
+            let mut pending_cluster_change = None;
             let mut data_metrics = raft.data_metrics();
             loop {
                 let current_level = states.borrow().state.feature_level();
                 let raise_to = initial_level.filter(|level| *level > current_level);
-                let pending_cluster_change = parent_cluster.take();
+                // A cluster change that is dropped here returns with the next refusal of `BeginTerm`.
+                let command = match (raise_to, pending_cluster_change.take()) {
+                    (Some(level), _) => Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
+                    (None, Some(change)) => Command::ChangeCluster(change),
+                    (None, None) => Command::BeginTerm(BeginTerm {
+                        cluster,
+                        term: Term(term),
+                        master: master.clone(),
+                    }),
+                };
+                let is_begin_term = matches!(command, Command::BeginTerm(_));
+                let is_cluster_change = matches!(command, Command::ChangeCluster(_));
                 let proposal = Proposal {
                     // Cluster time has not advanced since the last entry: no leader was serving.
                     proposed_at: states.borrow().state.now(),
                     wall: clock.wall(),
-                    command: if let Some(level) = raise_to {
-                        Command::RaiseFeatureLevel(RaiseFeatureLevel { level })
-                    } else if let Some((from, index)) = pending_cluster_change {
-                        Command::ChangeCluster(ChangeCluster {
-                            from,
-                            to: cluster,
-                            index,
-                        })
-                    } else {
-                        Command::BeginTerm(BeginTerm {
-                            cluster,
-                            term: Term(term),
-                            master: master.clone(),
-                        })
-                    },
+                    command,
                 };
-                let is_cluster_change = matches!(proposal.command, Command::ChangeCluster(_));
-                let bytes = Bytes::from(regency_stored::encode_proposal(&proposal));
-                let result = match write(&raft, bytes, Term(term)).await {
-                    Ok(written) => classify_write_result(written.await),
-                    Err(error) => Err(error),
-                };
-                // The outer result says whether the entry was applied, the inner one whether the state accepted it.
-                match result {
-                    // After either of the two preliminary commands, the next round proposes `BeginTerm`.
-                    Ok(Ok(_)) if raise_to.is_some() => {}
-                    Ok(Ok(_)) if is_cluster_change => {
-                        tracing::warn!(
-                            cluster_id = %cluster,
-                            "state continues under a new cluster id"
-                        );
+                let verdict = match propose(&raft, proposal, Term(term)).await {
+                    Ok(verdict) => verdict,
+                    Err(WriteError::NoLease) => {
+                        // Wait until a majority responds, which shows in these metrics.
+                        let _ = tokio::time::timeout(LEASE_RETRY, data_metrics.changed()).await;
+                        continue;
                     }
-                    Ok(Ok(_)) => {
+                    // The term is probably over. If so, the term task drops this future.
+                    Err(
+                        WriteError::NotLeader | WriteError::Unknown | WriteError::Stopped { .. },
+                    ) => {
+                        tokio::time::sleep(WRITE_RETRY).await;
+                        continue;
+                    }
+                };
+                let refusal = match verdict {
+                    Ok(_) if is_begin_term => {
                         return Ok(TermStart {
                             term,
                             at: states.borrow().state.now(),
                             at_ms: clock.monotonic_ms(),
                         });
                     }
-                    Ok(Err(Refusal::WrongCluster))
-                        if !is_cluster_change
-                            && parent_cluster_of_state(&states, &identity).is_some() =>
-                    {
-                        parent_cluster = parent_cluster_of_state(&states, &identity);
-                        // A recovered log without a snapshot shows only now that the cluster is new.
-                        if initial_level.is_none() {
-                            initial_level = initial_feature_level(&raft, &peer_statuses).await;
-                        }
+                    Ok(_) if is_cluster_change => {
+                        tracing::warn!(cluster_id = %cluster, "state continues under a new cluster id");
+                        continue;
                     }
-                    Ok(Err(refusal)) => {
-                        return Err(BeginTermError::Refused {
-                            term,
-                            refusal,
-                            cluster,
-                        });
-                    }
-                    Err(WriteError::NoLease) => {
-                        // Wait until a majority responds, which shows in these metrics.
-                        let metrics_change =
-                            tokio::time::timeout(LEASE_RETRY, data_metrics.changed());
-                        let _ = metrics_change.await;
-                    }
-                    // The term is probably over. If so, the term task drops this future.
-                    Err(
-                        WriteError::NotLeader | WriteError::Unknown | WriteError::Stopped { .. },
-                    ) => tokio::time::sleep(WRITE_RETRY).await,
+                    Ok(_) => continue,
+                    Err(refusal) => refusal,
+                };
+                // One refusal has a remedy: a restored state still has the id of the cluster that it came from.
+                if matches!(refusal, Refusal::WrongCluster) && !is_cluster_change {
+                    pending_cluster_change =
+                        change_from_parent_cluster(&states, &identity, cluster);
+                }
+                if pending_cluster_change.is_none() {
+                    return Err(BeginTermError::Refused {
+                        term,
+                        refusal,
+                        cluster,
+                    });
+                }
+                // After a recovery without a snapshot, the state was still empty when `is_new_cluster` looked at it.
+                if initial_level.is_none() {
+                    initial_level = initial_feature_level(&raft, &peer_statuses).await;
                 }
             }
         }
     }
 }
 
-/// Returns the parent cluster of this directory and the applied index, if the state still belongs to that cluster.
-fn parent_cluster_of_state(
+/// Appends a proposal to the log, and waits until the state accepts or refuses it.
+async fn propose(raft: &Raft, proposal: Proposal, term: Term) -> Result<Verdict, WriteError> {
+    let bytes = Bytes::from(regency_stored::encode_proposal(&proposal));
+    let written = write(raft, bytes, term).await?;
+    classify_write_result(written.await)
+}
+
+fn is_new_cluster(
+    raft: &Raft,
+    states: &watch::Receiver<Arc<AppliedState>>,
+    cluster: ClusterId,
+) -> bool {
+    let last_index = raft.metrics().borrow_watched().last_log_index;
+    match states.borrow().state.cluster() {
+        // A state that was restored from another cluster also begins a new one.
+        Some(state_cluster) => state_cluster != cluster,
+        // The state also has no cluster while a longer log is not applied yet.
+        None => last_index.is_none_or(|last_index| last_index < FIRST_ENTRIES_MAX),
+    }
+}
+
+/// The command that moves the state to the cluster `to`, if it belongs to one that this directory was restored from.
+fn change_from_parent_cluster(
     states: &watch::Receiver<Arc<AppliedState>>,
     identity: &Identity,
-) -> Option<(ClusterId, u64)> {
+    to: ClusterId,
+) -> Option<ChangeCluster> {
     let applied = states.borrow();
-    let cluster = applied.state.cluster()?;
-    identity
-        .descends_from(cluster)
-        .then_some((cluster, applied.index))
+    let from = applied.state.cluster()?;
+    identity.descends_from(from).then_some(ChangeCluster {
+        from,
+        to,
+        index: applied.index,
+    })
 }

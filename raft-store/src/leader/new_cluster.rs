@@ -13,7 +13,7 @@ const MEMBER_LEVELS_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// As first leader of a cluster: the level that all members support. `None` when one of them is silent;
-/// then the level rises when it is back.
+/// the cluster then begins at its current level, which is raised once that member responds.
 pub(crate) async fn initial_feature_level(
     raft: &Raft,
     peer_statuses: &PeerStatuses,

@@ -173,6 +173,7 @@ impl PeerProbe {
             Err(_) if !self.peers_may_change_address => return None,
             Err(error) => error.to_string(),
         };
+        // From now on, addresses that callers or other masters name for this member are kept as alternatives.
         peers.addresses.accept_claims_for(member);
         let configured = peers.configured_raft(member.node);
         let alternatives = peers
@@ -250,6 +251,7 @@ impl PeerProbe {
     ) {
         let addresses = &self.networks.peers.addresses;
         addresses.note_response(member, address);
+        // The response also shows whether the member reaches this master at this master's advertised address.
         addresses.confirm_own(
             self.own,
             &self.advertised,
@@ -289,7 +291,8 @@ impl PeerProbe {
         self.networks.peers.addresses.note_claims_in(response);
         self.peer_statuses
             .note_status(member.node, PeerStatus::from_response(response));
-        if response.serves == Some(true) && !response.probes_commits {
+        let is_serving_leader = response.serves == Some(true);
+        if is_serving_leader && !response.probes_commits {
             // The leader is of an older version, which appends no entries while there are no writes. So a long time
             // since the last commit is no sign of a fault.
             self.commit_age.reset();

@@ -201,13 +201,6 @@ impl PeerStatuses {
             DiskSpaceLevel::Low => !may_hand_over(),
             DiskSpaceLevel::Full => true,
         };
-        let no_majority_without = |is_excluded: &dyn Fn(NodeId) -> bool| {
-            voters.iter().any(|set| {
-                let excluded = set.iter().filter(|node| is_excluded(NodeId(**node)));
-                let n_remaining = set.len() - excluded.count();
-                n_remaining * 2 <= set.len()
-            })
-        };
         let silent: BTreeSet<NodeId> = voter_ids
             .iter()
             .map(|node| NodeId(*node))
@@ -217,8 +210,8 @@ impl PeerStatuses {
         let lacks_space = |node: NodeId| lacking.contains_key(&node);
         let is_any_disk_full = || lacking.keys().any(|node| self.is_disk_full(*node));
         let is_blocked = is_leader_blocked
-            || no_majority_without(&lacks_space)
-            || (is_any_disk_full() && no_majority_without(&cannot_append));
+            || !has_majority_without(voters, lacks_space)
+            || (is_any_disk_full() && !has_majority_without(voters, cannot_append));
         is_blocked.then_some(QuorumDiskFull { lacking, silent })
     }
 
@@ -255,6 +248,14 @@ impl PeerStatuses {
         let mut missed = self.missed.write().unwrap_or_else(PoisonError::into_inner);
         missed.retain(|node, _| is_member(node));
     }
+}
+
+/// Whether each set of voters still has a majority without the excluded ones.
+fn has_majority_without(voters: &[BTreeSet<u64>], is_excluded: impl Fn(NodeId) -> bool) -> bool {
+    voters.iter().all(|set| {
+        let remaining = set.iter().filter(|node| !is_excluded(NodeId(**node)));
+        remaining.count() * 2 > set.len()
+    })
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ pub(crate) fn classify_write_result(
         Ok(Err(
             ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_),
         )) => Err(WriteError::NotLeader),
+        // The core has dropped the sender of the result.
         Err(_) => Err(WriteError::Stopped {
             maybe_written: true,
         }),

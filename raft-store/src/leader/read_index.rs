@@ -1,7 +1,7 @@
 //! ReadIndex: the log index that a linearizable read must see, confirmed with a quorum.
 //!
-//! A response counts only for its own request, and no request is sent before the read arrives: when a partitioned
-//! leader reconnects, old responses arrive all at once, and must not confirm it although it has a successor.
+//! Leadership is confirmed with new requests, sent after the read arrived. Recent heartbeat responses are no proof:
+//! when a partitioned leader reconnects, old responses arrive all at once, although it may have a successor by then.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -79,14 +79,9 @@ impl QuorumRound {
 
     async fn confirm(&self) -> Option<u64> {
         let (vote, _) = self.leader_state()?;
-        // openraft only supplies the index here. Its recent acknowledgements prove nothing; the round below does.
-        let max_quorum_ack_age = None;
-        let heartbeat_if_ack_is_stale = true;
-        let option = LinearizerOption::new(max_quorum_ack_age, heartbeat_if_ack_is_stale);
-        let linearizer = self.raft.get_read_linearizer(option).await.ok()?;
-        let index = linearizer.read_log_id().index();
+        let index = self.unconfirmed_read_index().await?;
         let (current_vote, members) = self.leader_state()?;
-        // It may have lost and won an election in between.
+        // This master may have lost and won an election in between.
         if current_vote != vote {
             return None;
         }
@@ -106,6 +101,15 @@ impl QuorumRound {
             confirmations.extend(confirming_voter);
         }
         Some(index)
+    }
+
+    /// The read index according to openraft, whose own check of leadership accepts recent heartbeat responses.
+    async fn unconfirmed_read_index(&self) -> Option<u64> {
+        let max_quorum_ack_age = None;
+        let heartbeat_if_ack_is_stale = true;
+        let option = LinearizerOption::new(max_quorum_ack_age, heartbeat_if_ack_is_stale);
+        let linearizer = self.raft.get_read_linearizer(option).await.ok()?;
+        Some(linearizer.read_log_id().index())
     }
 
     /// The vote of this master as the leader, and its cluster's members.

@@ -100,16 +100,7 @@ impl TakeoverObserver {
                 .election
                 .is_none_or(|election| election.term != observation.term);
             if is_new_election {
-                let campaign = self.campaign.take();
-                self.election = Some(WonElection {
-                    term: observation.term,
-                    at: observation.now,
-                    campaign,
-                    former: self.last_leader,
-                    reason: campaign
-                        .map_or_else(|| self.reason(observation), |campaign| campaign.reason),
-                });
-                self.unfit_reason = None;
+                self.record_won_election(observation);
             }
             self.last_leader = Some(PreviousLeader {
                 term: Term(observation.term),
@@ -130,6 +121,18 @@ impl TakeoverObserver {
             });
             self.campaign = None;
         }
+    }
+
+    fn record_won_election(&mut self, observation: &ElectionObservation) {
+        let campaign = self.campaign.take();
+        self.election = Some(WonElection {
+            term: observation.term,
+            at: observation.now,
+            campaign,
+            former: self.last_leader,
+            reason: campaign.map_or_else(|| self.reason(observation), |campaign| campaign.reason),
+        });
+        self.unfit_reason = None;
     }
 
     /// Records why this master does not serve although it leads; `None` if it may serve.

@@ -1,13 +1,11 @@
 //! The task that begins and ends this master's terms as leader, and publishes leadership changes.
 //!
-//! It watches the Raft core. When this master is elected, it proposes `BeginTerm`. The master is published as leader
+//! It watches openraft's core. When this master is elected, it proposes `BeginTerm`. The master is published as leader
 //! only after that entry is applied here, and only while a majority responds. It stops being published as soon as the
 //! core reports that it was deposed, or when the watchdog (in `health`) has found it unfit for too long.
 //!
 //! Each uninterrupted period in which the master is published as leader is a *session*. The task also transfers
 //! leadership when the leader's disk is stalled or low on space, and halts the master after a fatal error.
-//!
-//! A *takeover* is the record of the leader change that made this master the leader.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -97,6 +95,12 @@ struct DiskTransfers {
 /// Ends with the term begun, or with the reason why this master can begin none.
 type BeginTermFuture = Pin<Box<dyn Future<Output = Result<TermStart, BeginTermError>> + Send>>;
 
+/// A proposal of `BeginTerm` that is not applied yet.
+struct PendingBegin {
+    term: u64,
+    applied: BeginTermFuture,
+}
+
 impl TermTask {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
@@ -105,12 +109,12 @@ impl TermTask {
         let configured = self.timing.configured();
         let mut tick = tokio::time::interval(configured.poll_interval());
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-        // While `BeginTerm` is being proposed, `pending_begin` holds its term and its future. Once it is applied,
-        // `term_start` is set instead.
-        let mut pending_begin: Option<(u64, BeginTermFuture)> = None;
+        // An election sets `pending_begin`. Once its entry is applied, `term_start` is set instead.
+        let mut pending_begin: Option<PendingBegin> = None;
         let mut term_start: Option<TermStart> = None;
         let mut last_campaign_term = 0;
         let mut disk_transfers = DiskTransfers::default();
+        // The observer follows each election, to publish whom this master replaced and why: the `takeover`.
         let in_flight_max = configured.heartbeat;
         let silence_min = configured.election_min;
         let mut observer = TakeoverObserver::new(self.master.node, in_flight_max, silence_min);
@@ -123,18 +127,14 @@ impl TermTask {
                 last_campaign_term = view.term;
                 metrics::campaigned();
             }
-            if term_start.is_some_and(|term_start| !view.is_elected_in(term_start.term)) {
-                term_start = None;
-            }
-            if pending_begin
-                .as_ref()
-                .is_some_and(|(term, _)| !view.is_elected_in(*term))
-            {
-                pending_begin = None;
-            }
+            term_start = term_start.filter(|start| view.is_elected_in(start.term));
+            pending_begin = pending_begin.filter(|pending| view.is_elected_in(pending.term));
             if view.elected && term_start.is_none() && pending_begin.is_none() {
                 former_leader = self.former_leader(&view, &observer);
-                pending_begin = Some((view.term, Box::pin(self.propose_begin_term(view.term))));
+                pending_begin = Some(PendingBegin {
+                    term: view.term,
+                    applied: Box::pin(self.propose_begin_term(view.term)),
+                });
             }
             if term_start.is_some() {
                 observer.note_fitness(view.unfit_reason);
@@ -173,6 +173,10 @@ impl TermTask {
         if let Some(reason) = self.poll_fatal_error() {
             self.halt(reason);
         }
+        self.publish_stop();
+    }
+
+    fn publish_stop(&self) {
         self.vitals.set_leading(false);
         self.gate.send_replace(false);
         self.session.send_replace(None);
@@ -186,7 +190,6 @@ impl TermTask {
     fn sample_core(&self) -> CoreView {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let vote = server.vote;
-        // This task running does not prove that the core does; the core's own probe shows that.
         let ack_age = last_quorum_ack(&self.raft, self.master.node);
         self.vitals.note_quorum_ack(ack_age);
         if let Some(age) = ack_age {
@@ -240,13 +243,7 @@ impl TermTask {
     /// Derives this master's role from `view`, and publishes it to the serving gate, the leadership and the session.
     fn publish(&self, view: &CoreView, term_start: Option<TermStart>, takeover: Option<&Takeover>) {
         let own = self.master.node;
-        // A session begins only on a fit master. Once it runs, `has_session` stays true until the watchdog makes the
-        // master step down.
-        let is_fit = if self.vitals.is_leading() {
-            self.vitals.has_session()
-        } else {
-            view.unfit_reason.is_none()
-        };
+        let is_fit = self.may_hold_session(view);
         let serving = term_start.filter(|_| view.elected && is_fit);
         let (role, leader_node) = if serving.is_some() {
             (Role::Leader, Some(own))
@@ -296,6 +293,16 @@ impl TermTask {
             *current = session;
             changed
         });
+    }
+
+    /// A session begins only on a fit master. It survives a short time of unfitness, and ends when the watchdog makes
+    /// the master step down.
+    fn may_hold_session(&self, view: &CoreView) -> bool {
+        if self.vitals.is_leading() {
+            self.vitals.has_session()
+        } else {
+            view.unfit_reason.is_none()
+        }
     }
 
     fn has_recent_leader_contact(&self) -> bool {
@@ -352,7 +359,8 @@ impl TermTask {
             transfers.next_attempt_at = Some(Instant::now() + LOW_DISK_TRANSFER_INTERVAL);
             self.transfer_for_low_disk();
         }
-        // Masters that share a disk stall together, and then a leader change does not help.
+        // Masters that share a disk stall together. So a leader that can still serve hands over only if a follower has
+        // written more of the log than it has.
         let would_transfer_help = || view.unfit_reason.is_some() || has_follower_ahead(&self.raft);
         if is_disk_stalled && transfers.transferred_term != view.term && would_transfer_help() {
             let is_new_stall = transfers.no_target_term != view.term;
@@ -449,10 +457,10 @@ fn rollback_message(rollback: &RolledBack) -> String {
 }
 
 async fn wait_for_begin_term(
-    pending_begin: &mut Option<(u64, BeginTermFuture)>,
+    pending_begin: &mut Option<PendingBegin>,
 ) -> Result<TermStart, BeginTermError> {
     match pending_begin {
-        Some((_, pending_begin)) => pending_begin.await,
+        Some(pending) => pending.applied.as_mut().await,
         None => std::future::pending().await,
     }
 }

@@ -53,7 +53,8 @@ impl Writer {
             };
         }
         let is_full = group.bytes >= self.engine()?.group_bytes_max();
-        // The writer delays the next group according to this number. After a full group it must not wait.
+        // After a sync that several entries shared, the writer waits a little to collect more for the next one. A full
+        // group cannot grow by waiting, so it reports none.
         let batched_entries = if is_full { 0 } else { group.entries };
         self.sync_and_acknowledge(&mut group)?;
         Ok(GroupOutcome {
@@ -62,7 +63,7 @@ impl Writer {
         })
     }
 
-    /// Executes the last operation of the group.
+    /// Hands the operation that was just added to the engine, without a sync.
     fn execute_last(&mut self, group: &mut WriteGroup) -> io::Result<()> {
         let Some(op) = group.ops.last() else {
             return Ok(());
@@ -90,7 +91,8 @@ impl Writer {
         }
     }
 
-    /// Retries operations that failed outside a group. Other requests may join while the disk is full.
+    /// Retries operations that failed outside a group, if a full disk is the cause. They get a group of their own,
+    /// which the requests that arrive during the wait for space join.
     pub(super) fn retry_ops(&mut self, ops: Vec<EngineOp>, error: io::Error) -> io::Result<()> {
         let mut group = WriteGroup {
             ops,
@@ -105,7 +107,7 @@ impl Writer {
         }
     }
 
-    /// Records what is durable, to verify the log against it after a reopen.
+    /// Records what is durable. After a full disk the log is reopened, and must still have all of that.
     fn note_synced(&mut self, ops: &[EngineOp]) {
         for op in ops {
             match op {

@@ -39,7 +39,8 @@ impl Writer {
         group: &mut WriteGroup,
         mut error: io::Error,
     ) -> io::Result<()> {
-        if self.reopen.is_none() || !is_full(&error) {
+        let can_reopen = self.reopen.is_some();
+        if !can_reopen || !is_full(&error) {
             return Err(error);
         }
         tracing::error!(
@@ -79,11 +80,11 @@ impl Writer {
 
     /// Reopens the log, waits for disk space, and writes the group.
     fn reopen_and_rewrite(&mut self, group: &mut WriteGroup, error: &io::Error) -> io::Result<()> {
-        let recovered = self.reopen(group, error)?;
-        // Everything after the synced entries is cut off. The reopened log may begin later than that, if it holds a
-        // purge that has not been reported yet.
-        let first = recovered.purged.map_or(0, |purged| purged.index + 1);
-        let from = self.first_unsynced_index.max(first);
+        let recovered = self.reopen_engine(group, error)?;
+        // Unsynced entries are cut off and written again. If an unsynced purge has reached the disk, the log may now
+        // begin after the first of them.
+        let first_index_in_log = recovered.purged.map_or(0, |purged| purged.index + 1);
+        let from = self.first_unsynced_index.max(first_index_in_log);
         self.wait_for_disk_space(group)?;
         let Some(engine) = self.engine.as_deref_mut() else {
             return Err(stopped());
@@ -95,8 +96,13 @@ impl Writer {
         engine.sync()
     }
 
-    fn reopen(&mut self, group: &mut WriteGroup, cause: &io::Error) -> io::Result<RecoveredLog> {
-        // An engine keeps its files open as long as a reader uses it.
+    /// Closes the engine, and opens it again as soon as the disk has space for that.
+    fn reopen_engine(
+        &mut self,
+        group: &mut WriteGroup,
+        cause: &io::Error,
+    ) -> io::Result<RecoveredLog> {
+        // The shared reader is withdrawn too, since it would keep the old engine's files open.
         self.shared.disk.send_replace(None);
         self.engine = None;
         let mut delay = RETRY_FIRST;
@@ -159,15 +165,15 @@ impl Writer {
         }
     }
 
-    /// Accepts requests while nothing can be written; otherwise heartbeats would stop. A vote is acknowledged only once
-    /// it is durable.
+    /// Sleeps, and moves the queued write requests into the group, unacknowledged. A full queue would block Raft, and
+    /// with it the heartbeats.
     fn sleep_and_collect_requests(
         &mut self,
         group: &mut WriteGroup,
         delay: Duration,
     ) -> io::Result<()> {
         std::thread::sleep(delay);
-        // Requests that arrived during the sleep wait for disk space, not for a stalled disk.
+        // Reset the detector of stalled disks: requests that arrived during the sleep only wait for space.
         let has_pending_writes = false;
         self.shared.watch.note_write_finished(has_pending_writes);
         loop {

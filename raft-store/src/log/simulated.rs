@@ -49,7 +49,7 @@ impl TaskWriter {
         while let Some(request) =
             poll_fn(|context| self.inner().writer.queue.poll_recv(context)).await
         {
-            self.inner().take(request);
+            self.inner().hold_during_delay(request);
             if let Some(disk) = &self.disk {
                 let delay = simulation::delay(disk);
                 if !delay.is_zero() {
@@ -69,12 +69,12 @@ impl TaskWriter {
 }
 
 impl WriterState {
-    fn take(&mut self, request: WriteRequest) {
+    fn hold_during_delay(&mut self, request: WriteRequest) {
         self.writer.shared.watch.write_requested();
         self.dequeued_request = Some(request);
     }
 
-    /// Executes the oldest request and its group. Returns `false` if the queue is empty.
+    /// Executes the oldest request, with the queued ones that share its sync. Returns `false` if the queue is empty.
     fn execute_group(&mut self) -> bool {
         let next = self.dequeued_request.take();
         let Some(request) = next.or_else(|| self.writer.queue.try_recv().ok()) else {

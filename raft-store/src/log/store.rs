@@ -255,7 +255,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             term: upto.leader_id.term,
             index: upto.index,
         };
-        // Nothing depends on completion, and the core must not wait behind large entries.
+        // Nothing depends on completion, and openraft's main loop must not wait for large appends in the queue.
         self.send(WriteRequest::Purge(at)).await
     }
 }

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use regency_log_engine::durable::is_full;
 use regency_log_engine::{EngineError, LogEngine, RecoveredLog, Vote};
+use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::timeout_at;
 
 use super::request::{GroupOutcome, WriteRequest};
@@ -115,26 +117,18 @@ impl Writer {
                 measured_at = Some(Instant::now());
                 has_unmeasured_writes = false;
             }
-            // Wait for a request only as long as there is nothing else to do: not at all while tidying is left, until
-            // the next measurement after a write, and otherwise without a limit.
-            let request = if needs_tidying {
-                match self.queue.try_recv() {
-                    Ok(request) => Some(request),
-                    Err(mpsc::error::TryRecvError::Empty) => None,
-                    Err(mpsc::error::TryRecvError::Disconnected) => break,
-                }
+            // Wait for a request only as long as there is nothing else to do.
+            let received = if needs_tidying {
+                self.queue.try_recv()
             } else if has_unmeasured_writes && let Some(at) = measured_at {
-                let due = (at + MEASURE_INTERVAL).into();
-                match timer.block_on(async { timeout_at(due, self.queue.recv()).await }) {
-                    Ok(Some(request)) => Some(request),
-                    Ok(None) => break,
-                    Err(_) => continue,
-                }
+                self.receive_until(at + MEASURE_INTERVAL, &timer)
             } else {
-                match self.queue.blocking_recv() {
-                    Some(request) => Some(request),
-                    None => break,
-                }
+                self.queue.blocking_recv().ok_or(TryRecvError::Disconnected)
+            };
+            let request = match received {
+                Ok(request) => Some(request),
+                Err(TryRecvError::Empty) => None,
+                Err(TryRecvError::Disconnected) => break,
             };
             let idle = request.is_none();
             if let Some(request) = request {
@@ -159,6 +153,17 @@ impl Writer {
             }
         }
         self.close()
+    }
+
+    fn receive_until(
+        &mut self,
+        deadline: Instant,
+        timer: &Runtime,
+    ) -> Result<WriteRequest, TryRecvError> {
+        match timer.block_on(async { timeout_at(deadline.into(), self.queue.recv()).await }) {
+            Ok(request) => request.ok_or(TryRecvError::Disconnected),
+            Err(_elapsed) => Err(TryRecvError::Empty),
+        }
     }
 
     /// Tells the detector of stalled disks that the write in progress has ended.

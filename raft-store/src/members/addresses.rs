@@ -1,4 +1,4 @@
-//! Automatic correction of members' addresses in the membership.
+//! Automatic correction of members' addresses in the membership, and notes for operators about wrong `--peers` flags.
 //!
 //! A master that restarts at another address advertises it. Once it has responded there, the leader writes the address
 //! into the membership, from which all other masters learn it. See `network::addresses`.
@@ -17,7 +17,7 @@ use crate::types::{Member, MemberInfo};
 impl Consensus {
     /// As leader: corrects the addresses in the membership.
     pub(super) async fn correct_addresses(&self) -> Result<(), MemberError> {
-        let (membership_log_id, joint, corrections) = {
+        let (membership_log_id, corrections) = {
             let server = self.raft().server_metrics();
             let server = server.borrow_watched();
             let membership = server.membership_config.membership();
@@ -30,13 +30,13 @@ impl Consensus {
                 Some((*node, corrected))
             });
             let corrections: BTreeMap<u64, MemberInfo> = corrections.collect();
-            let joint = membership.get_joint_config().len() > 1;
-            (*server.membership_config.log_id(), joint, corrections)
+            // An unfinished change of voters must end before another change is written.
+            let is_changing_voters = membership.get_joint_config().len() > 1;
+            if is_changing_voters || corrections.is_empty() {
+                return Ok(());
+            }
+            (*server.membership_config.log_id(), corrections)
         };
-        // A joint membership is an unfinished change of voters, which must end first.
-        if joint || corrections.is_empty() {
-            return Ok(());
-        }
         let change = ChangeMembers::SetNodes(corrections.clone());
         match self
             .write_change(change, FormerVoters::KeepAsLearners, membership_log_id)
@@ -63,16 +63,14 @@ impl Consensus {
     #[must_use]
     pub fn address_notes(&self) -> Vec<String> {
         let own = self.node();
-        let misconfigured = self
-            .peers()
-            .misconfigured()
-            .map(|misconfigured| (own, misconfigured));
-        let misconfigured = misconfigured.chain(self.peer_statuses().wrong_peers());
-        let mut notes: Vec<String> = misconfigured
-            .map(|(node, misconfigured)| {
+        let in_own_flags = self.peers().misconfigured().map(|peer| (own, peer));
+        let in_flags_of_others = self.peer_statuses().wrong_peers();
+        let mut notes: Vec<String> = in_own_flags
+            .chain(in_flags_of_others)
+            .map(|(node, peer)| {
                 format!(
                     "node {} answers at {}, not at {} as the --peers of node {node} say; correct them",
-                    misconfigured.node, misconfigured.found, misconfigured.configured
+                    peer.node, peer.found, peer.configured
                 )
             })
             .collect();

@@ -18,6 +18,7 @@ impl Consensus {
     /// When this master does not lead, the target is dead or behind, or no master took over.
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<NodeId, MemberError> {
         if to == Some(self.node()) {
+            // There is nothing to transfer, but the call must fail unless this master leads.
             self.members_as_leader()?;
             return Ok(self.node());
         }
@@ -37,8 +38,9 @@ impl Consensus {
         remaining_voters: Option<&BTreeSet<NodeId>>,
     ) -> Result<NodeId, MemberError> {
         let deadline = tokio::time::Instant::now() + READINESS_TIMEOUT;
-        let lag_entries_max = self.autopilot_config().max_trailing_entries;
-        let lag_entries_max = lag_entries_max.max(decide::TRANSFER_LAG_ENTRIES_MAX);
+        let configured_lag_max = self.autopilot_config().max_trailing_entries;
+        // Under load even a healthy voter lags by the entries in flight, so a lower configured limit is ignored.
+        let lag_entries_max = configured_lag_max.max(decide::TRANSFER_LAG_ENTRIES_MAX);
         loop {
             let (members, _) = self.members_as_leader()?;
             let voters = members.voters();
@@ -78,7 +80,8 @@ impl Consensus {
             .ok_or(MemberError::NoTransferTarget(own))
     }
 
-    /// Transfers leadership to a remaining voter. Returns the error to respond with.
+    /// Transfers leadership to a remaining voter. Returns the error with which to answer the removal request.
+    /// After a successful transfer that is `NotLeader`, since the new leader must carry out the removal.
     pub(super) async fn transfer_before_removal(
         &self,
         remaining_voters: &BTreeSet<NodeId>,

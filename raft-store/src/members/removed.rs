@@ -71,37 +71,37 @@ impl Consensus {
         }
     }
 
-    async fn query_exclusion(&self) -> Option<Exclusion> {
-        let (own, addresses) = {
-            let server = self.raft().server_metrics();
-            let server = server.borrow_watched();
-            if server.state == ServerState::Leader {
-                return None;
-            }
-            let own = OwnMembership {
-                member: self.member(),
-                cluster: self.cluster_id(),
-                index: server
-                    .membership_config
-                    .log_id()
-                    .as_ref()
-                    .map(|at| at.index),
-            };
-            let nodes = server.membership_config.membership().nodes();
-            let member_addresses = nodes
-                .filter(|(node, _)| **node != own.member.node.0)
-                .map(|(node, info)| self.peers().raft_address(NodeId(*node), info));
-            let configured = self.peers().configured();
-            let configured = configured
-                .filter(|peer| peer.id != own.member.node)
-                .map(|peer| peer.raft.clone());
-            (
-                own,
-                member_addresses
-                    .chain(configured)
-                    .collect::<BTreeSet<String>>(),
-            )
+    /// This master's membership, and the addresses of all other members and configured peers. `None` while it leads.
+    fn own_membership_and_peers(&self) -> Option<(OwnMembership, BTreeSet<String>)> {
+        let server = self.raft().server_metrics();
+        let server = server.borrow_watched();
+        if server.state == ServerState::Leader {
+            return None;
+        }
+        let own = OwnMembership {
+            member: self.member(),
+            cluster: self.cluster_id(),
+            index: server
+                .membership_config
+                .log_id()
+                .as_ref()
+                .map(|at| at.index),
         };
+        let nodes = server.membership_config.membership().nodes();
+        let member_addresses = nodes
+            .filter(|(node, _)| **node != own.member.node.0)
+            .map(|(node, info)| self.peers().raft_address(NodeId(*node), info));
+        let configured = self.peers().configured();
+        let configured = configured
+            .filter(|peer| peer.id != own.member.node)
+            .map(|peer| peer.raft.clone());
+        let addresses = member_addresses.chain(configured).collect();
+        Some((own, addresses))
+    }
+
+    /// Queries all peers concurrently, and returns the first exclusion that one of them reports.
+    async fn query_exclusion(&self) -> Option<Exclusion> {
+        let (own, addresses) = self.own_membership_and_peers()?;
         let mut responses: FuturesUnordered<_> = addresses
             .iter()
             .map(|address| identify(self.peers(), own.member, address, IDENTIFY_TIMEOUT))

@@ -110,6 +110,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworks {
 
 /// The client of one member, for one purpose.
 pub(crate) struct PeerNetwork {
+    /// Knows the identity of this master, and makes the headers of its requests.
     gate: Arc<PeerGate>,
     pub(super) peers: Arc<Peers>,
     pub(super) target: Member,
@@ -134,7 +135,7 @@ impl PeerNetwork {
         let timing = self.timing.for_log_syncs();
         match self.purpose {
             // openraft never cancels a heartbeat, and sends the next one only after it (`HeartbeatSend::send` in its
-            // `src/core/heartbeat/heartbeat_send.rs`).
+            // `src/core/heartbeat/heartbeat_send.rs`). So a lost heartbeat holds up all others until it times out.
             ChannelPurpose::Control => {
                 timing.heartbeat_timeout(self.timeouts.load(Ordering::Relaxed))
             }
@@ -147,7 +148,8 @@ impl PeerNetwork {
         self.address = self.peers.raft_address(self.target.node, &self.info);
     }
 
-    /// Rejects the vote of a member whose log lacks entries that it acknowledged.
+    /// Rejects the vote of a member whose log lacks entries that it acknowledged, as when its data directory was
+    /// replaced by an older copy. Its vote could elect a leader that lacks committed entries.
     fn check_not_rolled_back(&self, response: &proto::VoteResponse) -> Result<(), RpcError> {
         // The high-water marks record how far each member has acknowledged the log.
         let marks = &self.peers.high_water;
@@ -265,11 +267,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     {
         async move {
             self.refresh_address();
+            // `None` ends the responses: there is nothing to send, or an append did not succeed.
             let appends = self.open_appends(input).await?;
             let responses = futures::stream::unfold(appends, |appends| async move {
                 let mut appends = appends?;
                 let response = appends.next().await?;
-                // After anything but a success the stream is over.
                 let rest = matches!(response, Ok(Ok(_))).then_some(appends);
                 Some((response, rest))
             });
@@ -316,6 +318,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         self.refresh_address();
+        // openraft's request has no reason, so the code that started the transfer has left it in `peers`.
         let because_of_disk = self.peers.leaves_because_of_disk();
         let message = convert::transfer_to_proto(&request, self.envelope()?, because_of_disk);
         let mut client = self.client(ChannelPurpose::Control)?;

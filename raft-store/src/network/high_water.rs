@@ -84,8 +84,9 @@ impl std::fmt::Debug for HighWaterMarks {
 struct MarkTable {
     /// The mark of each member, merged from all sources. It never falls.
     marks: BTreeMap<Member, HighWater>,
-    /// The positions that followers acknowledged to this master as leader of the term.
-    confirmed: BTreeMap<Member, HighWater>,
+    /// The positions that followers acknowledged to this master as leader. Unlike marks, they include uncommitted
+    /// entries, so each is valid only within its term.
+    follower_positions: BTreeMap<Member, HighWater>,
     rolled_back: BTreeMap<Member, RolledBack>,
     /// `marks` as last saved.
     saved: BTreeMap<Member, HighWater>,
@@ -251,10 +252,11 @@ impl HighWaterMarks {
         let committed = self.own.get().and_then(|own| own.log.committed_in(term));
         let mut table = self.table();
         if let Some(committed) = committed {
+            // A later leader may truncate uncommitted entries, which must not look like a rollback.
             let index = index.min(committed);
             table.raise_mark(member, HighWater { term, index });
         }
-        let confirmed = table.confirmed.entry(member).or_insert(position);
+        let confirmed = table.follower_positions.entry(member).or_insert(position);
         // Acknowledgements of another term do not count: uncommitted entries may have been truncated since.
         if confirmed.term != position.term {
             *confirmed = position;
@@ -270,7 +272,7 @@ impl HighWaterMarks {
     pub(crate) fn note_conflict(&self, member: Member, vote: &Vote, index: u64) -> bool {
         let term = vote.leader_id.term;
         let mut table = self.table();
-        let confirmed = table.confirmed.get(&member).copied();
+        let confirmed = table.follower_positions.get(&member).copied();
         let Some(acknowledged) = confirmed.filter(|at| at.term == term && at.index >= index) else {
             return false;
         };
@@ -292,7 +294,9 @@ impl HighWaterMarks {
     pub(crate) fn retain(&self, is_member: impl Fn(&Member) -> bool) -> bool {
         let mut table = self.table();
         table.marks.retain(|member, _| is_member(member));
-        table.confirmed.retain(|member, _| is_member(member));
+        table
+            .follower_positions
+            .retain(|member, _| is_member(member));
         table.rolled_back.retain(|member, _| is_member(member));
         table.marks != table.saved
     }

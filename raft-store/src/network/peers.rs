@@ -1,4 +1,7 @@
 //! The pool of gRPC channels to other masters, and the lookup of their addresses.
+//!
+//! [`Peers`] also holds what all connections share: acknowledged log positions, process reports, and the reason for a
+//! leadership transfer.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,13 +54,13 @@ pub(crate) struct Peers {
     /// which caller requests it first.
     runtime: Handle,
     channels: Mutex<HashMap<ChannelKey, PooledChannel>>,
-    /// The addresses at which members were found.
+    /// The addresses at which members have responded (were *found*). They may differ from the configured ones.
     pub(crate) addresses: AddressBook,
     /// How far each member is known to have acknowledged the log, to detect one that has lost entries.
     pub(crate) high_water: HighWaterMarks,
     /// The reports that masters exchange for operators.
     pub(crate) reports: super::reports::ProcessReports,
-    /// Whether this master's last leadership transfer was because of its disk.
+    /// Whether this master's last leadership transfer was because of its disk. The transfer request tells the successor.
     because_of_disk: AtomicBool,
 }
 
@@ -133,7 +136,8 @@ impl Peers {
             .unwrap_or_else(|| info.raft.clone())
     }
 
-    /// Returns the addresses of `node` for clients and agents.
+    /// Returns the addresses of `node` for clients and agents: those that it advertises if they are verified, else the
+    /// configured ones, else those in the membership (`info`).
     pub(crate) fn master_address(
         &self,
         node: NodeId,

@@ -39,15 +39,20 @@ pub(crate) async fn identify(
     timeout: Duration,
 ) -> Result<proto::IdentifyResponse, RequestError> {
     let channel = peers.channel(address, None, ChannelPurpose::Control)?;
-    let raft_address = peers.configured_raft(own.node).unwrap_or_default();
-    let request = peers
-        .high_water
-        .identify_request(own, raft_address.to_owned());
+    let request = identify_request(peers, own);
     match tokio::time::timeout(timeout, client(channel).identify(request)).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(RequestError::Status(status)),
         Err(_) => Err(RequestError::Timeout(timeout)),
     }
+}
+
+/// The request in which this master introduces itself, and asks for the identity of the receiver.
+fn identify_request(peers: &Peers, own: Member) -> proto::IdentifyRequest {
+    let raft_address = peers.configured_raft(own.node).unwrap_or_default();
+    peers
+        .high_water
+        .identify_request(own, raft_address.to_owned())
 }
 
 /// Opens the connections over which this master would campaign and lead, unless they are open. With TLS, their
@@ -66,10 +71,7 @@ pub(crate) async fn connect_ahead(
         let Ok(channel) = peers.channel(address, Some(node), purpose) else {
             return;
         };
-        let raft_address = peers.configured_raft(own.node).unwrap_or_default();
-        let request = peers
-            .high_water
-            .identify_request(own, raft_address.to_owned());
+        let request = identify_request(peers, own);
         // The call only opens the connection. Failures are not logged, since the periodic probe of the member reports
         // them.
         match tokio::time::timeout(timeout, client(channel).identify(request)).await {
@@ -156,7 +158,7 @@ pub(crate) async fn would_vote(
 pub(crate) enum WatchOutcome {
     /// No connection could be made, or it broke before the other side answered.
     Unopened,
-    /// The connection was open and broke. `process` identifies the watched process's run, if the peer reported it.
+    /// The connection was open and broke. `process` is the id that the member chose at its start, if it sent that.
     Broken { process: Option<u128> },
     /// The peer rejected the call or closed it cleanly, or this master could not build the call.
     Refused,

@@ -51,14 +51,14 @@ impl PeerNetwork {
         // A transfer holds its snapshot between attempts. An interrupted one goes on if the file is the same.
         let transfer = match self.transfer.take() {
             Some(transfer) if transfer.is_for_file(&snapshot.snapshot) => transfer,
-            other => {
-                if other.is_some() {
+            outdated => {
+                if outdated.is_some() {
                     tracing::warn!(
                         peer = %self.target.node,
                         "snapshot being sent is outdated; sending a newer one"
                     );
                 }
-                drop(other);
+                drop(outdated);
                 let held = (snapshot.meta.clone(), snapshot.snapshot.clone());
                 self.outgoing.begin_transfer(self.target.node, held)
             }
@@ -136,7 +136,7 @@ impl PeerNetwork {
         // `stall` ends an attempt without progress. `queued_offset` is how far `send` has come in the file.
         let queued_offset = AtomicU64::new(offset);
         let stall = self.wait_for_stall(request, &queued_offset);
-        let send = send(
+        let send = queue_messages(
             outgoing,
             head,
             file,
@@ -259,7 +259,7 @@ impl PeerNetwork {
 }
 
 /// Streams the head and the file's chunks, as fast as the receiver accepts them.
-async fn send(
+async fn queue_messages(
     outgoing: mpsc::Sender<proto::SnapshotMessage>,
     head: proto::SnapshotHead,
     file: &SnapshotFile,
@@ -268,7 +268,7 @@ async fn send(
     queued_offset: &AtomicU64,
 ) -> std::io::Result<()> {
     use proto::snapshot_message::Message;
-    let send = |message: Message| {
+    let try_queue = |message: Message| {
         let message = proto::SnapshotMessage {
             message: Some(message),
         };
@@ -277,7 +277,7 @@ async fn send(
     };
     let mut offset = head.offset;
     let mut throttle = ProgressThrottle::starting_at(transfer.advance_to(offset));
-    if !send(Message::Head(head)).await {
+    if !try_queue(Message::Head(head)).await {
         return Ok(());
     }
     while offset < file.bytes() {
@@ -290,7 +290,7 @@ async fn send(
             crc32: crc32fast::hash(&data),
             data,
         };
-        if !send(Message::Chunk(chunk)).await {
+        if !try_queue(Message::Chunk(chunk)).await {
             return Ok(());
         }
         offset += bytes;

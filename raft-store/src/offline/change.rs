@@ -1,6 +1,7 @@
 //! Conversion of a stopped master's log to another log engine.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use regency_log_engine as engine;
@@ -85,12 +86,12 @@ fn change(
     }
     let (old, recovered) = engine::open(from, &log)?;
     let bytes_before = bytes_below(&log).map_err(io_error("measure", &log))?;
+    let indexes = entry_indexes(&recovered);
     let mut outcome = EngineChange {
         node: identity.member.node,
         from,
         to,
-        entries: recovered.last.map_or(0, |last| last.index + 1)
-            - recovered.purged.map_or(0, |purged| purged.index + 1),
+        entries: indexes.end - indexes.start,
         last: recovered.last.map(|at| (at.term, at.index)),
         bytes_before,
         bytes_after: bytes_before,
@@ -210,6 +211,13 @@ fn compare(
     }
 }
 
+/// The indexes of the entries that a log holds: those that were not purged after a snapshot.
+fn entry_indexes(log: &RecoveredLog) -> Range<u64> {
+    let start = log.purged.map_or(0, |purged| purged.index + 1);
+    let end = log.last.map_or(0, |last| last.index + 1);
+    start..end
+}
+
 /// Calls `visit` with batches of all entries of `log`; fails if one is missing.
 fn each_batch(
     log: &dyn LogEngine,
@@ -217,8 +225,10 @@ fn each_batch(
     mut visit: impl FnMut(&[Record]) -> io::Result<()>,
 ) -> io::Result<()> {
     let reader = log.reader();
-    let mut next = recovered.purged.map_or(0, |at| at.index + 1);
-    let end = recovered.last.map_or(0, |at| at.index + 1);
+    let Range {
+        start: mut next,
+        end,
+    } = entry_indexes(recovered);
     while next < end {
         let records = reader.read(next..end, READ_BYTES_MAX)?;
         for record in &records {
@@ -227,7 +237,8 @@ fn each_batch(
             }
             next += 1;
         }
-        if records.last().map(|record| record.at.index + 1) != Some(next) {
+        let has_reached_batch_end = records.last().is_some_and(|last| last.at.index + 1 == next);
+        if !has_reached_batch_end {
             let text = format!("entry {next} is missing");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }

@@ -121,8 +121,9 @@ pub fn restore_snapshot(
         incarnation: id_generator.incarnation(),
     };
     let cluster = id_generator.cluster_id();
+    // The parents are the clusters whose state the new one may continue. There are two if the snapshot comes from a
+    // cluster that was itself restored and never had a leader: its state still has the id from before that restore.
     let mut parents = BTreeSet::from([summary.cluster]);
-    // A restored cluster that never had a leader still has its parent's id in its state.
     if let Some(state_cluster) = state.cluster() {
         parents.insert(state_cluster);
     }
@@ -177,6 +178,7 @@ pub fn restore_snapshot(
 fn create_empty_log(request: &RestoreRequest, last: LogId) -> Result<(), RestoreError> {
     let log = request.data_dir.join("log");
     let (mut engine, _) = engine::open(request.engine, &log)?;
+    // Raft's current term is stored in the vote, and must not be below that of the last entry.
     let vote = Vote::new(last.leader_id.term, request.member.id.0);
     engine.save_vote(&vote).map_err(io_error(&log))?;
     engine.sync().map_err(io_error(&log))?;

@@ -241,24 +241,16 @@ pub fn check(
     if voters_after.is_empty() {
         return Err(ChangeRefusal::LastVoter);
     }
-    let unchanged = member_states
+    // The removal of a learner, for example, cannot harm the quorum.
+    let has_same_voters = member_states
         .iter()
         .filter(|member| member.voter)
         .map(|member| member.node)
         .eq(voters.iter().copied());
-    if unchanged {
+    if has_same_voters {
         return Ok(voters);
     }
-    if would_lose_quorum(voters_after.iter().copied()) {
-        return Err(ChangeRefusal::WouldLoseQuorum {
-            alive: voters_after
-                .iter()
-                .filter(|member| member.counts_for_quorum())
-                .count(),
-            voters: voters_after.len(),
-            quorum: quorum(voters_after.len()),
-        });
-    }
+    check_quorum(&voters_after)?;
     let becomes_even = voters_after.len() != n_before && voters_after.len().is_multiple_of(2);
     if becomes_even && forced.is_empty() {
         return Err(ChangeRefusal::Even {
@@ -285,6 +277,20 @@ pub fn check_transfer_target(
         Some(member) if !member.voter => Err(ChangeRefusal::NoVote(target)),
         Some(member) => check_ready(member, lag_entries_max),
     }
+}
+
+fn check_quorum(voters: &[&MemberState]) -> Result<(), ChangeRefusal> {
+    if would_lose_quorum(voters.iter().copied()) {
+        return Err(ChangeRefusal::WouldLoseQuorum {
+            alive: voters
+                .iter()
+                .filter(|member| member.counts_for_quorum())
+                .count(),
+            voters: voters.len(),
+            quorum: quorum(voters.len()),
+        });
+    }
+    Ok(())
 }
 
 /// Checks that a member responds and has caught up.

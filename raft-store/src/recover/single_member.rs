@@ -79,6 +79,7 @@ impl Recovery {
             .as_ref()
             .and_then(|loaded| loaded.meta.last_log_id)
             .map(|at| at.index);
+        // Entries that were purged from the log survive only in a snapshot that reaches at least as far.
         if let Some((_, purged)) = summary.purged
             && snapshot.is_none_or(|snapshot| snapshot < purged)
         {
@@ -146,9 +147,10 @@ impl Recovery {
         // The new log and snapshot are built beside the old ones, and take their place at `commit`.
         let replacement = Replacement::begin(&self.dir, &format!("recovery-{cluster}"))?;
         let log = replacement.staged_path("log");
-        let old =
+        // The log may be in the middle of a conversion to another storage engine.
+        let old_log =
             log_dir::finish_conversion(&self.dir, identity.engine).map_err(io_error(&self.dir))?;
-        copy_all(&old, &log)?;
+        copy_all(&old_log, &log)?;
         self.append_new_membership(&log)?;
         if let Some(newest_snapshot) = &self.newest_snapshot {
             let store = SnapshotStore::open(&replacement.staged_path("snapshots"), version)?;
@@ -172,7 +174,7 @@ impl Recovery {
 
     /// Appends a membership entry, in a new term, with this master as the only member.
     fn append_new_membership(&self, log: &Path) -> Result<(), RecoverError> {
-        let (mut engine, recovered) = engine::open(self.plan_engine(), log)?;
+        let (mut engine, recovered) = engine::open(self.engine_kind(), log)?;
         let last_term = recovered.last.map_or(0, |last| last.term);
         let vote_term = recovered.vote.as_ref().map_or(0, |vote| vote.term);
         let term = vote_term.max(last_term) + 1;
@@ -193,7 +195,7 @@ impl Recovery {
             .map_err(io_error(log))
     }
 
-    fn plan_engine(&self) -> EngineKind {
+    fn engine_kind(&self) -> EngineKind {
         self.data.summary().engine
     }
 }

@@ -123,7 +123,7 @@ impl OutgoingSnapshots {
     }
 
     /// Returns the snapshot to send to a member: that of an interrupted transfer if it is still usable, else the
-    /// newest.
+    /// newest. openraft does not say for which member it asks, so the transfer that got furthest is chosen.
     pub(crate) fn to_send(&self) -> Option<Snapshot> {
         // Call this before locking: it takes the log's lock.
         let purged = (self.purged)();
@@ -147,9 +147,11 @@ impl OutgoingSnapshots {
     /// Returns the progress of the transfer to a member.
     pub(crate) fn progress(&self, node: NodeId) -> Option<SnapshotProgress> {
         let inner = self.lock();
-        inner.transfers.get(&node).map(|held| SnapshotProgress {
+        let held = inner.transfers.get(&node)?;
+        let (_, file) = &held.snapshot;
+        Some(SnapshotProgress {
             done_bytes: held.done_bytes,
-            bytes: held.snapshot.1.bytes(),
+            bytes: file.bytes(),
         })
     }
 
@@ -202,7 +204,8 @@ impl SnapshotTransfer {
         self.update_if_current(|held, log_pins| {
             held.done_bytes = done_bytes;
             held.interrupted = false;
-            log_pins.pin(self.node, &held.snapshot.0);
+            let (meta, _) = &held.snapshot;
+            log_pins.pin(self.node, meta);
         });
         let progress = SnapshotProgress {
             done_bytes,

@@ -20,18 +20,18 @@ impl SnapshotSchedule {
         self.grown_bytes.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// Exempts the next snapshot from the rule. openraft does not say whether it or a caller of `Trigger::snapshot` asks
-    /// (`build_snapshot` in its `src/core/sm/worker.rs`).
+    /// Exempts the next snapshot from the rule. Call this before `Trigger::snapshot`, because openraft asks for a
+    /// triggered snapshot just as for a periodic one (`build_snapshot` in its `src/core/sm/worker.rs`).
     pub(crate) fn forbid_next_deferral(&self) {
         self.is_required.store(true, Relaxed);
     }
 
     /// Returns whether a snapshot is to be written now, and starts a new period if so.
-    pub(crate) fn begin_if_due(&self, last_bytes: u64) -> bool {
+    pub(crate) fn begin_if_due(&self, last_snapshot_bytes: u64) -> bool {
         let is_required = self.is_required.swap(false, Relaxed);
         let is_due = is_required
-            || last_bytes < DEFERRED_BYTES_MIN
-            || self.grown_bytes.load(Relaxed) >= last_bytes;
+            || last_snapshot_bytes < DEFERRED_BYTES_MIN
+            || self.grown_bytes.load(Relaxed) >= last_snapshot_bytes;
         if is_due {
             self.grown_bytes.store(0, Relaxed);
         }

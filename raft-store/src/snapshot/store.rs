@@ -93,7 +93,7 @@ impl SnapshotStore {
         }
     }
 
-    /// As [`Self::write_with_parents`], without parents, when there is room.
+    /// As [`Self::write_with_parents`], without parents. Waits while the disk is full.
     #[cfg(test)]
     pub(crate) fn write(
         &self,
@@ -107,8 +107,8 @@ impl SnapshotStore {
         })
     }
 
-    /// Writes a snapshot; durable on return. `parents` are the clusters that `cluster` was restored from. If the state
-    /// still carries the id of one of them, the file records that.
+    /// Writes a snapshot; durable on return. `parents` are the clusters that `cluster` was restored from. Just after a
+    /// restore, the state still has the cluster id of the backup, and the file then records both ids.
     pub(crate) fn write_with_parents(
         &self,
         cluster: ClusterId,
@@ -143,12 +143,12 @@ impl SnapshotStore {
             return Err(io_error("write", &temporary_path)(error));
         }
         failpoint!("snapshot.write.synced");
-        // Open before the file can be deleted again: a newer snapshot may have been installed concurrently.
-        let written = SnapshotFile::open(&temporary_path)?;
+        // Open it before the rename: if a newer snapshot was installed concurrently, `put_in_place` may delete this one.
+        let snapshot = SnapshotFile::open(&temporary_path)?;
         self.put_in_place(&temporary_path, &path)?;
-        let written = written.with_path(&path);
-        metrics::snapshot_written(started_at.elapsed(), written.bytes());
-        Ok(written)
+        let snapshot = snapshot.with_path(&path);
+        metrics::snapshot_written(started_at.elapsed(), snapshot.bytes());
+        Ok(snapshot)
     }
 
     /// The newest snapshot that is whole. Damaged ones are logged and passed over; the caller

@@ -23,7 +23,7 @@ pub enum StartError {
     /// The snapshots are not usable.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// The log is that of a member of a cluster, and the identity is not.
+    /// The log comes from a cluster, but the file `identity` beside it names no cluster.
     #[error(
         "the log in {path} is that of a member of a cluster, but the identity beside it belongs to \
          none: the file 'identity' was lost, or the log of another directory was put here. Put the \
@@ -67,7 +67,7 @@ pub enum StartError {
         .0.join(", ")
     )]
     PlainPeers(Vec<String>),
-    /// The cluster uses what this program does not know.
+    /// The cluster's feature level is higher than this master supports.
     #[error(transparent)]
     FeatureLevel(#[from] UnsupportedFeatureLevel),
     /// Threads could not be made.

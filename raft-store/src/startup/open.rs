@@ -74,6 +74,7 @@ fn open(
 ) -> Result<OpenedDataDir, StartError> {
     progress.begin(StartStep::Directory);
     let identity = Identity::open(dir, node, log.engine, id_generator)?;
+    // A conversion of the log to another storage engine may have been interrupted.
     let path = log_dir::finish_conversion(dir, log.engine)
         .map_err(EngineError::io("settle the log in", dir))?;
     progress.begin(StartStep::Log);
@@ -88,6 +89,7 @@ fn open(
         return Err(StartError::IdentityLost { path });
     }
     if let Some(purged) = recovered.purged {
+        // The identity file lists log entries that must not be applied. Purged entries need no such mark.
         identity.forget_skips(purged.index)?;
     }
     progress.begin(StartStep::Snapshot);
@@ -100,6 +102,7 @@ fn open(
         .as_ref()
         .and_then(|(loaded, _)| loaded.meta.last_log_id)
         .map(|at| at.index);
+    // The entries that were purged from the log survive only in a snapshot, so the newest must cover them.
     if let Some(purged) = recovered.purged
         && snapshot.is_none_or(|snapshot| snapshot < purged.index)
     {

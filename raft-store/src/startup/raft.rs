@@ -23,7 +23,7 @@ pub(super) fn build_openraft_config(
 ) -> Result<openraft::Config, StartError> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     // openraft uses these only as timeouts: for an answer to a vote, and for its lease. When to send heartbeats
-    // and when to campaign is decided by `ticker`.
+    // and when to campaign is decided by `ticker`. The timing may adapt at run time, so openraft gets the longest.
     let timing = timing.ceiling();
     openraft::Config {
         enable_tick: false,
@@ -38,7 +38,7 @@ pub(super) fn build_openraft_config(
         // What is in a snapshot is removed from the log by `LogPurger`.
         max_in_snapshot_log_to_keep: u64::MAX,
         quorum_loss_probe_interval: None,
-        // Leases are waived, and followers serve reads.
+        // A follower may vote before the leader's lease has expired (docs/adr/0012), so no read may rely on a lease.
         enable_local_lease_read: Some(false),
         enable_relaxed_read: Some(false),
         enable_pre_vote: Some(true),

@@ -4,6 +4,9 @@
 //! That does no harm, since every call names its cluster, but the master would wait for ever and only its log would say
 //! why. So a master that belongs to a cluster queries its peers at startup, and refuses to run if most of them belong
 //! to another. A single foreign peer is no reason: that peer is the misplaced one.
+//!
+//! The same query exchanges *high-water marks*: the highest term and index that each master's disk is known to have held.
+//! A master that now has less than its mark was rolled back, for example to an older copy of its disk.
 
 use std::time::Duration;
 
@@ -29,7 +32,7 @@ pub(crate) async fn check(identity: &Identity, peers: &Peers) -> Result<(), Iden
     };
     let clusters = query_peer_clusters(own, peers).await;
     if peers.high_water.own_rollback().is_some() {
-        // This query informs the peers of this master's rollback.
+        // The responses have just revealed a rollback. The query is repeated only to inform the peers of it.
         query_peer_clusters(own, peers).await;
     }
     match majority(&clusters, peers.configured().count()) {

@@ -33,7 +33,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
         };
         let meta = self.meta.clone();
         let store = self.store.clone();
-        // After the write, most of this state is no longer shared, and freeing it takes time proportional to its size.
+        // The state is moved, not cloned, so that the low-priority thread also frees it. That is slow: after the write,
+        // it shares little of its memory with the live state.
         let state = std::mem::take(&mut self.state);
         let removed_members = self.removed_members.clone();
         let parents = self.identity.parents();

@@ -39,26 +39,29 @@ impl EntryReceiver {
 #[derive(Debug)]
 struct Subscription {
     entries: mpsc::Sender<AppliedEntry>,
-    /// Whether an entry was dropped since the last one that was delivered.
+    /// Whether an entry was dropped since the last one that was delivered, or none was delivered yet.
     gap: bool,
 }
 
 /// The sending side of the channel, used by the state machine.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EntrySink {
-    receiver: Arc<Mutex<Option<Subscription>>>,
+    subscription: Arc<Mutex<Option<Subscription>>>,
 }
 
 impl EntrySink {
-    fn with<T>(&self, act: impl FnOnce(&mut Option<Subscription>) -> T) -> T {
-        act(&mut self.receiver.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with_subscription<T>(&self, act: impl FnOnce(&mut Option<Subscription>) -> T) -> T {
+        act(&mut self
+            .subscription
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Creates the receiver, and disconnects the previous one.
     pub(crate) fn subscribe(&self, waiting_max: usize) -> EntryReceiver {
         let (sender, entries) = mpsc::channel(waiting_max.max(1));
-        self.with(|receiver| {
-            *receiver = Some(Subscription {
+        self.with_subscription(|slot| {
+            *slot = Some(Subscription {
                 entries: sender,
                 gap: true,
             });
@@ -68,17 +71,17 @@ impl EntrySink {
 
     /// Whether there is a receiver.
     pub(crate) fn has_receiver(&self) -> bool {
-        self.with(|receiver| receiver.is_some())
+        self.with_subscription(|slot| slot.is_some())
     }
 
     /// Sends an entry without blocking; drops it if the queue is full.
     pub(crate) fn put(&self, mut entry: AppliedEntry) {
-        self.with(|slot| {
-            let Some(receiver) = slot else { return };
-            entry.follows &= !receiver.gap;
-            match receiver.entries.try_send(entry) {
-                Ok(()) => receiver.gap = false,
-                Err(mpsc::error::TrySendError::Full(_)) => receiver.gap = true,
+        self.with_subscription(|slot| {
+            let Some(subscription) = slot else { return };
+            entry.follows &= !subscription.gap;
+            match subscription.entries.try_send(entry) {
+                Ok(()) => subscription.gap = false,
+                Err(mpsc::error::TrySendError::Full(_)) => subscription.gap = true,
                 Err(mpsc::error::TrySendError::Closed(_)) => *slot = None,
             }
         });

@@ -56,12 +56,14 @@ pub(crate) struct StateMachine {
     /// The proposals applied since the last publication, with their indexes.
     unpublished: Vec<(u64, Bytes)>,
     effects: EffectSink,
+    /// Gets the state after every single entry, for the publisher of change events.
     entries: EntrySink,
     store: SnapshotStore,
     commit_age: Arc<CommitAge>,
     identity: Arc<Identity>,
     /// Entries that an operator decided not to apply.
     skips: Vec<SkippedEntry>,
+    /// Compares digests of the masters' states, to detect one that has diverged.
     audit: Arc<StateAudit>,
     /// An entry that raises the feature level above this limit halts this master.
     feature_level_max: u32,
