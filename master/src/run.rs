@@ -50,7 +50,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     ::metrics::gauge!(metrics::STREAM_LIMIT_BYTES).set(flags.max_stream_buffer_bytes as f64);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let ids: Arc<dyn IdGenerator> = Arc::new(RandomIds);
-    let process = ids.uuid();
+    let process_id = ids.uuid();
     // Check the flags, and read the files that they name.
     let this_peer = own_peer(&flags)?;
     let (tls, access) = flags.security.load(flags.id, flags.ip)?;
@@ -70,7 +70,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         ..LeaderConfig::new(&flags, allocator_options(&flags)?)
     };
     let identity = Arc::new(MasterIdentity {
-        process: uuid::Uuid::from_u128(process).to_string(),
+        process: uuid::Uuid::from_u128(process_id).to_string(),
         ip: ip.unwrap_or(flags.ip),
         port: this_peer.http,
         hostname: hostname.clone(),
@@ -82,37 +82,29 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     });
 
     // Raise the limit on open files, and divide it among the kinds of connections.
-    let files = FileBudget::raise();
+    let file_budget = FileBudget::raise();
     let clients_max = &mut flags.http.capacity.http_connections_max;
-    *clients_max = files.clients.min(*clients_max);
+    *clients_max = file_budget.clients.min(*clients_max);
     // Bind all ports first, so that a port in use fails the start before the log is opened.
     let http_listener = bind(flags.ip, http_port, "--port")?;
-    let agents = bind(flags.ip, agent_port, "--agent-port")?.with_tls(tls.acceptor(Port::Agent));
-    let raft = bind(flags.ip, raft_port, "--raft-port")?.with_tls(tls.acceptor(Port::Raft));
-    let memory = flags.security.access.request_memory_bytes_max;
-    let agents = agents.with_memory(memory);
-    let raft = raft.with_memory(memory);
+    let agent_listener =
+        bind(flags.ip, agent_port, "--agent-port")?.with_tls(tls.acceptor(Port::Agent));
+    let raft_listener =
+        bind(flags.ip, raft_port, "--raft-port")?.with_tls(tls.acceptor(Port::Raft));
+    let request_memory_max = flags.security.access.request_memory_bytes_max;
+    let agent_listener = agent_listener.with_memory(request_memory_max);
+    let raft_listener = raft_listener.with_memory(request_memory_max);
     let zookeeper = match flags.zk_facade.zk_facade_port {
         Some(port) => Some(bind(flags.ip, port, "--zk-facade-port")?),
         None => None,
     };
-    if (this_peer.raft, this_peer.http, this_peer.agent) != (raft_port, http_port, agent_port) {
-        tracing::warn!(
-            raft = this_peer.raft,
-            http = this_peer.http,
-            agents = this_peer.agent,
-            raft_port,
-            port = http_port,
-            agent_port,
-            "the ports of this master in its own --peers are not those on which it listens; that is right only \
-             where ports are mapped"
-        );
-    }
+    warn_if_other_ports_advertised(&this_peer, raft_port, http_port, agent_port);
+
     // Start replication.
     let config = Config {
         node: NodeId(flags.id),
         data_dir: flags.data_dir.clone(),
-        listener: raft,
+        listener: raft_listener,
         hostname,
         ip,
         listens: Some(ListenPorts {
@@ -121,7 +113,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         }),
         peers: flags.peers.iter().map(crate::flags::Peer::spec).collect(),
         bootstrap: flags.bootstrap,
-        process,
+        process: process_id,
         version: VERSION.to_owned(),
         timing,
         log: log_config(&flags),
@@ -138,7 +130,9 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let excluded = leader_config.options.fair_sharing_excluded.clone();
     let stats = StatsCache::new(&consensus.state().get().state, excluded, identity.started);
     let stats = Arc::new(stats);
+
     // Serve agents.
+    // `leader` is `Some` only while this master leads; the supervisor below sets it.
     let (leader_sender, leader) = watch::channel(None);
     let (stop, stopped) = watch::channel(false);
     let reachability = Arc::new(AgentReachability::default());
@@ -154,12 +148,18 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
             needs_certificate: flags.security.authenticate_agents,
         },
     };
-    let port = AgentPort::new(
+    let agent_connection_limits = AgentPort::new(
         flags.security.agent_handshakes_max,
-        files.agents,
+        file_budget.agents,
         handshake_timeout,
     );
-    rpc::serve(agents, port, service, stopped.clone())?;
+    rpc::serve(
+        agent_listener,
+        agent_connection_limits,
+        service,
+        stopped.clone(),
+    )?;
+
     // Build the context that handlers and background tasks share.
     let services = Services::new(&flags.services);
     let jobs = Jobs::new(
@@ -205,6 +205,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         tls: tls.clone(),
         access,
     });
+
     // Serve clients, and start the background tasks.
     let http_listener = http_listener
         .into_net()
@@ -238,11 +239,12 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         cx.clone(),
         Arc::clone(&events),
     ));
-    let frameworks = cx.framework_duties();
-    let shared = shared_flags(&flags, &cx.identity.flags, tls.mode());
+    let builtin_frameworks = cx.framework_duties();
+    // Masters exchange reports, which reveal flags that should be the same on all of them and are not.
+    let flags_to_compare = shared_flags(&flags, &cx.identity.flags, tls.mode());
     regency_runtime::spawn(crate::problems::report_process(
         cx.clone(),
-        shared,
+        flags_to_compare,
         reachability,
     ));
     regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
@@ -261,7 +263,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         consensus.clone(),
         clock,
         leader_config,
-        frameworks,
+        builtin_frameworks,
         leader_sender,
     ));
     // On the leader, the autopilot promotes spare masters and takes away the votes of dead ones.
@@ -277,6 +279,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     }
     .log();
     regency_telemetry::systemd::notify_ready();
+
     // Run until a signal, the removal of this master, or a failure.
     let log_stopping = |reason: String| {
         let node = flags.id;
@@ -330,6 +333,26 @@ fn own_peer(flags: &MasterFlags) -> anyhow::Result<crate::flags::Peer> {
             ids.join(", ")
         )
     })
+}
+
+fn warn_if_other_ports_advertised(
+    this_peer: &crate::flags::Peer,
+    raft_port: u16,
+    http_port: u16,
+    agent_port: u16,
+) {
+    if (this_peer.raft, this_peer.http, this_peer.agent) != (raft_port, http_port, agent_port) {
+        tracing::warn!(
+            raft = this_peer.raft,
+            http = this_peer.http,
+            agents = this_peer.agent,
+            raft_port,
+            port = http_port,
+            agent_port,
+            "the ports of this master in its own --peers are not those on which it listens; that is right only \
+             where ports are mapped"
+        );
+    }
 }
 
 fn log_config(flags: &MasterFlags) -> LogConfig {

@@ -123,7 +123,7 @@ impl StoredToken {
             .filter(|it| it.expires_ms <= now.0)
             .take(REMOVALS_MAX)
             .map(|it| it.removal(state));
-        // With `expected: None`, the write is refused if a token with this id exists.
+        // With `expected_version: None`, the write is refused if a token with this id exists.
         let creation = DocumentWrite {
             expected_version: None,
             ..document::put(state, format!("{PREFIX}{}", self.id()), self, None)

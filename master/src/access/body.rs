@@ -42,8 +42,9 @@ pub(crate) async fn read(
     let (head, body) = request.into_parts();
     let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
     let path = head.uri.path();
+    // The layout lists the fields of a Mesos call, from which the memory of the decoded call is estimated.
     let (layout, actions) = match path.strip_prefix("/master").unwrap_or(path) {
-        // Without authentication, ACLs apply to the principal in the body, which is not read yet.
+        // An unauthenticated framework names its principal in the body, so its rights cannot be checked yet.
         "/api/v1/scheduler" => (
             Some(scheduler::Call::LAYOUT),
             caller.principal().map(|_| FRAMEWORK_ACTIONS),

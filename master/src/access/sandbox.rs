@@ -44,6 +44,7 @@ pub(crate) fn authorize<'a>(
         .position(|part| *part == "frameworks")
         .filter(|_| !parts.contains(&".."));
     let Some([_, framework, "executors", executor, ..]) = start.map(|start| &parts[start..]) else {
+        // The path could lead to any sandbox, or to the agent's log.
         caller.authorize_all(Action::AccessSandboxes)?;
         caller.authorize(Action::AccessMesosLogs, None)?;
         return Ok(PathAccess::Allowed);
@@ -53,6 +54,7 @@ pub(crate) fn authorize<'a>(
     }
     let users = executor_users(state, agent, framework, executor);
     if users.is_empty() {
+        // A caller that may read no sandbox at all is refused without a query of the agent.
         caller.authorize_any(&[Action::AccessSandboxes])?;
         return Ok(PathAccess::UnknownUsers {
             framework,

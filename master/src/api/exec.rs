@@ -76,13 +76,13 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
         )
         .await?;
     let caller = request.caller().clone();
-    let task = target.run_as;
+    let task_identity = target.run_as;
     // The output ends when the caller loses access. The session keeps its permit for as long as the output lasts.
     let revocation = async move {
         let _permit = permit;
         caller
             .access_revoked("exec", |caller| {
-                std::future::ready(authorize(&caller, &task).is_ok())
+                std::future::ready(authorize(&caller, &task_identity).is_ok())
             })
             .await;
     };

@@ -82,16 +82,17 @@ pub(crate) async fn to_leader(
     loop {
         // Created before the handler names a leader, so that no leader change is missed.
         let mut successor = SuccessorWatch::new(&forwarder.leadership);
-        let response = next.clone().run(clone_request(&head, &body)).await;
-        let Some(LeaderRedirect(leader)) = response.extensions().get().cloned() else {
-            return response;
+        let local_response = next.clone().run(clone_request(&head, &body)).await;
+        let Some(LeaderRedirect(leader)) = local_response.extensions().get().cloned() else {
+            return local_response;
         };
         let is_repeatable =
-            head.method.is_safe() || response.extensions().get::<Idempotent>().is_some();
+            head.method.is_safe() || local_response.extensions().get::<Idempotent>().is_some();
         // The deadline starts only now, because the handler may itself have waited for a leader.
         let deadline =
             *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
-        // Ends the wait for a leader that has a successor. A request that cannot be repeated waits a little longer.
+        // A frozen leader never responds, so the wait ends when another master leads. If the request cannot be
+        // repeated, only the old leader's response can tell its outcome, so that gets a grace period.
         let replaced = async {
             if is_repeatable {
                 successor.wait_until_replaced(&leader).await
@@ -107,6 +108,7 @@ pub(crate) async fn to_leader(
                     return unknown_outcome(&leader, "another master leads now");
                 }
                 count_forwarded("repeated");
+                // The search for the new leader gets its full time.
                 search_deadline = None;
                 continue;
             }
@@ -118,7 +120,8 @@ pub(crate) async fn to_leader(
                 count_forwarded("answered");
                 let mut leader_response = leader_response
                     .map(|body| successor.fail_body_once_replaced(leader, Body::new(body)));
-                CallName::copy(&response, &mut leader_response);
+                // The latency metric needs the name that the local handler gave to the call.
+                CallName::copy(&local_response, &mut leader_response);
                 return leader_response;
             }
             Err(error) if error.was_not_sent() || is_repeatable => {
@@ -132,12 +135,16 @@ pub(crate) async fn to_leader(
                 "the leader changes, or {leader} cannot be reached; try again"
             ));
         }
-        tokio::select! {
-            () = sleep(RETRY_INTERVAL) => {}
-            // A new leader ends the pause early, but only for repeatable requests. The others are the writes of Mesos'
-            // API, whose handlers do not wait for an elected leader to begin serving.
-            () = successor.wait_until_replaced(&leader), if is_repeatable => {}
-        }
+        pause_before_retry(&mut successor, &leader, is_repeatable).await;
+    }
+}
+
+/// Pauses for [`RETRY_INTERVAL`]. A repeatable request goes on as soon as a new leader is elected. The others are the
+/// writes of Mesos' API, whose handlers would not wait for that leader to begin serving.
+async fn pause_before_retry(successor: &mut SuccessorWatch, leader: &str, is_repeatable: bool) {
+    tokio::select! {
+        () = sleep(RETRY_INTERVAL) => {}
+        () = successor.wait_until_replaced(leader), if is_repeatable => {}
     }
 }
 
@@ -217,7 +224,6 @@ impl Forwarder {
     }
 }
 
-/// A copy of the request.
 fn clone_request(head: &Parts, body: &Bytes) -> Request {
     Request::from_parts(head.clone(), Body::from(body.clone()))
 }

@@ -83,12 +83,14 @@ pub(crate) struct ApiRoutes {
     pub(crate) forwarded: Router,
 }
 
+/// Builds the routes, and spawns the background tasks that their handlers rely on.
 pub(crate) fn routers(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
     let local = Router::new()
         .route("/api/v1/scheduler", any(scheduler::call))
         .route("/master/api/v1/scheduler", any(scheduler::call))
         .route("/", get(index::index))
         .route(openapi::PATH, get(openapi::get))
+        // Middleware forwards the requests for a peer. This route answers those that are left with 404.
         .route(
             "/clusters/{*path}",
             any(clusters::peer_proxy::without_peers),

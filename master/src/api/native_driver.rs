@@ -65,15 +65,17 @@ pub(super) fn routes() -> Router<MasterContext> {
 
 async fn refuse(State(cx): State<MasterContext>, request: Request) -> Response<Body> {
     let peer = request.extensions().get::<PeerAddr>().copied();
-    let mut sender = sender_pid(request.headers());
-    if sender.is_some() && request.uri().path() == AUTHENTICATE_PATH {
+    let sender = sender_pid(request.headers());
+    let driver = if sender.is_some() && request.uri().path() == AUTHENTICATE_PATH {
         let body = match Bytes::from_request(request, &()).await {
             Ok(body) => body,
             Err(error) => return error.into_response(),
         };
-        sender = AuthenticateMessage::decode(body).ok().map(|m| m.pid);
-    }
-    if let (Some(PeerAddr(peer)), Some(driver)) = (peer, sender) {
+        AuthenticateMessage::decode(body).ok().map(|m| m.pid)
+    } else {
+        sender
+    };
+    if let (Some(PeerAddr(peer)), Some(driver)) = (peer, driver) {
         // A default client, so that the master's certificate is not presented to a driver.
         let result = send_error(&Http::default(), &own_pid(&cx.identity), peer, &driver).await;
         ::metrics::counter!(metrics::NATIVE_DRIVERS, metrics::RESULT => result).increment(1);

@@ -52,12 +52,23 @@ pub(crate) struct PeerLink {
 struct PeerHealth {
     /// The master that is tried first.
     preferred_master: usize,
-    /// The requests that each master has left unanswered.
+    /// The requests that each master has left unanswered. An increase wakes `wait_until_silent`.
     n_timeouts: Vec<u64>,
-    /// The last summary, and the time at which it arrived.
-    summary: Option<(Instant, ClusterSummary)>,
-    /// The time since which polls fail, and the last error.
-    failure: Option<(Instant, String)>,
+    last_success: Option<PollSuccess>,
+    /// `None` unless the last poll failed.
+    failure: Option<PollFailure>,
+}
+
+#[derive(Debug)]
+struct PollSuccess {
+    at: Instant,
+    summary: ClusterSummary,
+}
+
+#[derive(Debug)]
+struct PollFailure {
+    since: Instant,
+    last_error: String,
 }
 
 /// The failure to forward a request to one master.
@@ -110,13 +121,12 @@ impl PeerLink {
         } else {
             "http"
         };
-        let error = health.failure.as_ref().map(|(_, error)| error.clone());
+        let error = health.failure.as_ref().map(|it| it.last_error.clone());
         // A poll takes a timeout for each frozen master, and fails only after the last. So an overdue summary is
         // reported as an error before that.
-        let is_overdue = health
-            .summary
-            .as_ref()
-            .is_none_or(|(time, _)| time.elapsed() > POLL_INTERVAL + self.timeout * 3 / 2);
+        let age_max = POLL_INTERVAL + self.timeout * 3 / 2;
+        let last_success = health.last_success.as_ref();
+        let is_overdue = last_success.is_none_or(|it| it.at.elapsed() > age_max);
         ClusterEntry {
             name: self.name().to_owned(),
             is_home: false,
@@ -125,11 +135,8 @@ impl PeerLink {
                 self.entry.masters[health.preferred_master]
             )),
             error: error.or_else(|| is_overdue.then(|| "no answer yet".to_owned())),
-            age_ms: health
-                .summary
-                .as_ref()
-                .map(|(time, _)| time.elapsed().as_millis() as u64),
-            summary: health.summary.as_ref().map(|(_, summary)| summary.clone()),
+            age_ms: last_success.map(|it| it.at.elapsed().as_millis() as u64),
+            summary: last_success.map(|it| it.summary.clone()),
         }
     }
 
@@ -139,7 +146,7 @@ impl PeerLink {
             .borrow()
             .failure
             .as_ref()
-            .map(|(since, error)| (since.elapsed(), error.clone()))
+            .map(|it| (it.since.elapsed(), it.last_error.clone()))
     }
 
     /// The notices of the link's client certificate and CA, each with the name of its runbook.
@@ -163,8 +170,8 @@ impl PeerLink {
         let mut changes = self.health.subscribe();
         // A recent failure may be only a failover, so wait for it to end or to persist.
         let is_health_known = |health: &PeerHealth| match &health.failure {
-            Some((since, _)) => since.elapsed() >= self.timeout,
-            None => health.summary.is_some(),
+            Some(failure) => failure.since.elapsed() >= self.timeout,
+            None => health.last_success.is_some(),
         };
         drop(timeout(self.timeout, changes.wait_for(is_health_known)).await);
         match self.describe().error {
@@ -274,7 +281,8 @@ impl PeerLink {
         });
     }
 
-    /// Completes when a request to this master times out, or when the peer's entry is changed or removed.
+    /// Completes when a request to this master times out, or when this link is dropped because the peer's entry has
+    /// changed.
     fn wait_until_silent(&self, master: usize) -> impl Future<Output = ()> + use<> {
         let mut health = self.health.subscribe();
         let n_before = health.borrow().n_timeouts[master];
@@ -339,26 +347,32 @@ impl PeerHealth {
         // Calling the peer's leader saves a hop. Switch only to a new leader, since the known leader may have proved
         // unreachable from here.
         let has_new_leader = self
-            .summary
+            .last_success
             .as_ref()
-            .is_none_or(|(_, previous)| previous.leader != summary.leader);
+            .is_none_or(|previous| previous.summary.leader != summary.leader);
         if has_new_leader
             && let Some(leader) = peer.masters.iter().position(|it| *it == summary.leader)
         {
             self.preferred_master = leader;
         }
-        self.summary = Some((Instant::now(), summary));
+        self.last_success = Some(PollSuccess {
+            at: Instant::now(),
+            summary,
+        });
     }
 
     fn record_failure(&mut self, peer: &PeerEntry, poll_start: Instant, error: String) {
         let failing_since = match &self.failure {
-            Some((since, _)) => *since,
+            Some(failure) => failure.since,
             None => {
                 tracing::warn!(cluster = peer.name, error, "peer cluster unreachable");
                 poll_start
             }
         };
-        self.failure = Some((failing_since, error));
+        self.failure = Some(PollFailure {
+            since: failing_since,
+            last_error: error,
+        });
     }
 }
 

@@ -41,6 +41,13 @@ enum ReadError {
     Io(String),
 }
 
+/// The contents of the file that one poll hands to the next.
+struct FileContents {
+    last_read: Result<String, ReadError>,
+    /// The last content that was passed to `apply_content`, even if it was invalid.
+    last_applied: Result<String, ReadError>,
+}
+
 /// The peers that this master can call.
 #[derive(Debug)]
 pub(crate) struct PeerClusters {
@@ -159,30 +166,22 @@ impl PeerClusters {
         Ok(())
     }
 
-    /// Polls the file. New content is loaded once two polls agree on it, since it may be partly written. Invalid
-    /// content is retried, because a certificate that it names may appear later.
     async fn reload_periodically(
         self: Arc<Self>,
         path: PathBuf,
-        mut loaded_content: Result<String, ReadError>,
+        content: Result<String, ReadError>,
     ) {
-        let mut previous_content = loaded_content.clone();
+        let mut contents = FileContents {
+            last_read: content.clone(),
+            last_applied: content,
+        };
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let clusters = Arc::clone(&self);
             let path = path.clone();
-            let poll = regency_runtime::spawn_blocking(move || {
-                let content = clusters.read_file(&path);
-                let is_stable = content == previous_content;
-                let has_file_error = || clusters.notice().is_some();
-                if is_stable && (content != loaded_content || has_file_error()) {
-                    clusters.record_reload(clusters.apply_content(&path, &content));
-                    loaded_content = previous_content;
-                }
-                (content, loaded_content)
-            });
+            let poll = regency_runtime::spawn_blocking(move || clusters.poll_file(&path, contents));
             match poll.await {
-                Ok(contents) => (previous_content, loaded_content) = contents,
+                Ok(updated) => contents = updated,
                 Err(error) => {
                     return self.record_reload(Err(anyhow!(
                         "--peer-clusters is no longer reloaded: {error}"
@@ -190,6 +189,20 @@ impl PeerClusters {
                 }
             }
         }
+    }
+
+    /// Polls the file. New content is loaded once two polls agree on it, since it may be partly written. Invalid
+    /// content is retried, because a certificate that it names may appear later.
+    fn poll_file(&self, path: &Path, mut contents: FileContents) -> FileContents {
+        let content = self.read_file(path);
+        let is_stable = content == contents.last_read;
+        let has_file_error = || self.file_error.borrow().is_some();
+        if is_stable && (content != contents.last_applied || has_file_error()) {
+            self.record_reload(self.apply_content(path, &content));
+            contents.last_applied = contents.last_read;
+        }
+        contents.last_read = content;
+        contents
     }
 
     fn record_reload(&self, result: anyhow::Result<()>) {

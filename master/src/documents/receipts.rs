@@ -1,9 +1,10 @@
-//! Receipts: the last change that each idempotency key has made, by which its repetition is recognized. Their documents,
-//! `receipts/DIGEST`, are a stored format.
+//! Receipts, by which a retried request gets its first result instead of being carried out again.
 //!
-//! DIGEST is computed from the principal and the key. A *shard* is the set of receipts whose digests begin alike.
+//! A client sends an idempotency key with its request. The last change made with that key is kept in the document
+//! `receipts/DIGEST`, where DIGEST is computed from the principal and the key. These documents are a stored format.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use regency_auth::SecretDigest;
 use regency_state::model::Document;
@@ -75,9 +76,6 @@ impl RequestIdentity {
     }
 
     /// The writes that record a change. Without a result, they only remove the key's last receipt.
-    ///
-    /// They also remove the shard's expired receipts. If there are none and the shard is full, the principal with the
-    /// most receipts loses its oldest.
     pub(crate) fn record(
         &self,
         state: &State,
@@ -85,54 +83,72 @@ impl RequestIdentity {
         result: Option<Value>,
     ) -> Vec<DocumentWrite> {
         let key = &self.document_key;
+        let Some(write) = result.and_then(|value| self.receipt_write(state, now, value)) else {
+            return match state.document(key) {
+                Some(_) => vec![document::remove(state, key.clone())],
+                None => Vec::new(),
+            };
+        };
+        let mut writes = self.evictions(state, now);
+        writes.push(write);
+        writes
+    }
+
+    /// `None` if the cluster does not support receipts yet, or the receipt is too large even without the result.
+    fn receipt_write(
+        &self,
+        state: &State,
+        now: ClusterTime,
+        result: Value,
+    ) -> Option<DocumentWrite> {
+        if state.feature_level() < KIND.feature_level {
+            return None;
+        }
         let put_if_fits = |result| {
             let receipt = Receipt {
                 request: self.request.clone(),
                 at: now,
                 result,
             };
-            let write = document::put(state, key.clone(), &receipt, self.principal.as_deref());
+            let key = self.document_key.clone();
+            let write = document::put(state, key, &receipt, self.principal.as_deref());
             Some(write).filter(|it| document::size(it) <= RECEIPT_BYTES_MAX)
         };
-        // Below the feature level that introduced receipts, none is stored.
-        let result = result.filter(|_| state.feature_level() >= KIND.feature_level);
-        let write = result.and_then(|value| {
-            put_if_fits(RecordedResult::Whole(value))
-                .or_else(|| put_if_fits(RecordedResult::TooLarge))
-        });
-        let Some(write) = write else {
-            return match state.document(key) {
-                Some(_) => vec![document::remove(state, key.clone())],
-                None => Vec::new(),
-            };
-        };
-        let shard = state.documents(&key[..KIND.prefix.len() + SHARD_DIGITS]);
-        let mut others: Vec<_> = shard.filter(|other| other.key != *key).collect();
-        // Oldest first, so the expired ones are at the front.
-        others.sort_by_key(|other| other.version);
-        let mut obsolete: Vec<_> = others
-            .iter()
-            .take_while(|other| decode_unexpired(other, now).is_none())
-            .collect();
-        if obsolete.is_empty() && others.len() >= RECEIPTS_PER_SHARD_MAX {
-            let n_of_same_principal = |receipt: &Document| {
-                others
-                    .iter()
-                    .filter(|other| other.principal == receipt.principal)
-                    .count()
-            };
-            // Among equal counts, `min_by_key` returns the first receipt, which is the oldest.
-            obsolete.extend(
-                others
-                    .iter()
-                    .min_by_key(|other| Reverse(n_of_same_principal(other))),
-            );
-        }
-        let removals = obsolete
-            .into_iter()
-            .map(|it| document::remove(state, it.key.clone()));
-        removals.chain([write]).collect()
+        put_if_fits(RecordedResult::Whole(result)).or_else(|| put_if_fits(RecordedResult::TooLarge))
     }
+
+    /// The removals of the expired receipts in this key's shard, or of one other receipt if the shard stays full.
+    fn evictions(&self, state: &State, now: ClusterTime) -> Vec<DocumentWrite> {
+        let key = &self.document_key;
+        let shard = state.documents(&key[..KIND.prefix.len() + SHARD_DIGITS]);
+        let mut oldest_first: Vec<_> = shard.filter(|other| other.key != *key).collect();
+        oldest_first.sort_by_key(|receipt| receipt.version);
+        let mut evicted: Vec<_> = oldest_first
+            .iter()
+            .copied()
+            .take_while(|receipt| decode_unexpired(receipt, now).is_none())
+            .collect();
+        if evicted.is_empty() && oldest_first.len() >= RECEIPTS_PER_SHARD_MAX {
+            evicted.extend(oldest_of_busiest_principal(&oldest_first));
+        }
+        evicted
+            .into_iter()
+            .map(|receipt| document::remove(state, receipt.key.clone()))
+            .collect()
+    }
+}
+
+/// The oldest receipt of the principal that has the most.
+fn oldest_of_busiest_principal<'a>(
+    oldest_first: &[&'a Arc<Document>],
+) -> Option<&'a Arc<Document>> {
+    // Among equal counts, `min_by_key` returns the first receipt; `max_by_key` would return the last.
+    oldest_first.iter().copied().min_by_key(|receipt| {
+        let of_same_principal = oldest_first
+            .iter()
+            .filter(|other| other.principal == receipt.principal);
+        Reverse(of_same_principal.count())
+    })
 }
 
 #[cfg(test)]

@@ -138,6 +138,7 @@ fn comparable_value(
             .tls_require_client_cert
             .unwrap_or_default()
             .to_string(),
+        // Masters may be in different zones, so only the region is compared.
         "domain" => format!(
             "region {}",
             flags.domain.as_ref()?.fault_domain.as_ref()?.region.name
@@ -149,11 +150,16 @@ fn comparable_value(
             sorted_list(&sets.join("|"), "|")
         }
         _ if BY_PRESENCE.contains(&name) => text.map(|_| "set".to_owned())?,
-        _ => match humantime::parse_duration(text?) {
-            Ok(time) if BY_DURATION.contains(&name) => humantime::format_duration(time).to_string(),
-            _ => text?.to_owned(),
-        },
+        _ if BY_DURATION.contains(&name) => canonical_duration(text?),
+        _ => text?.to_owned(),
     })
+}
+
+fn canonical_duration(text: &str) -> String {
+    match humantime::parse_duration(text) {
+        Ok(duration) => humantime::format_duration(duration).to_string(),
+        Err(_) => text.to_owned(),
+    }
 }
 
 fn sorted_list(list: &str, separator: &str) -> String {

@@ -38,8 +38,8 @@ pub(super) async fn hold_in_doubt(
     }
     let queue_guard = requests.queue.lock().await;
     requests.gate.wait_while_in_doubt().await;
-    // The body is already read, so one poll puts a scheduler call into its framework's queue. Only then may the next
-    // request proceed.
+    // A framework's calls must keep their order, but need not wait for each other's responses. So the lock is held for
+    // just the first poll of the handler. As the body is already read, that puts the call into its framework's queue.
     let mut response = Box::pin(next.run(request));
     let first_poll = poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx))).await;
     drop(queue_guard);

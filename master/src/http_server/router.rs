@@ -25,7 +25,12 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
     let gate = cx.gate.clone();
     // This master answers or redirects the `local` routes. It may pass the `forwarded` ones on to the leader.
     let ApiRoutes { local, forwarded } = api::routers(&cx, events);
-    let peers = Some(Arc::clone(&cx.clusters)).filter(|it| it.flags.peer_clusters.is_some());
+    let peer_clusters = cx
+        .clusters
+        .flags
+        .peer_clusters
+        .is_some()
+        .then(|| Arc::clone(&cx.clusters));
     let has_pages = cx.ui.ui != UiMode::Off;
     let pages = if has_pages {
         web::routes(web::WebState::new(cx.clone(), forwarded.clone()))
@@ -39,6 +44,7 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(cx, api::record_log_level))
         .layer(from_fn(api::routes::check_query))
+        // Calls wait while no quorum has recently confirmed this leader.
         .layer(from_fn_with_state(HeldRequests::new(gate), hold_in_doubt))
         .layer(from_fn(api::record_latency));
     // An outer router, so that the following layers run before routing. The last layer added runs first.
@@ -46,17 +52,18 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
     if has_pages {
         outer_router = outer_router.layer(map_request(api::overview_for_browsers));
     }
-    if let Some(peers) = peers.clone() {
+    if let Some(peers) = peer_clusters.clone() {
         outer_router = outer_router.layer(from_fn_with_state(peers, peer_proxy::check_and_forward));
     }
     outer_router = outer_router
         .layer(from_fn_with_state((access.clone(), body_max), body::read))
         .layer(from_fn_with_state(access, realm::authenticate))
         .layer(map_request(prepare_for_access_control));
-    match peers {
-        Some(_) => outer_router.layer(map_request(peer_proxy::strip_prefix)),
-        None => outer_router,
+    if peer_clusters.is_some() {
+        // A request for another cluster loses its `/clusters/NAME` first, so that it is authenticated like a local one.
+        outer_router = outer_router.layer(map_request(peer_proxy::strip_prefix));
     }
+    outer_router
 }
 
 /// Prepares a request for access control. The three steps share one layer, because each layer clones all those inside
@@ -80,6 +87,7 @@ fn attach_route_access(mut request: Request) -> Request {
     let path = request.uri().path();
     let access = match api::routes::find(request.method(), path) {
         Ok(route_match) => route_match.route.access,
+        // The actions of web pages are not in the table of API routes, but they too decide what runs.
         Err(_) if path.starts_with("/ui/actions/") => RouteAccess::Workload,
         Err(_) => RouteAccess::default(),
     };

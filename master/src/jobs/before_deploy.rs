@@ -72,6 +72,7 @@ impl BeforeDeployRounds {
             catalog: &self.jobs.catalog(),
             cx: Context {
                 state: apps.newest_state(),
+                // A placeholder: `AppJobs` does not use the rights of its context.
                 rights: &Unrestricted,
                 idempotency_key: None,
                 defaults: Defaults {

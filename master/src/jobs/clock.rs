@@ -94,8 +94,8 @@ fn compare_clocks(
     if has_majority(own_wall) {
         return ClockAgreement::Agreed;
     }
-    let successor = others.iter().find(|(_, wall)| has_majority(*wall));
-    successor.map_or(ClockAgreement::NoMajority, |(node, _)| {
+    let master_with_majority = others.iter().find(|(_, wall)| has_majority(*wall));
+    master_with_majority.map_or(ClockAgreement::NoMajority, |(node, _)| {
         ClockAgreement::Outvoted(*node)
     })
 }

@@ -56,7 +56,8 @@ impl Jobs {
     async fn commit_plan(&self, plan: &Plan) -> bool {
         let draft = || transaction(&self.catalog(), plan, self.clock.wall());
         let mut transaction = draft();
-        // Document writes would conflict with those of the job engine, so lock it and draft again.
+        // A write of job documents is refused if the job engine has committed another since the draft. So a plan with
+        // such writes is drafted again under the engine's lock, which is held until the commit.
         let mut engine_guard = None;
         if transaction.as_ref().is_some_and(|it| !it.writes.is_empty()) {
             engine_guard = Some(self.engine.lock().await);
@@ -85,7 +86,8 @@ impl Jobs {
         false
     }
 
-    /// Calls `read` with the leader's knowledge of agents and loans, which a follower assumes.
+    /// Calls `read` with what only the leader knows: which agents are attached, and which pools are idle and may lend
+    /// their resources. A follower assumes that all are.
     pub(super) fn with_leader_knowledge<T>(
         &self,
         read: impl FnOnce(LeaderKnowledge<'_>) -> T,
@@ -97,7 +99,7 @@ impl Jobs {
         }
     }
 
-    /// The planner's model of the state of a catalog of apps, with the attempts of `jobs` and all claims.
+    /// The planner's model of the cluster, with its active runs and all claims. Queries use it to explain why work waits.
     pub(crate) fn cluster_for_status_queries<'a>(
         &self,
         apps: &'a regency_services::Catalog,

@@ -152,6 +152,7 @@ impl JobRounds {
             }
         }
         let to_wire = |call: Call| call.into_wire(cx.leader.cluster, JOBS, &session.framework);
+        // Launches, kills and acknowledgements share one transaction with the documents that record them.
         // An outer error fails the round. An inner error is a refusal, which is passed to the engine below.
         let transaction = async {
             if !has_transaction {
@@ -160,13 +161,14 @@ impl JobRounds {
             let calls = round.atomic_calls.into_iter().map(to_wire).collect();
             session.transact(calls, round.writes, round.claims).await
         };
-        let calls = join_all(
+        // Calls about roles and unused offers are committed one by one.
+        let separate_calls = join_all(
             round
                 .calls
                 .into_iter()
                 .map(|call| session.call(to_wire(call))),
         );
-        let (verdict, call_results) = join(transaction, calls).await;
+        let (verdict, call_results) = join(transaction, separate_calls).await;
         call_results.into_iter().collect::<Result<(), _>>()?;
         if let Err(failure) = verdict? {
             tracing::debug!(%failure, "transaction of job engine refused");
@@ -198,7 +200,7 @@ fn decide_and_publish(
     engine: &mut Engine,
     now: ClusterTime,
 ) -> (Round, ClockAgreement) {
-    // Read before the catalog, so that the catalog contains every offer that the report names.
+    // Read before the catalog, so that the catalog contains every offer that the planner has assigned to a run.
     let planner = leader.planner_report();
     let start = Instant::now();
     let catalog = jobs.catalog();
@@ -217,6 +219,7 @@ fn decide_and_publish(
         is_wall_agreed: agreement == ClockAgreement::Agreed,
     });
     if round.prunes_for_room {
+        // The round removes runs early because the document store is short of space.
         jobs.last_pruning.send_replace(Some(now));
     }
     let report = RoundReport {
@@ -225,7 +228,9 @@ fn decide_and_publish(
         waiting: engine.waiting().clone(),
     };
     let previous_report = jobs.last_round.send_replace(Some(report));
-    if previous_report.is_none_or(|it| !it.waiting.is_copy_of(engine.waiting())) {
+    let are_waiting_runs_unchanged =
+        previous_report.is_some_and(|it| it.waiting.is_copy_of(engine.waiting()));
+    if !are_waiting_runs_unchanged {
         leader.allocation_requests.request_round_for_demands();
     }
     ::metrics::histogram!(ROUND_SECONDS).record(start.elapsed());

@@ -34,7 +34,7 @@ pub(super) struct Batcher<C> {
     waiting: Mutex<VecDeque<(C, VerdictSender)>>,
     /// Incremented only under the lock of `waiting`.
     n_in_flight: AtomicUsize,
-    changed: Notify,
+    slot_freed: Notify,
 }
 
 impl<C> Default for Batcher<C> {
@@ -42,7 +42,7 @@ impl<C> Default for Batcher<C> {
         Self {
             waiting: Mutex::default(),
             n_in_flight: AtomicUsize::default(),
-            changed: Notify::new(),
+            slot_freed: Notify::new(),
         }
     }
 }
@@ -57,7 +57,7 @@ impl<C: Batchable> Drop for InFlightSlot<C> {
     fn drop(&mut self) {
         self.0.n_in_flight.fetch_sub(1, Relaxed);
         if self.0.n_waiting() > 0 {
-            self.0.changed.notify_one();
+            self.0.slot_freed.notify_one();
         }
     }
 }
@@ -195,7 +195,7 @@ async fn serve<C: Batchable>(leader: &Leader, batcher: &Arc<Batcher<C>>) {
             in_flight.push(commit(leader, commands, slot));
         }
         tokio::select! {
-            () = batcher.changed.notified() => {}
+            () = batcher.slot_freed.notified() => {}
             Some(()) = in_flight.next() => {}
         }
     }
@@ -277,7 +277,7 @@ mod tests {
         assert_eq!(next(), None);
 
         drop(in_flight);
-        assert_eq!(batcher.changed.notified().now_or_never(), Some(()));
+        assert_eq!(batcher.slot_freed.notified().now_or_never(), Some(()));
         assert!(matches!(batcher.admit(decline(5)), Admission::Queued(_)));
         assert_eq!(next(), Some(vec![decline(3), decline(4)]));
         assert_eq!(next(), Some(vec![decline(10_000)]));

@@ -10,7 +10,8 @@ use regency_raft_store::ProposeError;
 use regency_types::FrameworkId;
 use tokio::sync::Notify;
 
-/// Longer than a delayed ACCEPT and its proposal may take. It keeps calls without a caller from piling up.
+/// A call goes on after its client has disconnected, so without this limit calls could pile up. It is longer than an
+/// overloaded leader may take to delay and commit an earlier ACCEPT.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]

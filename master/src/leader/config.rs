@@ -19,7 +19,7 @@ pub(crate) const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(crate) struct LeaderConfig {
     pub(crate) secret_keys: crate::secrets::KeyFile,
-    /// `None` in tests without engines.
+    /// The built-in frameworks that run apps and jobs. The caller of `new` sets them, except in tests.
     pub(crate) engines: Option<Arc<dyn Engines>>,
     pub(crate) allocation_interval: Duration,
     pub(crate) offer_timeout: Option<Duration>,

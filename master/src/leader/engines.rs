@@ -81,7 +81,10 @@ impl EngineSnapshot {
 #[derive(Debug, Default)]
 pub(crate) struct PlannerReport {
     pub(crate) assignments: Assignments,
+    /// The agents on which demands wait for resources that are on offer to external frameworks.
     pub(crate) awaited_agents: BTreeSet<AgentId>,
+    /// The pools that normally lend their unused quota guarantee to other pools, but are not idle now: an external
+    /// framework has recently wanted offers in them.
     pub(crate) paused_lenders: BTreeSet<String>,
 }
 
@@ -106,7 +109,7 @@ impl Leader {
         }
     }
 
-    /// Calls `read` with what only the leader knows: which agents are attached, and which pools may lend.
+    /// Calls `read` with what only the leader knows: which agents are attached, and which pools are idle.
     pub(crate) fn with_leader_knowledge<T>(
         &self,
         read: impl FnOnce(LeaderKnowledge<'_>) -> T,

@@ -43,13 +43,13 @@ impl ExclusionCache {
             return;
         }
         let changed_agents = self.update_agent_facts(state);
-        let mut frameworks = std::mem::take(&mut self.frameworks);
+        let mut previous_entries = std::mem::take(&mut self.frameworks);
         // The view lists the frameworks in the order of the state.
         for (framework, framework_view) in state.frameworks().zip(&mut view.frameworks) {
             if !is_constrained(framework) {
                 continue;
             }
-            let exclusions = match frameworks.remove(&framework.id) {
+            let exclusions = match previous_entries.remove(&framework.id) {
                 Some(cache_entry) if cache_entry.is_current_for(framework) => {
                     self.reevaluate(cache_entry, framework, &changed_agents)
                 }
@@ -105,12 +105,12 @@ impl ExclusionCache {
         let agents = changed_agents
             .iter()
             .filter_map(|id| self.agents.get_key_value(id));
-        for (role, mut newly_excluded) in compute_excluded(framework, agents) {
+        for (role, now_excluded) in compute_excluded(framework, agents) {
             let excluded = cache_entry.excluded.entry(role).or_default();
             for id in changed_agents {
                 excluded.remove(id);
-                excluded.extend(newly_excluded.take(id));
             }
+            excluded.extend(now_excluded);
         }
         cache_entry
     }

@@ -28,7 +28,7 @@ const SUCCESSOR_TERM: &str = "isolation-successor-term";
 pub(crate) struct AgentReachability {
     attach_requests: AtomicU64,
     /// The term that began with this master's last transfer; 0 before any. From it, the next leader learns that its own
-    /// term follows a transfer.
+    /// term follows a transfer. That leader must then serve agents for a while before it may transfer again.
     successor_term: AtomicU64,
 }
 

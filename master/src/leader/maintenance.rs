@@ -43,6 +43,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             last_schedule_check.is_none_or(|at| at.elapsed() >= config.allocation_interval);
         if is_schedule_check_due {
             last_schedule_check = Some(Instant::now());
+            // Needed without a schedule too: it ends the evacuations whose window was cancelled.
             commands.extend(evacuation_commands(
                 &applied.state,
                 leader.clock.wall(),
@@ -51,13 +52,13 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         }
         if has_schedule && is_schedule_check_due {
             let streams = leader.streams.all().into_iter();
-            let connected = streams.map(|stream| stream.framework.clone()).collect();
-            let attached = leader.attachments.attached();
+            let connected_frameworks = streams.map(|stream| stream.framework.clone()).collect();
+            let attached_agents = leader.attachments.attached();
             commands.extend(inverse_offer_commands(
                 &applied.state,
                 now,
-                &attached,
-                &connected,
+                &attached_agents,
+                &connected_frameworks,
                 timeout,
             ));
         }

@@ -17,7 +17,7 @@ use super::Leader;
 const PERIOD: Duration = Duration::from_secs(1);
 const PROPOSALS_IN_FLIGHT_MAX: usize = 32;
 
-/// The newest completed task of each framework that was checked.
+/// For each framework, the last of its completed tasks that was checked, identified by the number of its launch.
 type LastChecked = BTreeMap<FrameworkId, Generation>;
 
 /// Runs until the term ends.

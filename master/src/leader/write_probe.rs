@@ -2,7 +2,8 @@
 //!
 //! A quorum that answers heartbeats may still be unable to append entries. So an idle leader proposes one that changes
 //! nothing and passes the same checks as a client's; every master can then see from the age of its newest entry whether
-//! writes work. The entry is `ExpireFilters`, which masters of every version know.
+//! writes work. The entry is `ExpireFilters`, which masters of every version know, and which only removes
+//! records that have already expired.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,8 @@ pub(crate) async fn run(leader: Arc<Leader>) {
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         period.tick().await;
-        if consensus.newest_entry_age() + PERIOD >= Consensus::ENTRY_INTERVAL_MAX {
+        let age_at_next_check = consensus.newest_entry_age() + PERIOD;
+        if age_at_next_check >= Consensus::ENTRY_INTERVAL_MAX {
             // A failure shows in the age of the newest entry.
             let _ = consensus
                 .propose(Command::ExpireFilters(ExpireFilters))

@@ -5,6 +5,9 @@
 //! | `cluster` | agents, tasks, offers and roles, from the replicated state |
 //! | `leadership` | the leader and its last change |
 //! | `services`, `problems`, `web` | apps, the list of problems, web pages |
+//! | `jobs`, `pools`, `scaling` | jobs, pools, autoscaled apps and agent groups |
+//! | `clusters` | peer clusters |
+//! | `backups`, `credentials`, `writes` | backups, secrets and tokens, requests that write |
 //! | [`mesos`] | the counters of Mesos' `/metrics/snapshot` |
 //!
 //! An entry of the catalogue has a name, a type, a scope, and labels with their values. The type `FromZero` is a gauge

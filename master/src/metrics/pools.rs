@@ -1,7 +1,6 @@
-//! The metrics of pools. Their guarantees, limits and use are those of roles.
+//! The metrics of pools: the roles in which apps and jobs share resources.
 //!
-//! A *pool* is a role in which apps and jobs share resources. Each series of a gauge is written as a pair of its label
-//! values and its value.
+//! The guarantee, limit and use of a pool are not here, since the metrics of roles have them.
 
 use regency_api::pools::{Amounts, Pool};
 use regency_telemetry::Gauges;

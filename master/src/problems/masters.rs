@@ -69,12 +69,7 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
             format!("masters run different versions: {}", versions.join(", ")),
         );
     }
-    let digests: BTreeSet<_> = masters
-        .reports
-        .values()
-        .map(|it| it.notices.get(ACLS_DIGEST_NOTICE))
-        .collect();
-    if digests.len() > 1 {
+    if do_acls_differ(masters) {
         add(
             "acls-differ",
             "masters have different ACLs; give all the same file".to_owned(),
@@ -102,6 +97,15 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
     problems.extend(flags::problems(&masters.reports));
     problems.extend(clock_problems(&masters.reports));
     problems
+}
+
+fn do_acls_differ(masters: &MasterObservations) -> bool {
+    let digests: BTreeSet<_> = masters
+        .reports
+        .values()
+        .map(|it| it.notices.get(ACLS_DIGEST_NOTICE))
+        .collect();
+    digests.len() > 1
 }
 
 fn count_recent_leader_changes(state: &State) -> usize {

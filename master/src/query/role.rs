@@ -11,7 +11,7 @@ use super::usage::uses_resources;
 /// The totals of a role and the roles below it.
 #[derive(Debug, Default)]
 pub(crate) struct RoleTotals<'a> {
-    /// Used by tasks.
+    /// Used by tasks and executors.
     pub(crate) allocated: Quantities,
     /// The part of `allocated` that counts against a quota in addition to `reserved`.
     pub(crate) allocated_unreserved: Quantities,
@@ -21,6 +21,14 @@ pub(crate) struct RoleTotals<'a> {
     pub(crate) reserved: Quantities,
     /// Frameworks that subscribe to this very role, in the order of their ids.
     pub(crate) frameworks: Vec<&'a str>,
+}
+
+impl RoleTotals<'_> {
+    fn add_allocated(&mut self, resources: &Resources) {
+        add_amounts(&mut self.allocated, resources);
+        let unreserved = resources.filter(is_charged);
+        add_amounts(&mut self.allocated_unreserved, &unreserved);
+    }
 }
 
 /// All roles that are known: because a framework subscribes to them, something is allocated,
@@ -35,16 +43,12 @@ pub(crate) fn totals<'a>(view: &View<'a>) -> BTreeMap<&'a str, RoleTotals<'a>> {
     }
     for task in view.state.tasks().filter(|task| uses_resources(task)) {
         let role = roles.entry(&task.role).or_default();
-        add_amounts(&mut role.allocated, &task.resources);
-        let unreserved = task.resources.filter(is_charged);
-        add_amounts(&mut role.allocated_unreserved, &unreserved);
+        role.add_allocated(&task.resources);
     }
     for agent in view.state.agents().filter(|agent| agent.is_registered()) {
         for executor in agent.executors.values() {
             let role = roles.entry(&executor.role).or_default();
-            add_amounts(&mut role.allocated, &executor.resources);
-            let unreserved = executor.resources.filter(is_charged);
-            add_amounts(&mut role.allocated_unreserved, &unreserved);
+            role.add_allocated(&executor.resources);
         }
     }
     for offer in view.state.offers() {

@@ -2,7 +2,7 @@
 //!
 //! An agent *attaches* by opening a stream and sending an `Attach` request. The leader admits a limited number of
 //! agents at a time, each with a *permit*, and *defers* those that wait too long. An admitted agent is served by a
-//! *session*.
+//! *session*. An agent may instead send `WatchLeader`, to receive the address of the leader after each election.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,8 +133,7 @@ impl AttachService {
         certificate_name.is_some() || !self.access.needs_certificate
     }
 
-    /// Whether the agent's certificate and cluster id are acceptable. Only such requests count as evidence that agents
-    /// reach this master, to which a leader that no agent reaches may then transfer leadership.
+    /// Whether the agent's certificate and cluster id are acceptable.
     fn has_acceptable_identity(
         &self,
         certificate_name: Option<&str>,
@@ -176,6 +175,8 @@ impl AttachService {
             sender.refuse(refusal).await;
             return None;
         };
+        // A leader that no agent reaches transfers leadership to a master that agents do reach. So followers count
+        // requests too, but only those of this cluster's agents.
         if self.has_acceptable_identity(certificate_name, &attach) {
             self.reachability.count_request();
         }

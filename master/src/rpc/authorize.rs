@@ -1,8 +1,7 @@
 //! Authorization of agents by the name in their certificate. Agent id and epoch are in the environment of every task,
 //! so they prove nothing.
 //!
-//! An agent's *owner* is the certificate name that it is bound to. A request to attach *claims* each agent that it
-//! would continue or replace: by its id, its epoch or its address. No claimed agent may have another owner.
+//! An agent's *owner* is the certificate name that it is bound to. No other name may continue or replace that agent.
 
 use std::future::ready;
 
@@ -65,24 +64,9 @@ impl AgentAuthorizer {
             return Err(AttachDenied::NoCertificate);
         }
         permissions::authorize_agent(&self.access.caller(name), &attach.spec.total)?;
-        // As long as connections without TLS are allowed, any agent may use one.
+        // Without --authenticate-agents, even an agent that has an owner may attach without a certificate.
         let Some(name) = name else { return Ok(()) };
-        let by_epoch = state.agent_of_epoch(attach.epoch);
-        let mut claimed_ids: Vec<&AgentId> = attach
-            .agent
-            .iter()
-            .chain(by_epoch.map(|agent| &agent.id))
-            .collect();
-        let is_new_at_address =
-            by_epoch.is_none_or(|agent| agent.spec.address != attach.spec.address);
-        if is_new_at_address {
-            // The new agent would supersede those at its address, and end their tasks.
-            let agents_at_address = state
-                .agents()
-                .filter(|agent| agent.spec.address == attach.spec.address);
-            claimed_ids.extend(agents_at_address.map(|agent| &agent.id));
-        }
-        for id in claimed_ids {
+        for id in claimed_agents(state, attach) {
             if let Some(owner) = state
                 .owner(&OwnedId::Agent(id.clone()))
                 .filter(|owner| *owner != name)
@@ -96,6 +80,26 @@ impl AgentAuthorizer {
         }
         Ok(())
     }
+}
+
+/// The agents that a request to attach would continue or replace: the one with its id, the one with its epoch (which
+/// identifies a work directory), and those at its address.
+fn claimed_agents<'a>(state: &'a State, attach: &'a AttachRequest) -> Vec<&'a AgentId> {
+    let by_epoch = state.agent_of_epoch(attach.epoch);
+    let mut claimed_ids: Vec<&AgentId> = attach
+        .agent
+        .iter()
+        .chain(by_epoch.map(|agent| &agent.id))
+        .collect();
+    let is_new_at_address = by_epoch.is_none_or(|agent| agent.spec.address != attach.spec.address);
+    if is_new_at_address {
+        // The new agent would supersede those at its address, and end their tasks.
+        let agents_at_address = state
+            .agents()
+            .filter(|agent| agent.spec.address == attach.spec.address);
+        claimed_ids.extend(agents_at_address.map(|agent| &agent.id));
+    }
+    claimed_ids
 }
 
 /// The command that binds an agent to the name in its certificate; `None` if it is bound, or the feature level is too

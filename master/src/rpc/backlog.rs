@@ -1,4 +1,6 @@
 //! Merging of the reports that an agent sent while its session waited for a commit, so that they share one entry.
+//!
+//! A report has the newest state of one task, and the task's oldest unacknowledged status update.
 
 use prost::Message as _;
 use regency_rpc::proto::regency::agent::v1::AgentMessage;

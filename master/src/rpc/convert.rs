@@ -38,8 +38,8 @@ pub(super) fn invalid_field(field: &'static str, reason: impl ToString) -> Messa
     }
 }
 
-/// Decodes a Mesos message that is embedded as bytes. The port's memory limit has not covered it, so it is checked
-/// here.
+/// Decodes a Mesos message that is embedded as bytes. The gRPC server has limited only the memory of the outer
+/// message, so that of this one is checked here.
 pub(super) fn decode<M: WireMessage + HasLayout>(bytes: &[u8]) -> anyhow::Result<M> {
     /// Twice what an agent takes from an executor by default.
     const FOOTPRINT_MAX: usize = 256 << 20;
@@ -184,33 +184,12 @@ pub(crate) fn report(
     let framework = FrameworkId::new(&message.framework_id)
         .map_err(|error| invalid_field("framework_id", error))?;
     let task = TaskId::new(&message.task_id).map_err(|error| invalid_field("task_id", error))?;
-    let latest_state = TaskState::from_number(message.latest_state).ok_or_else(|| {
-        invalid_field(
-            "latest_state",
-            format!("no state has number {}", message.latest_state),
-        )
-    })?;
+    let latest_state = task_state("latest_state", message.latest_state)?;
     // The head is the task's oldest unacknowledged status update, if the report carries one.
     let head = if message.status.is_empty() {
         None
     } else {
-        let status: v1::TaskStatus =
-            decode(&message.status).map_err(|error| invalid_field("status", error))?;
-        let uuid = status.uuid.as_deref().and_then(UpdateUuid::from_bytes);
-        Some(ReportedUpdate {
-            uuid: uuid.ok_or_else(|| invalid_field("status.uuid", "not 16 bytes"))?,
-            state: TaskState::from_number(status.state).ok_or_else(|| {
-                invalid_field(
-                    "status.state",
-                    format!("no state has number {}", status.state),
-                )
-            })?,
-            status: if message.status.len() > status_bytes_max {
-                without_data(status, message.status.len(), status_bytes_max)
-            } else {
-                message.status
-            },
-        })
+        Some(reported_update(message.status, status_bytes_max)?)
     };
     Ok(TaskReport {
         report_seq: message.report_seq,
@@ -220,6 +199,29 @@ pub(crate) fn report(
         head,
         latest_state,
     })
+}
+
+fn reported_update(
+    encoded: bytes::Bytes,
+    bytes_max: usize,
+) -> Result<ReportedUpdate, MessageError> {
+    let status: v1::TaskStatus =
+        decode(&encoded).map_err(|error| invalid_field("status", error))?;
+    let uuid = status.uuid.as_deref().and_then(UpdateUuid::from_bytes);
+    Ok(ReportedUpdate {
+        uuid: uuid.ok_or_else(|| invalid_field("status.uuid", "not 16 bytes"))?,
+        state: task_state("status.state", status.state)?,
+        status: if encoded.len() > bytes_max {
+            without_data(status, encoded.len(), bytes_max)
+        } else {
+            encoded
+        },
+    })
+}
+
+fn task_state(field: &'static str, number: i32) -> Result<TaskState, MessageError> {
+    TaskState::from_number(number)
+        .ok_or_else(|| invalid_field(field, format!("no state has number {number}")))
 }
 
 /// Encodes a status without its fields of unbounded size, such as data and labels.

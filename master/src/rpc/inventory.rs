@@ -84,7 +84,7 @@ fn roles_by_framework(
 }
 
 /// The spec of a recovered framework, or a placeholder. Agents of release 0.3.0 report no `FrameworkInfo`, nor does
-/// an agent that has only a withdrawn launch of the framework.
+/// an agent that knows the framework only from a launch that the masters cancelled before it arrived.
 fn framework_spec(
     id: &FrameworkId,
     roles: BTreeSet<String>,
@@ -170,28 +170,27 @@ fn inventory_task(
         .task(&report.task)
         .is_some_and(|task| task.generation == report.generation);
     let launch = if is_known {
-        None
+        TaskLaunch::default()
     } else {
-        launched_task(&info, &report, agent)
-    };
-    let (spec, role) = match launch {
-        Some((spec, role)) => (Some(spec), role),
-        None => (None, None),
+        launched_task(&info, &report, agent).unwrap_or_default()
     };
     Ok(InventoryTask {
         report,
-        spec,
-        role,
+        spec: launch.spec,
+        role: launch.role,
         last_status,
     })
 }
 
-/// The launched task, and the role that its resources are allocated to.
-fn launched_task(
-    info: &[u8],
-    report: &TaskReport,
-    agent: &AgentId,
-) -> Option<(TaskSpec, Option<String>)> {
+/// How a task was launched. Empty if the state already has the task, or its `TaskInfo` is invalid.
+#[derive(Default)]
+struct TaskLaunch {
+    spec: Option<TaskSpec>,
+    /// The role that its resources are allocated to.
+    role: Option<String>,
+}
+
+fn launched_task(info: &[u8], report: &TaskReport, agent: &AgentId) -> Option<TaskLaunch> {
     let task: v1::TaskInfo = decode(info).ok()?;
     let allocated = resources::from_wire(&task.resources).ok()?;
     let spec = TaskSpec {
@@ -202,5 +201,8 @@ fn launched_task(
         info: info.to_vec().into(),
         executor: task.executor.as_ref().and_then(super::executor::spec),
     };
-    Some((spec, allocated.role))
+    Some(TaskLaunch {
+        spec: Some(spec),
+        role: allocated.role,
+    })
 }

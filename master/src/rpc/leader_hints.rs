@@ -41,9 +41,11 @@ pub(super) async fn serve(
     let mut leadership = consensus.leadership();
     while let Some(cluster) = consensus.cluster_id() {
         // A watch never makes an agent unreachable, so the agent timeout does not apply.
-        let schedule =
-            PingSchedule::for_cluster(consensus.state().get().state.n_agents(), Duration::MAX);
-        let hint = current_hint(&leadership.borrow(), schedule.timeout);
+        let no_agent_timeout = Duration::MAX;
+        let n_agents = consensus.state().get().state.n_agents();
+        let schedule = PingSchedule::for_cluster(n_agents, no_agent_timeout);
+        let repeat_interval = schedule.timeout;
+        let hint = current_hint(&leadership.borrow(), repeat_interval);
         let term = hint.term;
         let is_last = hint.repeat_ms == 0;
         let message = Box::new(wire::MasterMessage {
@@ -56,10 +58,11 @@ pub(super) async fn serve(
             return;
         }
         let next_leader = leadership.wait_for(|it| it.leader.is_some() && it.term.0 > term);
-        let has_stopped = matches!(timeout(schedule.timeout, next_leader).await, Ok(Err(_)));
-        if has_stopped {
+        let has_raft_stopped = matches!(timeout(repeat_interval, next_leader).await, Ok(Err(_)));
+        if has_raft_stopped {
             return;
         }
+        // A random delay keeps the agents from attaching to a new leader all at the same time.
         sleep(jitter(schedule.reattach_spread)).await;
     }
 }

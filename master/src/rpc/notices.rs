@@ -11,6 +11,7 @@ use crate::metrics::mesos::{self, Count, count_either};
 pub(super) fn log_and_count(session: &Session, notice: Notice) {
     match notice {
         Notice::Attached(attachment) => {
+            // An agent is adopted if it comes from the cluster that this one was restored from.
             if attachment == Attachment::Adopted && !session.attach().stores_reservations {
                 tracing::warn!(
                     agent_id = session.agent().map(tracing::field::display),
@@ -23,8 +24,9 @@ pub(super) fn log_and_count(session: &Session, notice: Notice) {
                 Attachment::Agreed => "attached",
             };
             ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => result).increment(1);
+            let has_id_already = session.attach().agent.is_some();
             count_either(
-                session.attach().agent.is_some(),
+                has_id_already,
                 Count::MessagesReregisterAgent,
                 Count::MessagesRegisterAgent,
             );

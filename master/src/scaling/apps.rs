@@ -53,6 +53,7 @@ impl Rounds for AutoscaleRounds {
     async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<NextRound, EngineError> {
         let leader = &cx.leader;
         let measurements = self.measure(leader).await;
+        // Held until the commit, so that no request replaces an app while its instance count is decided.
         let _engine_guard = self.services.engine.lock().await;
         let Some(now) = leader.consensus.cluster_time() else {
             return Ok(NextRound::AfterPause);
@@ -81,26 +82,23 @@ impl AutoscaleRounds {
             };
             (query, result)
         };
-        let queries = stream::iter(queries)
+        let answering = stream::iter(queries)
             .map(answer)
             .buffer_unordered(QUERIES_MAX)
             .collect();
-        let (queries, agents) = tokio::join!(
-            queries,
+        let (answers, containers_by_agent) = tokio::join!(
+            answering,
             statistics::read_all(&self.http, &applied.state, statistics::CONTAINERS, agents)
         );
+        let readings_by_agent = containers_by_agent.into_iter().map(|(id, containers)| {
+            let readings = containers
+                .map(cpu_readings)
+                .map_err(|error| StatisticsError(error.to_string()));
+            (id, readings)
+        });
         Measurements {
-            queries,
-            agents: agents
-                .into_iter()
-                .map(|(id, containers)| {
-                    let readings = containers.map(cpu_readings);
-                    (
-                        id,
-                        readings.map_err(|error| StatisticsError(error.to_string())),
-                    )
-                })
-                .collect(),
+            queries: answers,
+            agents: readings_by_agent.collect(),
         }
     }
 }

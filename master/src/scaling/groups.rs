@@ -162,7 +162,8 @@ impl GroupRounds {
             scaler.round(ScalerInputs {
                 state,
                 is_attached: &|agent| leader.attachments.is_attached(agent),
-                // A pool pauses its lending while an outside framework has recently wanted offers in it.
+                // `paused_lenders` are the pools in which a framework other than services and jobs has recently wanted
+                // offers.
                 is_pool_idle: &|pool| !planner.paused_lenders.contains(pool),
                 runs: &regency_jobs::planning::active_runs(&job_catalog),
                 pending: &pending,

@@ -33,6 +33,7 @@ impl Prometheus {
             "{}/api/v1/query",
             url.path().trim_end_matches('/')
         ));
+        // Both files are read for each query. They are checked here, so that a mistake shows at the start.
         let authorization_file = flags.prometheus_authorization_file.clone();
         if let Some(path) = &authorization_file {
             std::fs::File::open(path).with_context(|| {

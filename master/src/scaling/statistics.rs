@@ -1,4 +1,4 @@
-//! The client of the agents' `/monitor/statistics`, which all releases have.
+//! The client that fetches usage statistics from agents, and the JSON of `/monitor/statistics`, which all releases have.
 
 use std::time::Duration;
 

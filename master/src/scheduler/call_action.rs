@@ -119,17 +119,18 @@ fn accept(
     framework: FrameworkId,
     accept: call::Accept,
 ) -> CallAction {
+    // The state machine recognizes a retry of this call by its digest.
     let content_digest = xxhash_rust::xxh3::xxh3_64(&accept.encode_to_vec());
     let offers: Vec<Option<OfferId>> = accept
         .offer_ids
         .iter()
         .map(|id| offer_id(state, id))
         .collect();
-    let offer = offers.iter().flatten().find_map(|id| state.offer(*id));
-    let agent = offer.and_then(|offer| state.agent(&offer.agent));
+    let first_known_offer = offers.iter().flatten().find_map(|id| state.offer(*id));
+    let agent = first_known_offer.and_then(|offer| state.agent(&offer.agent));
     let target = LaunchTarget {
         framework: &framework,
-        role: offer.map_or("*", |offer| &offer.role),
+        role: first_known_offer.map_or("*", |offer| &offer.role),
         agent: agent.map(|agent| &agent.spec),
     };
     let mut operations = launch::convert_operations(accept.operations, target, ids);
@@ -187,7 +188,7 @@ fn refuse_duration(filters: Option<&Filters>) -> DurationMs {
 fn kill(framework: FrameworkId, kill: call::Kill) -> CallAction {
     let agent_id = kill.agent_id.map(|id| id.value);
     let Ok(task) = TaskId::new(&kill.task_id.value) else {
-        // No task can have this id, so the answer needs no commit of its own.
+        // No task can have this id, so there is nothing to kill. Reconciliation tells the framework that it is unknown.
         return CallAction::Reconcile(vec![(kill.task_id.value, agent_id)]);
     };
     let agent = match agent_id.map(AgentId::new).transpose() {

@@ -59,15 +59,15 @@ pub(super) async fn carry_out(
 /// calls which could add one have ended.
 async fn revive(leader: &Leader, call: ReviveOffers) -> Result<(), ProposeError> {
     let framework = call.framework.clone();
-    // Calls are settled unless one has ended with an unknown outcome, and may yet add a filter. This is read before
-    // the state, so that the state contains all settled calls.
-    let is_settled = leader.calls.is_settled();
+    // An earlier call whose commit had an unknown outcome may yet add a filter. This is checked before the state is
+    // read, so that the state contains every call whose outcome is known.
+    let are_outcomes_known = leader.calls.is_settled();
     let applied = leader.state();
     let state = &applied.state;
-    let has_roles = state
+    let names_only_own_roles = state
         .framework(&framework)
         .is_some_and(|it| call.roles.iter().all(|role| it.spec.roles.contains(role)));
-    if is_settled && has_roles && state.has_nothing_to_revive(&framework) {
+    if are_outcomes_known && names_only_own_roles && state.has_nothing_to_revive(&framework) {
         leader.allocation_requests.request_full_round();
         return Ok(());
     }

@@ -63,7 +63,8 @@ impl LaunchTarget<'_> {
         else {
             return Ok(());
         };
-        Err(if agent.abilities.is_empty() {
+        let predates_abilities = agent.abilities.is_empty();
+        Err(if predates_abilities {
             LaunchError::OldAgent {
                 missing,
                 hostname: agent.hostname.clone(),

@@ -83,7 +83,8 @@ pub(crate) async fn call(
     } else {
         calls::carry_out(cx, framework, call, call_type).await?;
     }
-    // A lookup, such as RECONCILE, may succeed without a log entry, so its success does not prove that one was applied.
+    // An applied entry shows the queue that earlier proposals with an unknown outcome are settled. A lookup, such as
+    // RECONCILE, may succeed without an entry, so it only leaves the queue, by being dropped.
     if let Some(queued_call) = queued_call
         && kind != Some(CallKind::Lookup)
     {
@@ -102,6 +103,7 @@ const fn call_kind(call_type: Type) -> Option<CallKind> {
         Type::Suppress => Some(CallKind::Suppress),
         Type::Revive => Some(CallKind::Revive),
         Type::Subscribe | Type::UpdateFramework => Some(CallKind::Update),
+        // These look up the tasks, executors or operations of an earlier ACCEPT.
         Type::Kill | Type::Shutdown | Type::Reconcile | Type::ReconcileOperations => {
             Some(CallKind::Lookup)
         }

@@ -20,18 +20,18 @@ const MEM_MIN: Milli = Milli(32_000);
 
 /// The tasks of a LAUNCH_GROUP, each with the executor of the group.
 pub(super) fn tasks(operation: WireOperation, target: LaunchTarget<'_>) -> Vec<LaunchSpec> {
-    let has_id = operation.id.is_some();
+    let has_operation_id = operation.id.is_some();
     let group = operation.launch_group.unwrap_or_default();
-    let executor = if has_id {
+    let executor = if has_operation_id {
         Err(LaunchError::GroupOperationId)
     } else {
-        self::executor(&group.executor, target)
+        executor_spec(&group.executor, target)
     };
     let tasks = group.task_group.tasks.into_iter();
     tasks
         .map(|mut task| {
             let spec = match &executor {
-                Ok(executor) => spec(&mut task, &group.executor, executor.clone(), target)
+                Ok(executor) => task_spec(&mut task, &group.executor, executor.clone(), target)
                     .map_err(|error| error.to_string()),
                 Err(error) => Err(error.to_string()),
             };
@@ -47,7 +47,10 @@ pub(super) fn tasks(operation: WireOperation, target: LaunchTarget<'_>) -> Vec<L
         .collect()
 }
 
-fn executor(info: &ExecutorInfo, target: LaunchTarget<'_>) -> Result<ExecutorSpec, LaunchError> {
+fn executor_spec(
+    info: &ExecutorInfo,
+    target: LaunchTarget<'_>,
+) -> Result<ExecutorSpec, LaunchError> {
     let id = &info.executor_id.value;
     if info.r#type() == Type::Unknown {
         return Err(LaunchError::GroupExecutorWithoutType(id.clone()));
@@ -67,7 +70,7 @@ fn executor(info: &ExecutorInfo, target: LaunchTarget<'_>) -> Result<ExecutorSpe
 }
 
 /// Converts a task of the group, and sets the group's executor in it, as Mesos does.
-fn spec(
+fn task_spec(
     task: &mut TaskInfo,
     executor_info: &ExecutorInfo,
     executor: ExecutorSpec,

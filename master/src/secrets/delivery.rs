@@ -64,6 +64,7 @@ pub(crate) fn resolve(
 /// Removes the values from an encoded task of an app or job that an agent reports, before it reaches the log.
 pub(crate) fn redact(encoded: &Bytes) -> Bytes {
     let Ok(mut task) = TaskInfo::decode(encoded.clone()) else {
+        // An unreadable task may hold values too, so none of it is kept.
         return Bytes::new();
     };
     let secrets = task.secrets_mut();

@@ -78,10 +78,8 @@ pub(crate) fn put(
         return Ok(write);
     }
     // Beyond the limit there is a reserve, which is open to every author but the one who uses the most.
-    let usage = usage(&regency_workload::preview::state_after(
-        state,
-        vec![write.clone()],
-    )?);
+    let state_after = regency_workload::preview::state_after(state, vec![write.clone()])?;
+    let usage = usage(&state_after);
     if !usage.is_admitted(&Owner::new(secret.author.as_deref()), limit, capacity) {
         return Err(Error::Forbidden(format!(
             "there would be {} secrets of {} bytes, and the masters allow {} (--secrets-max) of {} (--secret-store-bytes-max); {}; \

@@ -20,7 +20,7 @@ pub(crate) struct ServiceFeed {
     kept_bytes_max: usize,
     /// Its receivers are woken by new events.
     log: watch::Sender<EventLog>,
-    /// The newest catalog with its log index. Once there are documents, each entry wakes its receivers.
+    /// The newest catalog with its log index. Each entry wakes its receivers, unless the cluster does not use services.
     catalog: watch::Sender<(u64, Catalog)>,
 }
 
@@ -52,8 +52,8 @@ impl ServiceFeed {
     }
 
     /// Advances to the state after an entry. If entries were skipped, their events are unknown, and the history
-    /// starts again.
-    pub(crate) fn follow(&self, index: u64, state: &State, follows: bool) {
+    /// starts again. If the caller does not know that the entry `follows_previous`, its index decides.
+    pub(crate) fn follow(&self, index: u64, state: &State, follows_previous: bool) {
         let (last_index, before) = self.newest();
         let mut after = before.clone();
         after.advance(state);
@@ -61,7 +61,7 @@ impl ServiceFeed {
             *newest = (index, after.clone());
             after.is_used()
         });
-        let has_skipped_entries = !follows && index != last_index + 1;
+        let has_skipped_entries = !follows_previous && index != last_index + 1;
         if has_skipped_entries {
             self.log.send_replace(EventLog::after(index));
         } else if after.is_used() {

@@ -2,18 +2,16 @@
 //!
 //! In a *round*, the engine decides from the newest state, and this module carries its decisions out. The *planner*
 //! assigns offers to the apps that wait for resources; what they wait for is their *demand*.
-//!
-//! A *stop* is a kill that is committed together with a *claim*, which keeps resources for the instance's successor. A
-//! *withdrawal* removes an instance from names and routes some time before its kill.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use regency_auth::Access;
+use regency_planner::StopPermission;
 use regency_runtime::IdGenerator;
 use regency_services::engine::{Engine, Round, RoundInputs};
-use regency_state::{ClaimChange, Command, ExpireFilters, WriteDocuments};
+use regency_state::{ClaimChange, Command, ExpireFilters, Transaction, WriteDocuments};
 use regency_types::ClusterTime;
 use regency_workload::Call;
 use regency_workload::framework::{BuiltinFramework, SERVICES};
@@ -85,50 +83,8 @@ impl Rounds for ServiceRounds {
             )
         });
         let (round, _engine_guard) = decision.await?;
-        let mut has_work =
-            !round.calls.is_empty() || !round.writes.is_empty() || round.needs_timestamp_entry;
-        let session = cx.session();
-        let to_wire = |call: Call| call.into_wire(cx.leader.cluster, SERVICES, &session.framework);
-        session
-            .call_all(round.calls.into_iter().map(to_wire).collect())
-            .await?;
-        let stops = round.stops.into_iter().map(|stop| {
-            let calls = vec![to_wire(Call::Kill(stop.task))];
-            let writes = Vec::new();
-            let claims = stop.claim.into_iter().map(ClaimChange::Put).collect();
-            session.transact(calls, writes, claims)
-        });
-        for verdict in join_all(stops).await {
-            match verdict? {
-                Ok(()) => has_work = true,
-                // Other work has taken the claimed resources. The planner looks for others.
-                Err(failure) => tracing::debug!(%failure, "stop of an instance refused"),
-            }
-        }
-        let withdrawals = round
-            .withdrawals
-            .into_iter()
-            .map(|it| cx.commit(Command::Transaction(it)));
-        for verdict in join_all(withdrawals).await {
-            match verdict {
-                Ok(()) => has_work = true,
-                Err(EngineError::Refused(refusal)) => {
-                    tracing::debug!(%refusal, "withdrawal of an instance refused")
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let writes = round.writes;
-        if !writes.is_empty() {
-            cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
-                .await?;
-        }
-        if round.needs_timestamp_entry {
-            // The engine needs only the timestamp of a new log entry, for example to end an instance's warm-up. This
-            // command is harmless: it only removes expired filters.
-            cx.commit(Command::ExpireFilters(ExpireFilters)).await?;
-        }
-        Ok(if has_work {
+        let had_work = carry_out_round(cx, round).await?;
+        Ok(if had_work {
             NextRound::Immediately
         } else {
             NextRound::AfterPause
@@ -142,6 +98,72 @@ impl Rounds for ServiceRounds {
             tracing::error!(%app, "service engine failed on an app; skipping the app until it is changed");
         }
     }
+}
+
+/// Returns whether anything was done.
+async fn carry_out_round(cx: &RoundContext, round: Round) -> Result<bool, EngineError> {
+    let mut had_work =
+        !round.calls.is_empty() || !round.writes.is_empty() || round.needs_timestamp_entry;
+    let session = cx.session();
+    let to_wire = |call: Call| call.into_wire(cx.leader.cluster, SERVICES, &session.framework);
+    session
+        .call_all(round.calls.into_iter().map(to_wire).collect())
+        .await?;
+    had_work |= commit_stops(cx, round.stops).await?;
+    had_work |= commit_withdrawals(cx, round.withdrawals).await?;
+    let writes = round.writes;
+    if !writes.is_empty() {
+        cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
+            .await?;
+    }
+    if round.needs_timestamp_entry {
+        // The engine needs only the timestamp of a new log entry, for example to end an instance's warm-up. This
+        // command is harmless: it only removes expired filters.
+        cx.commit(Command::ExpireFilters(ExpireFilters)).await?;
+    }
+    Ok(had_work)
+}
+
+/// Kills instances, each in one entry with the claim that keeps resources for its successor. Returns whether any was
+/// accepted.
+async fn commit_stops(cx: &RoundContext, stops: Vec<StopPermission>) -> Result<bool, EngineError> {
+    let session = cx.session();
+    let commits = stops.into_iter().map(|stop| {
+        let kill = Call::Kill(stop.task).into_wire(cx.leader.cluster, SERVICES, &session.framework);
+        let writes = Vec::new();
+        let claims = stop.claim.into_iter().map(ClaimChange::Put).collect();
+        session.transact(vec![kill], writes, claims)
+    });
+    let mut is_any_accepted = false;
+    for verdict in join_all(commits).await {
+        match verdict? {
+            Ok(()) => is_any_accepted = true,
+            // Other work has taken the claimed resources. The planner looks for others.
+            Err(failure) => tracing::debug!(%failure, "stop of an instance refused"),
+        }
+    }
+    Ok(is_any_accepted)
+}
+
+/// Removes instances from names and routes, some time before their kills. Returns whether any was accepted.
+async fn commit_withdrawals(
+    cx: &RoundContext,
+    withdrawals: Vec<Transaction>,
+) -> Result<bool, EngineError> {
+    let commits = withdrawals
+        .into_iter()
+        .map(|it| cx.commit(Command::Transaction(it)));
+    let mut is_any_accepted = false;
+    for verdict in join_all(commits).await {
+        match verdict {
+            Ok(()) => is_any_accepted = true,
+            Err(EngineError::Refused(refusal)) => {
+                tracing::debug!(%refusal, "withdrawal of an instance refused")
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(is_any_accepted)
 }
 
 /// Lets the engine decide a round, publishes its report, and notifies the planner if the demands have changed.
@@ -175,6 +197,7 @@ fn decide_and_publish(
         now,
         wall: leader.clock.wall(),
     });
+    // Note the time if the round drops old versions of apps because the document store is short of room.
     if round.prunes_for_room {
         rounds.services.last_pruning.send_replace(Some(now));
     }

@@ -141,6 +141,7 @@ pub(super) fn detail_page(
         path: "/slave/log".to_owned(),
     };
     let certificate_name = context.state().owner(&OwnedId::Agent(agent.id.clone()));
+    let usage_html = &context.leader_query_html;
     let buttons = html! {
         a.button href=(log.viewer_url()) { "Log" }
         @if agent.drain.is_none() { (OperatorAction::Drain(id.to_owned()).button(context)) }
@@ -148,7 +149,7 @@ pub(super) fn detail_page(
     };
     Some(html! {
         (heading("Agent", &agent.spec.hostname, &badge(state_label(context, agent)), &buttons))
-        @if let Some(usage) = &context.leader_query_html { div #why { (usage) } }
+        @if let Some(usage) = usage_html { div #why { (usage) } }
         div.card {
             (definition_list(vec![
                 ("ID", html! { (agent.id) }),

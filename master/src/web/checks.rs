@@ -61,6 +61,7 @@ pub(super) fn section(app: &App) -> Markup {
             settings: check,
         }));
     }
+    // The general check is the one object `check`, which has its target in a field named after the protocol.
     for (protocol, field) in [("HTTP", "http"), ("TCP", "tcp"), ("COMMAND", "exec")] {
         rows.extend(app["check"].get(field).map(|target| CheckRow {
             kind: "general",

@@ -1,4 +1,5 @@
-//! The web page of this cluster and its peers. It shows each peer's summary, and links to the peer's own pages.
+//! The web page of this cluster (the *home*) and its peers, the other clusters in `--peer-clusters`.
+//! It shows each peer's summary, and links to the peer's own pages.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use super::page::Page;
 use super::page_context::PageContext;
 use crate::clusters::PeerClusters;
 
+/// The page around the [`cards`], which `context` holds already rendered if the visitor may see them.
 pub(super) fn page(context: &PageContext) -> Markup {
     html! {
         h1 { "Clusters" }

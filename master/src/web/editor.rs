@@ -41,6 +41,7 @@ pub(super) fn app_as_yaml(context: &PageContext, app: &App) -> anyhow::Result<St
 /// Whether this app would get the role `*` if its definition named none. `false` if the visitor cannot know.
 fn is_unreserved_by_default(context: &PageContext, app: &PathId) -> bool {
     let default_role = context.identity.flags.get("service_role");
+    // A top-level group with `enforceRole` overrides the default: `/shop/web` then gets the role `shop`.
     let top_group = app
         .as_str()
         .trim_start_matches('/')
@@ -72,8 +73,9 @@ pub(super) fn parse(text: &str) -> Result<Value, DefinitionError> {
             message: warning.text,
         });
     }
-    // The API keeps the fields that Marathon lacks unless they are null. The editor shows them,
-    // so the user has deleted any that is absent. Pasted output of `/v2/apps` is the exception, as it hides them.
+    // An update that omits a field which only Regency has keeps its stored value; only null removes it. The editor
+    // shows these fields, so an absent one was deleted by the user, and is sent as null. That does not hold for pasted
+    // output of `/v2/apps`, which omits them.
     let is_api_output = app.get("versionInfo").is_some();
     if !is_api_output && let Some(fields) = app.as_object_mut() {
         for field in NON_MARATHON_FIELDS {

@@ -35,22 +35,22 @@ fn lanes(state: &State) -> Option<Markup> {
     let since_first = |wall: WallTime| wall.0.saturating_sub(first_change.0) as f64;
     let total_ms = since_first(state.wall());
     let mut lanes: BTreeMap<NodeId, Vec<Segment>> = BTreeMap::new();
-    // The current term is recorded as a change only when the agents are back.
+    // A leader records its change only when the agents are back, so the current term may not be among the changes yet.
     let current = state.term()?;
-    let mut end = since_first(current.wall);
+    let mut term_end = since_first(current.wall);
     lanes.insert(
         current.master.node,
-        vec![Segment::new(Colour::Primary, end..total_ms)],
+        vec![Segment::new(Colour::Primary, term_end..total_ms)],
     );
     let mut outages = Vec::new();
-    let mut replaced_by_next_change = None;
+    let mut leader_before_next_change = None;
     let mut has_unrecorded_leaders = false;
     for change in state.leader_changes().rev() {
         let term_start = since_first(change.wall);
-        // If the next change replaced another master than the one elected here, that master led in between, and was
-        // replaced before it recorded its own change.
+        // Master 1 was elected here, but the next recorded change is from master 2 to 3. Then master 2 led for a part
+        // of this segment, and was replaced before it recorded its own change.
         let hides_unrecorded_leader =
-            replaced_by_next_change.is_some_and(|node| node != change.to.node);
+            leader_before_next_change.is_some_and(|node| node != change.to.node);
         let colour = if hides_unrecorded_leader {
             Colour::Secondary
         } else {
@@ -59,11 +59,13 @@ fn lanes(state: &State) -> Option<Markup> {
         lanes
             .entry(change.to.node)
             .or_default()
-            .push(Segment::new(colour, term_start..end));
+            .push(Segment::new(colour, term_start..term_end));
         has_unrecorded_leaders |= hides_unrecorded_leader;
-        replaced_by_next_change = change.from.as_ref().map(|from| from.node);
-        end = (term_start - change.outage().map_or(0.0, |ms| ms.0 as f64)).max(0.0);
-        outages.push(Segment::new(Colour::Bad, end..term_start));
+        leader_before_next_change = change.from.as_ref().map(|from| from.node);
+        let outage_ms = change.outage().map_or(0.0, |ms| ms.0 as f64);
+        let outage_start = (term_start - outage_ms).max(0.0);
+        outages.push(Segment::new(Colour::Bad, outage_start..term_start));
+        term_end = outage_start;
     }
     Some(html! {
         div.card.lanes role="img" aria-label="Which master led when; the list below has the same in words" {

@@ -24,6 +24,8 @@ use crate::api::respond_on_read_pool;
 
 /// The number of segments in `/frameworks/F/executors/E/runs/R`. Agents list no directory above a sandbox.
 const SANDBOX_DEPTH: usize = 6;
+/// The position of the executor id `E` among those segments.
+const EXECUTOR_SEGMENT: usize = 3;
 /// Maximum number of parent directories that are shown as links.
 const BREADCRUMB_LINKS_MAX: usize = 16;
 
@@ -101,7 +103,7 @@ fn heading_with_breadcrumbs(context: &PageContext, location: &SandboxPath) -> Ma
                     @let page = Page::Task { framework: framework.to_owned(), task: task.to_owned() };
                     a href=(page.path()) { "Task " (task) }
                 } @else {
-                    "Executor " (parts[3])
+                    "Executor " (parts[EXECUTOR_SEGMENT])
                 }
                 @for depth in SANDBOX_DEPTH..=parts.len() {
                     @let name = if depth == SANDBOX_DEPTH { "Sandbox" } else { parts[depth - 1] };

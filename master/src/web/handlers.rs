@@ -31,7 +31,8 @@ pub(super) async fn show(
     let Some(page) = Page::from_path(uri.path()) else {
         return respond_on_read_pool(move || confirmation_page(&context, &uri)).await;
     };
-    // A slow query is left to the page's first live update.
+    // Some pages show data that only the leader has. If that is slow to get, the page is sent without it, and
+    // the browser receives it with the first live update.
     if let Some(query) = leader_query::query_for_page(&context, &page)
         && !query.is_slow()
     {
@@ -83,7 +84,8 @@ impl AllowedAction {
             Some(Self::Operator(_)) => {
                 Err(ApiFailure::new(StatusCode::FORBIDDEN, READ_ONLY_MESSAGE))
             }
-            _ => Err(ApiFailure::new(
+            // In a read-only UI, the forms of apps and jobs do not exist at all.
+            Some(Self::Workload(_)) | None => Err(ApiFailure::new(
                 StatusCode::NOT_FOUND,
                 "There is no such page.",
             )),
@@ -165,7 +167,7 @@ pub(super) async fn perform_action(
     redirect_once_applied(&web_state, &page).await
 }
 
-/// After a preview or an error, the editor is shown again with its text.
+/// Submits the definition from the editor. After a preview or an error, the editor is shown again with its text.
 async fn submit_definition(
     web_state: &WebState,
     visitor: &Visitor,

@@ -25,6 +25,7 @@ pub(super) fn full_page(
     main: &Markup,
     static_part: &Markup,
 ) -> Response<Body> {
+    // The script `live.js` keeps `#news` up to date with the page that `data-page` names.
     let main =
         html! { div #news data-page=[is_live.then(|| page.path())] { (main) } (static_part) };
     html_response(
@@ -146,7 +147,8 @@ fn content_security_policy(context: &PageContext) -> String {
     let mut policy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'; connect-src 'self'"
         .to_owned();
-    // Host names come from the flags of masters. Without a scheme, that of the page applies.
+    // Host names come from the flags of masters, and one with a space or `;` would change the policy. They need no
+    // scheme, since that of the page applies.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
     for address in context
         .other_masters()

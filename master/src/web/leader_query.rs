@@ -1,5 +1,6 @@
 //! Queries of web pages to the leader, rendered as HTML: explanations of offers and tasks, the launch queue of a
-//! service, and the lists of problems, agent groups and clusters.
+//! service, and the lists of problems, agent groups and clusters. The measured usage of an agent or task is
+//! fetched in the same way, although it comes from the agent.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use super::{WebState, agent_groups, autoscale, clusters, overview};
 /// The rest of the page does not wait longer for a leader that is frozen.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A request that only the leader can answer.
+/// A request for a part of a page that is not in the replicated state.
 pub(super) enum LeaderQuery {
     /// The query of `/regency/explain`.
     Explain(ExplainQuery),
@@ -117,7 +118,7 @@ pub(super) async fn render_result(
             Ok(Ok(response)) => return Some(response),
             Ok(Err(failure)) if failure.code == StatusCode::FORBIDDEN => return None,
             Ok(Err(failure)) => failure.message,
-            Err(_elapsed) if query.is_slow() => {
+            Err(_elapsed) if matches!(query, LeaderQuery::Usage(..)) => {
                 "The agent does not report what is in use.".to_owned()
             }
             Err(_elapsed) => {

@@ -77,6 +77,7 @@ impl StatusLine {
                 leader
             },
             outage: match out_of_touch_leader {
+                // That leader still commits writes; only this master is cut off from it.
                 Some(_) => None,
                 None => cx.consensus.write_outage(),
             },

@@ -37,6 +37,7 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
         .container
         .as_ref()
         .and_then(|container| container.docker.as_ref());
+    // The catalog of apps is keyed by task id alone, which a task of another framework may share.
     let instance = context
         .catalog
         .instance(&task.key.task)
@@ -76,6 +77,7 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
     })
 }
 
+/// Links to the output of the task's members: its init steps and sidecars.
 fn member_logs(info: &TaskInfo, sandbox: &SandboxPath) -> Markup {
     let viewer_url = |member: &str, file: &str| {
         sandbox

@@ -33,6 +33,7 @@ use super::{WebState, layout};
 use crate::flags::UiMode;
 
 pub(super) const ROUTE: &str = "/ui/actions/exec/{framework}/{task}";
+/// Starts bash, without a history file or `.bashrc`, if the task has it; otherwise sh.
 const SHELL: [&str; 3] = [
     "sh",
     "-c",
@@ -47,6 +48,7 @@ const FRAME_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ShellRequest {
+    /// The id of the new session.
     id: String,
     columns: u16,
 }

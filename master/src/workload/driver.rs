@@ -4,8 +4,8 @@
 //! decisions are committed. After a round without work, the driver pauses as the engine's [`Pace`] specifies.
 //!
 //! An engine is restarted after a failure, since ending the term would let one bad app depose every leader in turn.
-//! Its framework then subscribes again. That entry follows all of its earlier proposals in the log, so the state then
-//! shows the outcome of each.
+//! Its framework then subscribes again. That is logged after all earlier proposals of the engine, so once it
+//! is applied, the restarted engine sees which of them took effect.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -225,14 +225,12 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
             }
         };
         let new_entry = async {
+            let OnNewEntry::Wake { undelayed_rounds } = pace.on_new_entry else {
+                return pending().await;
+            };
             let is_taking_over = n_pauses_since_start <= TAKEOVER_PAUSES;
-            match pace.on_new_entry {
-                OnNewEntry::Ignore => pending().await,
-                OnNewEntry::Wake { undelayed_rounds } => {
-                    if n_idle_in_a_row > undelayed_rounds && !is_taking_over {
-                        sleep(NEW_ENTRY_DELAY).await;
-                    }
-                }
+            if n_idle_in_a_row > undelayed_rounds && !is_taking_over {
+                sleep(NEW_ENTRY_DELAY).await;
             }
             states.changed().await
         };

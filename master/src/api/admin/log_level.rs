@@ -81,6 +81,7 @@ pub(in crate::api) async fn record_for_follower(
     caller: Caller,
     Query(change): Query<LogLevelChange>,
 ) -> Result<StatusCode, AccessDenied> {
+    // The level is changed by `/logging/toggle` or by SET_LOGGING_LEVEL, so the permission for either is enough.
     if !caller.may(Action::GetEndpoints, Some("/logging/toggle")) {
         caller.authorize(Action::SetLogLevel, None)?;
     }

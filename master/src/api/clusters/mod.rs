@@ -1,8 +1,7 @@
 //! The routes about peer clusters: their list, and the two that the masters of a peer call.
 //!
-//! A *peer* is another cluster that this one calls or is called by. In the list, the *home* is this cluster. For a run
-//! of a job, it is the cluster to which the run was submitted. A home may place the run in a peer, which hosts it as a
-//! *guest*.
+//! A peer is another cluster that this one calls or is called by. It polls `summary`, and calls `exchange_runs` to have
+//! runs of its own jobs executed here.
 
 pub(crate) mod peer_proxy;
 
@@ -23,20 +22,20 @@ use crate::leader::Leader;
 use crate::problems;
 use crate::workload::WorkloadRights;
 
-/// Lists the clusters from the last polls, so that no peer delays the response. Without a leader, this master's polls
-/// are used.
+/// Lists this cluster and its peers. The peers are described from their last polls, so that none delays the response.
 pub(super) async fn list(request: RequestContext) -> Result<Json<ClusterList>, WorkloadError> {
-    let mut home = ClusterEntry {
+    let mut this_cluster = ClusterEntry {
         name: request.cx.clusters.home.clone().unwrap_or_default(),
         is_home: true,
         ..ClusterEntry::default()
     };
     match summary(request.clone()).await {
         Ok(Json(summary)) => {
-            home.summary = Some(summary);
-            home.age_ms = Some(0);
+            this_cluster.summary = Some(summary);
+            this_cluster.age_ms = Some(0);
         }
-        Err(WorkloadError::Status(_, message)) => home.error = Some(message),
+        // Without a leader there is no summary of this cluster, but the peers are still listed.
+        Err(WorkloadError::Status(_, message)) => this_cluster.error = Some(message),
         Err(error) => return Err(error),
     }
     let peers = request
@@ -46,7 +45,7 @@ pub(super) async fn list(request: RequestContext) -> Result<Json<ClusterList>, W
         .into_iter()
         .map(|link| link.describe());
     Ok(Json(ClusterList {
-        clusters: [home].into_iter().chain(peers).collect(),
+        clusters: [this_cluster].into_iter().chain(peers).collect(),
     }))
 }
 
@@ -107,7 +106,7 @@ fn cluster_resources(amounts: &Quantities) -> ClusterRoom {
 pub(super) async fn exchange_runs(
     request: RequestContext,
 ) -> Result<Json<PeerResponse>, WorkloadError> {
-    let Some(home) = request.caller().peer_cluster().map(str::to_owned) else {
+    let Some(calling_peer) = request.caller().peer_cluster().map(str::to_owned) else {
         return Err(Error::Forbidden(
             "only the masters of a peer cluster place runs; give a job the field 'clusters'"
                 .to_owned(),
@@ -120,25 +119,24 @@ pub(super) async fn exchange_runs(
     let outcome = request.write(Store::Jobs, move |context, base| {
         let catalog = base.jobs();
         let is_authenticated = context.caller().principal().is_some();
-        let answer = context.with_job_context(base, None, |cx| {
-            context
-                .cx
-                .jobs
-                .with_reader(&context.rights, None, |reader| {
-                    let host = GuestHost {
-                        home: &home,
-                        principal_of: &|caller| {
-                            is_authenticated.then(|| peer::principal(&home, caller))
-                        },
-                        guests_max: context.cx.clusters.flags.peer_runs_max.into(),
-                        cx,
-                        reader,
-                    };
-                    host.answer(&catalog, &message)
-                })
-        });
-        let (result, writes) = answer?;
-        // The home numbers each run that it places, so a repeated request is harmless, and needs no stored receipt to
+        let principal_of = |submitter: Option<&str>| {
+            is_authenticated.then(|| peer::principal(&calling_peer, submitter))
+        };
+        let master = &context.cx;
+        let (result, writes) = context.with_job_context(base, None, |job_context| {
+            master.jobs.with_reader(&context.rights, None, |reader| {
+                // The runs are guests in this cluster; their home is the peer to which they were submitted.
+                let host = GuestHost {
+                    home: &calling_peer,
+                    principal_of: &principal_of,
+                    guests_max: master.clusters.flags.peer_runs_max.into(),
+                    cx: job_context,
+                    reader,
+                };
+                host.answer(&catalog, &message)
+            })
+        })?;
+        // The peer numbers each run that it places, so a repeated request is harmless, and needs no stored receipt to
         // detect it. Each run records its submitter, so the write needs no audit record.
         Ok(WritePlan {
             change: writes.into(),

@@ -119,7 +119,7 @@ pub(crate) async fn strip_prefix(mut request: Request) -> Request {
     request
 }
 
-/// The response to a prefix that was not taken off.
+/// The response to a path that still begins with `/clusters/NAME` when it is routed.
 pub(crate) async fn without_peers() -> Response {
     let message =
         "this master passes nothing on: it has no --peer-clusters, or the path names two clusters";
@@ -133,10 +133,8 @@ pub(crate) async fn check_and_forward(
     request: Request,
     next: Next,
 ) -> Response {
-    // This header marks a request that comes from a peer.
-    if request.headers().contains_key(CLUSTER_HEADER)
-        && let Err(denial) = check_request_of_peer(&caller, &request)
-    {
+    let is_from_peer = request.headers().contains_key(CLUSTER_HEADER);
+    if is_from_peer && let Err(denial) = check_request_of_peer(&caller, &request) {
         return WorkloadError::Status(StatusCode::FORBIDDEN, denial.to_string()).into_response();
     }
     match request.extensions().get().cloned() {
@@ -177,27 +175,45 @@ fn check_route_of_user(request: &Request) -> Result<(), CrossClusterDenial> {
     Ok(())
 }
 
-/// Checks a request from a peer. Its users need `get_endpoints`, because some routes and parts of responses have no
-/// ACL of their own.
+/// Checks a request from a peer. Its caller lacks a principal only if this cluster has neither authentication nor ACLs.
 fn check_request_of_peer(caller: &Caller, request: &Request) -> Result<(), CrossClusterDenial> {
     if request.extensions().get::<TargetCluster>().is_some() {
         return Err(CrossClusterDenial::SecondHop);
     }
     let is_from_masters =
         is_route_of_masters(request) && !request.headers().contains_key(USER_REQUEST_HEADER);
-    if !is_from_masters {
-        check_route_of_user(request)?;
+    if is_from_masters {
+        check_request_of_peer_masters(caller, request)
+    } else {
+        check_request_of_peer_user(caller, request)
     }
+}
+
+/// A peer's masters may always read this cluster's summary. Their writes, which place runs here, need enforced ACLs.
+fn check_request_of_peer_masters(
+    caller: &Caller,
+    request: &Request,
+) -> Result<(), CrossClusterDenial> {
+    let is_authenticated_write = caller.principal().is_some() && !request.method().is_safe();
+    if is_authenticated_write && !caller.is_under_acls() {
+        return Err(CrossClusterDenial::NoAcls);
+    }
+    Ok(())
+}
+
+/// A peer's users need `get_endpoints`, because some routes and parts of responses have no ACL of their own.
+fn check_request_of_peer_user(
+    caller: &Caller,
+    request: &Request,
+) -> Result<(), CrossClusterDenial> {
+    check_route_of_user(request)?;
     let Some(principal) = caller.principal() else {
         return Ok(());
     };
-    if is_from_masters && request.method().is_safe() {
-        return Ok(());
-    }
     if !caller.is_under_acls() {
         return Err(CrossClusterDenial::NoAcls);
     }
-    if !is_from_masters && !caller.is_allowed_for_all_objects(Action::GetEndpoints) {
+    if !caller.is_allowed_for_all_objects(Action::GetEndpoints) {
         return Err(CrossClusterDenial::NoEndpointGrant(principal.to_owned()));
     }
     Ok(())
@@ -249,10 +265,11 @@ async fn forward_to_peer(
         )));
     }
     head.headers = response_headers(&head.headers, name);
-    // The request keeps its slot until the body ends. The peer applies its own ACLs, so here only the end of the
-    // caller's credential revokes access: the check of this cluster's ACLs is always `true`.
     let end = async move {
+        // The request keeps its slot until the body ends.
         let _slot = slot;
+        // Only a revoked or expired credential ends the caller's access. The callback that would check this
+        // cluster's ACLs always allows, because the peer applies its own.
         tokio::select! {
             () = peer_silence => {}
             () = caller.access_revoked("peer cluster", |_| std::future::ready(true)) => {}

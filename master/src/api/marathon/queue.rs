@@ -25,7 +25,8 @@ const ROUND_WAIT: Duration = Duration::from_secs(5);
 pub(in crate::api) async fn list(context: RequestContext) -> Result<Response, WorkloadError> {
     let leader = context.require_leader().await?;
     let index = context.read_barrier().await?;
-    let report = if context.catalog().is_used() {
+    let has_ever_had_apps = context.catalog().is_used();
+    let report = if has_ever_had_apps {
         wait_for_round(&context, index).await?
     } else {
         Arc::default()
@@ -100,7 +101,11 @@ pub(in crate::api) async fn reset_delay(
     let app = &context.app_id()?;
     context.require_leader().await?;
     context.read_barrier().await?;
-    let run_as = context.catalog().app(app, &context.rights)?.1.app.run_as();
+    let run_as = {
+        let catalog = context.catalog();
+        let (_, definition) = catalog.app(app, &context.rights)?;
+        definition.app.run_as()
+    };
     context
         .rights
         .authorize(Some(&run_as))

@@ -63,6 +63,7 @@ fn build_response(
     let embed = Embed::from_parameters(parameters.all("embed"), cx.clock.wall());
     let body = match request {
         ReadRequest::Apps(group) => {
+            // The response to `/v2/apps/GROUP/*` has its apps under the key `*`.
             let key = if group.is_some() { "*" } else { "apps" };
             let labels = parameters.text("label").unwrap_or_default().parse()?;
             let filter = Filter {
@@ -79,6 +80,7 @@ fn build_response(
         }
         ReadRequest::App(id) => {
             let (service, definition) = catalog.app(&id, rights)?;
+            // A single app always comes with its tasks and last failure, whatever `embed` says.
             let mut app = view::app::status(
                 catalog,
                 service,
@@ -169,6 +171,19 @@ fn tasks_response(
             .collect();
         return Ok(text(StatusCode::OK, lines));
     }
+    let states = requested_task_states(context)?;
+    let all_tasks = apps.flat_map(|(service, _)| view::task::app_tasks(service));
+    let matching_tasks = all_tasks
+        .filter(|task| states.is_empty() || states.iter().any(|state| task["state"] == *state));
+    let tasks: Vec<String> = matching_tasks.map(|task| task.to_string()).collect();
+    Ok(reply::json(
+        StatusCode::OK,
+        format_args!("{{\"tasks\":[{}]}}", tasks.join(",")),
+    ))
+}
+
+/// The states that the parameter `status` selects; empty for all.
+fn requested_task_states(context: &RequestContext) -> Result<Vec<&'static str>, Error> {
     let mut states = Vec::new();
     for status in context.parameters.all("status") {
         match status.to_lowercase().as_str() {
@@ -182,14 +197,7 @@ fn tasks_response(
             }
         }
     }
-    let all_tasks = apps.flat_map(|(service, _)| view::task::app_tasks(service));
-    let matching_tasks = all_tasks
-        .filter(|task| states.is_empty() || states.iter().any(|state| task["state"] == *state));
-    let tasks: Vec<String> = matching_tasks.map(|task| task.to_string()).collect();
-    Ok(reply::json(
-        StatusCode::OK,
-        format_args!("{{\"tasks\":[{}]}}", tasks.join(",")),
-    ))
+    Ok(states)
 }
 
 fn leader_address(context: &RequestContext) -> Option<String> {

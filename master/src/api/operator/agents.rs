@@ -28,6 +28,7 @@ pub(super) async fn carry_out<C: OperatorContext>(
     let Some(agent_id) = agent_id_in(call, call_type) else {
         return OperatorError::NotImplemented(call_type.as_str_name().to_owned()).into_response();
     };
+    // As in Mesos, only MARK_AGENT_GONE names an unknown agent in its error.
     let unknown = || match call_type {
         Type::MarkAgentGone => OperatorError::NoSuchAgent(agent_id.to_owned()).into_response(),
         _ => OperatorError::UnknownAgent.into_response(),
@@ -65,6 +66,7 @@ fn command(call: &Call, call_type: Type, agent: AgentId) -> Command {
         Type::DeactivateAgent => Command::DeactivateAgent(DeactivateAgent { agent }),
         Type::ReactivateAgent => Command::ReactivateAgent(ReactivateAgent { agent }),
         Type::MarkAgentGone => Command::MarkAgentGone(MarkAgentGone { agent }),
+        // `agent_id_in` has ruled out all other types but DRAIN_AGENT.
         _ => {
             let drain = call.drain_agent.as_ref();
             Command::DrainAgent(DrainAgent {

@@ -30,7 +30,7 @@ use crate::api::read_pool::encoding_failed;
 use crate::api::streamed_body::streamed_body;
 use crate::query::v1;
 
-/// Mesos takes the longest prefix that is a route, so more than one path arrives here.
+/// Mesos routes by prefix, so it also answers at paths below `/api/v1`.
 const PATHS: [&str; 3] = ["/api/v1", "/api/v1/", "/api/v1/operator"];
 
 pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
@@ -129,7 +129,7 @@ async fn dispatch<C: OperatorContext>(
 enum BodySize {
     /// It is encoded in the handler.
     Small,
-    /// It is encoded on the read pool, and streamed.
+    /// It is encoded on separate threads, the read pool, and streamed.
     Large,
 }
 
@@ -167,14 +167,14 @@ async fn answer_read<C: OperatorContext>(
         &view,
     );
     if size == BodySize::Small {
-        return Ok(head
-            .map(|_| encode(response_encoding, &v1::answer(&view.view(), response_type)).into()));
+        let body = encode(response_encoding, &v1::answer(&view.view(), response_type));
+        return Ok(head.map(|_empty_body| body.into()));
     }
     let body_stream = streamed_body(&parts.extensions, move |out| {
         v1::write_answer(&view.view(), response_type, response_encoding, out)
     });
     Ok(match body_stream.await {
-        Some(body_stream) => head.map(|_| body_stream),
+        Some(body_stream) => head.map(|_empty_body| body_stream),
         None => encoding_failed(),
     })
 }

@@ -78,6 +78,8 @@ impl OperatorContext for LiveContext {
                 "no leader was heard since the start".to_owned(),
             ));
         }
+        // The first leader writes the cluster id into the state. Until then a new state has none, and a restored one
+        // has that of its backup.
         let applied_cluster = self.api.consensus.state().get().state.cluster();
         if applied_cluster.is_none() || applied_cluster != self.api.consensus.cluster_id() {
             return Err(Unavailable(

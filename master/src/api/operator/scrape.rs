@@ -1,6 +1,7 @@
 //! The body of `/metrics`: the recorder's series, and the gauges that are computed at each scrape.
 //!
-//! `cx.leading()` is set on the leader. `cx.serving()` is set there too, but not while its majority is in doubt.
+//! Only the leader has some of the gauges. `cx.leader_for_reads()` is set on it even while no majority has recently
+//! confirmed its leadership; `cx.serving_leader()` is then `None`.
 
 use std::time::Instant;
 
@@ -30,10 +31,7 @@ pub(super) fn render(cx: &MasterContext, caller: &Caller) -> String {
         + &metrics::pools::text(cx.jobs.visible_pools(rights))
         + &scaling_gauges(cx, rights)
         + &credential_gauges(cx)
-        + &metrics::backups::text(crate::backups::age(
-            &consensus.state().get().state,
-            cx.clock.wall(),
-        ))
+        + &backup_gauges(cx)
         + &write_gauges(cx)
         + &peer_gauges(cx)
         + &problem_gauges(cx, rights)
@@ -42,7 +40,8 @@ pub(super) fn render(cx: &MasterContext, caller: &Caller) -> String {
     text
 }
 
-/// Nothing is hidden where anybody may scrape, nor from a principal that may read Mesos' metrics.
+/// The rights by which the gauges are filtered. A caller sees all of them if `/metrics` needs no authentication, or if
+/// the ACLs let it read Mesos' `/metrics/snapshot`.
 fn scrape_rights(cx: &MasterContext, caller: &Caller) -> WorkloadRights {
     let sees_all = !cx.access.requires_authentication(Realm::Metrics)
         || caller.may(Action::GetEndpoints, Some("/metrics/snapshot"));
@@ -107,6 +106,11 @@ fn credential_gauges(cx: &MasterContext) -> String {
         crate::tokens::valid(state, cx.clock.wall()).count(),
         cx.agent_files.sessions.n_free(),
     )
+}
+
+fn backup_gauges(cx: &MasterContext) -> String {
+    let state = &cx.consensus.state().get().state;
+    metrics::backups::text(crate::backups::age(state, cx.clock.wall()))
 }
 
 fn peer_gauges(cx: &MasterContext) -> String {

@@ -283,6 +283,7 @@ fn add_app_routes(api: &mut RouteTable) {
     .returns_field::<Option<AppTask<'_>>>("task");
 }
 
+/// `matches_ambiguous_ids` lets a write reach a group such as `/shop/versions`, whose path looks like another route's.
 fn add_group_routes(api: &mut RouteTable) {
     api.section("groups", Workload, "Trees of apps.");
     for (path, name) in [

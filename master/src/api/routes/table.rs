@@ -86,6 +86,17 @@ pub(crate) struct ResponseType {
     pub(crate) field: Option<&'static str>,
 }
 
+impl ResponseType {
+    fn json<T: JsonSchema>(status: u16) -> Self {
+        Self {
+            status,
+            media_type: Some(JSON),
+            schema: Some(SchemaGenerator::subschema_for::<T>),
+            field: None,
+        }
+    }
+}
+
 impl RouteTable {
     pub(crate) fn routes(&self) -> impl Iterator<Item = &Route> {
         self.sections.iter().flat_map(|section| &section.routes)
@@ -209,31 +220,34 @@ impl Route {
     }
 
     pub(super) fn returns<T: JsonSchema>(&mut self, status: u16) -> &mut Self {
-        self.returns_media(status, JSON).last_response().schema =
-            Some(SchemaGenerator::subschema_for::<T>);
-        self
+        self.add_response(ResponseType::json::<T>(status))
     }
 
     /// A response with the status 200 that has its value in one field.
     pub(super) fn returns_field<T: JsonSchema>(&mut self, name: &'static str) -> &mut Self {
-        self.returns::<T>(200).last_response().field = Some(name);
-        self
+        self.add_response(ResponseType {
+            field: Some(name),
+            ..ResponseType::json::<T>(200)
+        })
     }
 
     pub(super) fn returns_media(&mut self, status: u16, media_type: &'static str) -> &mut Self {
-        self.returns_nothing(status).last_response().media_type = Some(media_type);
-        self
+        self.add_response(ResponseType {
+            status,
+            media_type: Some(media_type),
+            ..ResponseType::default()
+        })
     }
 
     pub(super) fn returns_nothing(&mut self, status: u16) -> &mut Self {
-        self.responses.push(ResponseType {
+        self.add_response(ResponseType {
             status,
             ..ResponseType::default()
-        });
-        self
+        })
     }
 
-    fn last_response(&mut self) -> &mut ResponseType {
-        self.responses.last_mut().expect("one was just added")
+    fn add_response(&mut self, response: ResponseType) -> &mut Self {
+        self.responses.push(response);
+        self
     }
 }

@@ -39,7 +39,8 @@ impl RequestContext {
 
     /// Requires the ACL `administer_cluster` for all operations.
     pub(super) fn authorize_cluster_administrator(&self) -> Result<(), Error> {
-        self.rights.authorize(None).map_err(Error::from)
+        let no_specific_app = None;
+        self.rights.authorize(no_specific_app).map_err(Error::from)
     }
 
     /// The value of a parameter in the path; empty if the route has none of this name.
@@ -74,7 +75,7 @@ impl RequestContext {
     }
 
     /// The `Leader` if this master leads; otherwise the error by which the request is forwarded. Waits during an
-    /// election, because the Python client does not retry a 503.
+    /// election, because Marathon's Python client does not retry a 503.
     pub(super) async fn require_leader(&self) -> Result<Arc<Leader>, WorkloadError> {
         match self.cx.await_leader().await {
             CurrentLeader::Here(leader) => Ok(leader),

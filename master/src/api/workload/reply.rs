@@ -61,6 +61,7 @@ impl IntoResponse for WorkloadError {
             Self::Status(code, message) => json(code, json!({"message": message})),
             Self::NotLeader(leader, uri) => {
                 let mut response = responses::redirect(&leader, &uri);
+                // The leader detects a repeated request, so a master that forwards this one may send it again.
                 response.extensions_mut().insert(Idempotent);
                 response
             }

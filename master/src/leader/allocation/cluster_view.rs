@@ -27,6 +27,8 @@ pub(crate) fn view(
 ) -> ClusterView {
     let mut view = allocation::view(state, attached, connected, remote_agent_predicate(domain));
     set_offer_minimums(state, &mut view);
+    // The allocator keeps unused guarantees free. It need not for the part that a pool has lent to other pools, since
+    // preempting their tasks brings that part back.
     let mut loans = Loans::default();
     loans.follow(state, state.now());
     loans.reduce_guarantees(&mut view);

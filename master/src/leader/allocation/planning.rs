@@ -100,6 +100,7 @@ impl AllocationRounds {
             .view(selected_agents.as_ref(), &connected, is_remote);
         set_offer_minimums(&state, &mut view);
         self.exclusions.apply_to(&state, &mut view);
+        // A framework whose offer of an agent has just expired does not get that agent right back.
         leader.held_offers().exclude(&mut view, now);
         let is_full_round = round.agents.is_none();
         leader
@@ -108,20 +109,20 @@ impl AllocationRounds {
         record_stage("view", started.elapsed());
         let planning_start = Instant::now();
         let mut plan = self.run_planner(leader, inputs, view, now);
-        let mut plans = std::mem::take(&mut plan.offers);
+        let mut offers = std::mem::take(&mut plan.offers);
         // An overloaded leader makes only a few offers, since more would only lengthen its queues.
         if leader.is_backed_up() {
-            // Plans are sorted by quota and share, so the most urgent ones remain.
-            count_withheld(plans.len().saturating_sub(OVERLOAD_OFFERS_MAX));
-            plans.truncate(OVERLOAD_OFFERS_MAX);
+            // Offers are sorted by quota and share, so the most urgent ones remain.
+            count_withheld(offers.len().saturating_sub(OVERLOAD_OFFERS_MAX));
+            offers.truncate(OVERLOAD_OFFERS_MAX);
         }
-        leader.decline_history().record_offers(&plans);
+        leader.decline_history().record_offers(&offers);
         ::metrics::histogram!(metrics::ALLOCATION_SECONDS).record(started.elapsed());
         record_stage("plan", planning_start.elapsed());
         record_allocation(started);
         RoundPlan {
             plan,
-            offers: allocation::plans(&state, plans),
+            offers: allocation::plans(&state, offers),
         }
     }
 

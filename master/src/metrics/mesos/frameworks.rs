@@ -14,7 +14,6 @@ use regency_wire::v1::offer::operation::Type as OperationType;
 use regency_wire::v1::scheduler::call::Type as CallType;
 use regency_wire::v1::scheduler::event::Type as EventType;
 
-/// Calls that have a key.
 const CALLS: [CallType; 17] = [
     CallType::Subscribe,
     CallType::Teardown,
@@ -35,7 +34,6 @@ const CALLS: [CallType; 17] = [
     CallType::UpdateFramework,
 ];
 
-/// Events that have a key.
 const EVENTS: [EventType; 11] = [
     EventType::Subscribed,
     EventType::Offers,
@@ -50,7 +48,6 @@ const EVENTS: [EventType; 11] = [
     EventType::Heartbeat,
 ];
 
-/// Operations that have a key.
 const OPERATIONS: [OperationType; 10] = [
     OperationType::Launch,
     OperationType::LaunchGroup,
@@ -64,7 +61,6 @@ const OPERATIONS: [OperationType; 10] = [
     OperationType::DestroyDisk,
 ];
 
-/// States of ended tasks that have a key.
 const TERMINAL_TASK_STATES: [TaskState; 8] = [
     TaskState::Finished,
     TaskState::Failed,
@@ -76,7 +72,7 @@ const TERMINAL_TASK_STATES: [TaskState; 8] = [
     TaskState::GoneByOperator,
 ];
 
-/// States of other tasks that have a key.
+/// Tasks in these states have no counters. They are counted in the state at each export.
 const ACTIVE_TASK_STATES: [TaskState; 6] = [
     TaskState::Staging,
     TaskState::Starting,

@@ -119,6 +119,7 @@ pub fn summary<'a>(view: &'a View<'a>) -> impl Serialize + 'a {
         counts: TaskCounts,
         slave_ids: BTreeSet<&'a str>,
     }
+    // The lists are built only while they are serialized, after this function has returned, so they share the tally.
     let tally = std::rc::Rc::new(Tally::from_view(view));
     let agent_tally = tally.clone();
     Summary {

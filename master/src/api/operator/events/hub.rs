@@ -324,26 +324,23 @@ impl EventHub {
         event: &Event,
         retained_event: Option<&RetainedEvent>,
     ) {
-        // Unfiltered streams share one encoding of the event per format.
-        let mut encodings: Vec<(StreamFormat, Bytes)> = Vec::new();
+        let mut shared_records: Vec<(StreamFormat, Bytes)> = Vec::new();
+        let mut encode_once_per_format = |format: StreamFormat| {
+            if let Some((_, record)) = shared_records.iter().find(|(known, _)| *known == format) {
+                return record.clone();
+            }
+            let record = format.encode_record(event.clone(), position);
+            shared_records.push((format, record.clone()));
+            record
+        };
         inner.streams.retain(|stream| {
-            let cached_record = encodings
-                .iter()
-                .find(|(format, _)| *format == stream.format);
-            let record = if let Some(retained_event) = retained_event
-                && let Some(filter) = &stream.filter
-            {
-                match retained_event.encode_record(stream.format, filter) {
-                    Some(record) => record,
-                    // The event is hidden from this subscriber, whose stream stays open.
-                    None => return true,
-                }
-            } else if let Some((_, record)) = cached_record {
-                record.clone()
-            } else {
-                let record = stream.format.encode_record(event.clone(), position);
-                encodings.push((stream.format, record.clone()));
-                record
+            let visible_record = match (retained_event, &stream.filter) {
+                (Some(retained), Some(filter)) => retained.encode_record(stream.format, filter),
+                _ => Some(encode_once_per_format(stream.format)),
+            };
+            let Some(record) = visible_record else {
+                // The event is hidden from this subscriber, whose stream stays open.
+                return true;
             };
             let result = stream.records.push(record);
             if result == Err(PushError::TooSlow) {

@@ -12,7 +12,8 @@
 //!
 //! Without the header the stream is as in Mesos.
 //!
-//! The *hub* turns applied entries into events, keeps the recent ones, and queues them for each subscriber.
+//! The *hub* turns applied entries into events, keeps the recent ones, and queues them for each subscriber. The task
+//! that feeds it, `follow_log`, also feeds the cluster stats, the events of services, and the audit and event logs.
 
 mod hub;
 mod queue;
@@ -70,7 +71,8 @@ pub(super) async fn subscribe<C: OperatorContext>(
 ) -> Result<Response<Body>, OperatorError> {
     let parameters = parse_query(parts)?;
     let after = parse_resume_position(parts, &parameters)?;
-    // Applies the request's consistency options. Only the index is used, so no filter is needed.
+    // The stream must start at a log index that meets the request's consistency options, and is not before `after`. The
+    // view's content is not used, so it needs no filter.
     let mut index = consistency::filtered_view(ViewFilter::default(), cx, parts, &parameters)
         .await?
         .index;
@@ -120,6 +122,7 @@ pub(super) async fn subscribe<C: OperatorContext>(
     let missed = missed
         .into_iter()
         .filter_map(move |event| event.encode_record(format, &filter));
+    // The stream ends when credentials or ACLs change, so that the subscriber is authorized again.
     let records = stream::iter(first)
         .chain(stream::iter(missed))
         .chain(queue)
@@ -191,8 +194,10 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
                 audit_records::log(&previous_state, &entry.state);
                 // `follows` means that no entry was skipped since the last one received. The first entry lacks that
                 // mark even if it continues the state that was read above, so the index is compared too.
-                if entry.follows || entry.index == last_index + 1 {
-                    if cx.leader_for_reads().is_some() {
+                let has_no_gap = entry.follows || entry.index == last_index + 1;
+                if has_no_gap {
+                    let is_leader = cx.leader_for_reads().is_some();
+                    if is_leader {
                         state_changes::log(&previous_state, &entry.state);
                     }
                     hub.apply(entry.index, entry.state);
@@ -202,7 +207,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
                 last_index = entry.index;
             }
             _ = tick.tick() => match cx.leader() {
-                // This master leads, and holds its responses until it is sure of that again. The streams stay open.
+                // This master is the leader, but waits for a majority to confirm that. The streams stay open.
                 CurrentLeader::Nowhere if cx.gate.is_in_doubt() => {}
                 // Without a leader, an open stream would look like a cluster in which nothing happens.
                 CurrentLeader::Nowhere => hub.close(CloseReason::NoLeader),
