@@ -122,6 +122,7 @@ pub async fn run_until(
     };
     let fetcher = fetcher(&flags, &context)?;
     let containers = recover_containers(&flags.operator, &context, &fetcher).await?;
+    // Dropping this ends the containers that must not outlive the agent.
     let containers_guard = operator_containers::ContainersGuard(Arc::clone(&containers));
 
     let (senders, inbox) = channels();
@@ -129,7 +130,7 @@ pub async fn run_until(
     let (leave_requests, leave_requests_rx) = mpsc::channel(EVENTS_MAX);
     let host = local_host(&context, &description, fetcher, &senders.tasks, alive)?;
     let constants = constants(&flags, &context, &description, &security);
-    let guard = Guard::new(&security, &context, &durable);
+    let request_guard = Guard::new(&security, &context, &durable);
     let core = Core::new(durable, timing(&flags));
     let history = History::new(flags.operator.max_completed_tasks);
     let mut driver = Driver::new(
@@ -157,7 +158,14 @@ pub async fn run_until(
     let api =
         operator::OperatorContext::new(description, context, containers, &flags, access, views)?;
     let routes = operator::routes(api).merge(executor::routes(senders.calls, &flags.updates));
-    spawn_http_server(&mut jobs, &flags, &security, listener, guard, routes);
+    spawn_http_server(
+        &mut jobs,
+        &flags,
+        &security,
+        listener,
+        request_guard,
+        routes,
+    );
     let attaching = keep_attached(
         &flags,
         &directory,
@@ -524,7 +532,7 @@ fn keep_attached(
     let dial = attach::dial(security.tls.connector(Expected::Master));
     attach::keep_attached(
         attach::MasterList::stored(flags.master.clone(), directory.members_file(), is_new_agent),
-        // Attachments and watches of the leader connect in the same way.
+        // One dialer is for attaching and one for watching who leads; both connect in the same way.
         dial.clone(),
         dial,
         flags.registration_backoff_factor,

@@ -70,7 +70,7 @@ impl From<ContentTypeError> for HttpError {
     }
 }
 
-/// Converts a denial by the ACLs. Admission errors have headers, and are responses themselves.
+/// Only for a denial by the ACLs. A failed authentication needs headers, so that `AccessDenied` is sent as it is.
 impl From<AccessDenied> for HttpError {
     fn from(denied: AccessDenied) -> Self {
         Self::new(StatusCode::FORBIDDEN, denied)
@@ -90,7 +90,7 @@ impl IntoResponse for HttpError {
             let allowed_method = HeaderValue::from_static("POST");
             response.headers_mut().insert(ALLOW, allowed_method);
         }
-        // Operators get their challenge from `AccessDenied`.
+        // Only an executor without a token gets its 401 from this type.
         if self.code == StatusCode::UNAUTHORIZED {
             let challenge = HeaderValue::from_static("Bearer realm=\"mesos-agent-executor\"");
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);

@@ -205,7 +205,8 @@ impl DiskWatch {
             tokio::task::spawn_blocking(move || removal::remove(&container.sandbox)).await??;
             return Ok(true);
         }
-        // Measuring takes time, in which the sandbox of an earlier culprit may have gone.
+        // Check again before killing: while sandboxes were measured, a container that was evicted earlier may have
+        // ended, and removing its sandbox may end the shortage.
         gc::remove_ended(&self.paths, &self.view_requests).await?;
         if self.shortage().await?.is_none() {
             return Ok(false);

@@ -34,13 +34,15 @@ pub(crate) fn read() -> io::Result<Vec<MountInfo>> {
 pub(crate) fn directory_id(directory: &Path) -> io::Result<String> {
     let facts = statx(CWD, directory, AtFlags::empty(), StatxFlags::MNT_ID)?;
     let mount = read()?.into_iter().find(|it| it.id == facts.stx_mnt_id);
-    let within = mount.and_then(|mount| {
-        let path = mount.root.join(directory.strip_prefix(&mount.point).ok()?);
-        Some((mount.device, path.components().collect()))
-    });
+    if let Some(mount) = mount
+        && let Ok(below_mount_point) = directory.strip_prefix(&mount.point)
+    {
+        // Collecting the components drops the trailing slash that joining an empty path leaves.
+        let path: PathBuf = mount.root.join(below_mount_point).components().collect();
+        return Ok(format!("{}:{}", mount.device, path.display()));
+    }
     let device = format!("{}:{}", facts.stx_dev_major, facts.stx_dev_minor);
-    let (device, path): (String, PathBuf) = within.unwrap_or((device, directory.to_owned()));
-    Ok(format!("{device}:{}", path.display()))
+    Ok(format!("{device}:{}", directory.display()))
 }
 
 fn parse(table: &[u8]) -> Vec<MountInfo> {

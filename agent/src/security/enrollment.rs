@@ -34,6 +34,12 @@ struct CertificateRefused {
     message: String,
 }
 
+/// Guesses a master's HTTP address from its address for agents.
+fn with_default_http_port(master: &str) -> String {
+    let host = master.rsplit_once(':').map_or(master, |(host, _)| host);
+    format!("{host}:5050")
+}
+
 #[derive(Debug)]
 pub(crate) struct Enrollment {
     key_files: KeyFiles,
@@ -55,14 +61,9 @@ impl Enrollment {
         }
         let directory = WorkDirectory::open(&flags.work_dir)?;
         let default_cert_file = directory.certificate_file();
-        let on_http_port = |master: &String| {
-            format!(
-                "{}:5050",
-                master.rsplit_once(':').map_or(&**master, |(host, _)| host)
-            )
-        };
         let is_in_work_dir = security.tls.tls_cert.is_none();
         let mut hosts = Vec::new();
+        // With `--tls-cert` and no join token, the operator has made the certificate and chosen its hosts.
         if is_in_work_dir || security.join_token_file.is_some() {
             let name = text::non_blank(flags.hostname.as_deref()).map(str::to_owned);
             hosts.extend(name.or_else(|| sysinfo::System::host_name().ok()));
@@ -71,42 +72,47 @@ impl Enrollment {
                 hosts.push(ip.to_string());
             }
         }
+        let default_key_file = default_cert_file.with_extension("key");
+        let key = security.tls.tls_key.get_or_insert(default_key_file);
+        let cert = security.tls.tls_cert.get_or_insert(default_cert_file);
         let enrollment = Self {
             hosts,
             is_in_work_dir,
             key_files: KeyFiles {
-                key: security
-                    .tls
-                    .tls_key
-                    .get_or_insert(default_cert_file.with_extension("key"))
-                    .clone(),
-                cert: security
-                    .tls
-                    .tls_cert
-                    .get_or_insert(default_cert_file)
-                    .clone(),
+                key: key.clone(),
+                cert: cert.clone(),
             },
             ca: security.tls.tls_ca.clone().context(
                 "an agent must verify the masters that sign its certificate; add --tls-ca",
             )?,
             token_file: security.join_token_file.clone(),
             masters: if security.master_http.is_empty() {
-                flags.master.iter().map(on_http_port).collect()
+                flags
+                    .master
+                    .iter()
+                    .map(|master| with_default_http_port(master))
+                    .collect()
             } else {
                 security.master_http.clone()
             },
         };
-        if !enrollment.key_files.cert.exists() {
-            enrollment.join_when_reachable().await?;
-        } else if let Some(reason) = enrollment
-            .renewal_reason()?
-            .filter(RenewalReason::is_untrusted_or_expired)
-            && let Err(error) = enrollment.renew(&reason).await
+        enrollment.obtain_certificate_if_needed().await?;
+        Ok(Some(enrollment))
+    }
+
+    /// Joins if there is no certificate, and tries once to replace one that is untrusted or expired.
+    async fn obtain_certificate_if_needed(&self) -> anyhow::Result<()> {
+        if !self.key_files.cert.exists() {
+            return self.join_when_reachable().await;
+        }
+        if let Some(reason) = self.renewal_reason()?
+            && reason.is_untrusted_or_expired()
+            && let Err(error) = self.renew(&reason).await
         {
             // Start anyway: masters accept an expired certificate for 30 more days, and the tasks need their agent.
             tracing::warn!(%reason, error = format!("{error:#}"), "cannot replace certificate");
         }
-        Ok(Some(enrollment))
+        Ok(())
     }
 
     async fn join_when_reachable(&self) -> anyhow::Result<()> {

@@ -43,6 +43,7 @@ impl Claims {
     pub(crate) fn new(id: &InstanceId, container: ContainerId) -> Self {
         Self {
             framework: id.key.framework.to_string(),
+            // Executors share the id type of tasks, with the executor id in place of the task id.
             executor: id.key.task.to_string(),
             container: container_name(container),
         }

@@ -6,6 +6,7 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 
 use regency_agent_core::Exit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -25,60 +26,69 @@ pub(super) fn run() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()?;
-    let result = runtime.block_on(async {
-        let mut children = signal(SignalKind::child())?;
-        socket.set_nonblocking(true)?;
-        let mut socket = tokio::net::UnixStream::from_std(socket)?;
-        let start_result = outputs(&spec)
-            .map_err(StartError::Io)
-            .and_then(|[stdout, stderr]| start(&spec, stdout, stderr));
-        let mut command = match start_result {
-            Ok(command) => command,
-            Err(error) => {
-                // In the `stderr` of an ended task, this would read as the cause of its end.
-                if !has_container_ended(&spec.confinement) {
-                    output::report_start_failure(
-                        output::open_in_task(&spec, "stderr"),
-                        &spec.program,
-                        &error,
-                    );
-                }
-                socket
-                    .write_all(exit_file::text(Exit::NotStarted).as_bytes())
-                    .await?;
-                return anyhow::Ok(());
-            }
-        };
-        let mut buffer = [0];
-        let exit = loop {
-            if let Some(exit) = command.reap()? {
-                break exit;
-            }
-            tokio::select! {
-                _ = children.recv() => {}
-                // The agent sends nothing more, so a completed read means that the socket closed.
-                _ = socket.read(&mut buffer) => return Ok(()),
-            }
-        };
-        descendants::kill_all();
-        socket.write_all(exit_file::text(exit).as_bytes()).await?;
-        Ok(())
-    });
+    let result = runtime.block_on(run_command_and_reply(socket, &spec));
     descendants::kill_all();
     result
 }
 
+async fn run_command_and_reply(
+    socket: std::os::unix::net::UnixStream,
+    spec: &CommandSpec,
+) -> anyhow::Result<()> {
+    let mut children = signal(SignalKind::child())?;
+    socket.set_nonblocking(true)?;
+    let mut socket = tokio::net::UnixStream::from_std(socket)?;
+    let start_result = outputs(spec)
+        .map_err(StartError::Io)
+        .and_then(|[stdout, stderr]| start(spec, stdout, stderr));
+    let mut command = match start_result {
+        Ok(command) => command,
+        Err(error) => {
+            // A check cannot start once its task has ended. As the last line of the task's `stderr`, that error would
+            // look like the cause of the task's end.
+            if !has_container_ended(&spec.confinement) {
+                output::report_start_failure(
+                    output::open_in_task(spec, "stderr"),
+                    &spec.program,
+                    &error,
+                );
+            }
+            socket
+                .write_all(exit_file::text(Exit::NotStarted).as_bytes())
+                .await?;
+            return Ok(());
+        }
+    };
+    let mut buffer = [0];
+    let exit = loop {
+        if let Some(exit) = command.reap()? {
+            break exit;
+        }
+        tokio::select! {
+            _ = children.recv() => {}
+            // The agent sends nothing more, so a completed read means that the socket closed.
+            _ = socket.read(&mut buffer) => return Ok(()),
+        }
+    };
+    descendants::kill_all();
+    socket.write_all(exit_file::text(exit).as_bytes()).await?;
+    Ok(())
+}
+
 /// Whether the command or a control group of the container that a check joins is gone.
 fn has_container_ended(confinement: &Confinement) -> bool {
-    let has_command_ended =
-        confinement
-            .joins
-            .as_deref()
-            .is_some_and(|folder| match command_file::read(folder) {
-                Some((pid, start)) => start_ticks(pid) != Some(start),
-                None => !folder.exists(),
-            });
-    has_command_ended || confinement.groups.iter().any(|group| !group.exists())
+    let task_shim_folder = confinement.joins.as_deref();
+    task_shim_folder.is_some_and(has_command_ended)
+        || confinement.groups.iter().any(|group| !group.exists())
+}
+
+fn has_command_ended(shim_folder: &Path) -> bool {
+    match command_file::read(shim_folder) {
+        // Another start time means that the pid was reused.
+        Some((pid, start)) => start_ticks(pid) != Some(start),
+        // The command has not started yet, or the container was removed with its folder.
+        None => !shim_folder.exists(),
+    }
 }
 
 /// Opens the check's outputs. Both go to `stderr`, because `stdout` in the sandbox is the task's own. If the task has

@@ -174,13 +174,12 @@ impl PreparedCommand {
                 return Self::start_second_stage(self.command, channel, &namespace);
             }
         };
-        let command = pid_of(&child)?;
-        let running = RunningCommand {
-            pid: command,
-            child: command,
+        let pid = pid_of(&child)?;
+        Ok(RunningCommand {
+            pid,
+            child: pid,
             replies: None,
-        };
-        Ok(running)
+        })
     }
 
     fn start_second_stage(
@@ -191,8 +190,8 @@ impl PreparedCommand {
         let mut child = spawn_in_pid_namespace(&mut command, namespace)?;
         let child_pid = pid_of(&child)?;
         let mut replies = channel.into_replies();
-        let command = match replies.wait_for_entry()? {
-            Some(ExecReply::Entered(command)) => Pid::from_raw(command),
+        let command_pid = match replies.wait_for_entry()? {
+            Some(ExecReply::Entered(pid)) => Pid::from_raw(pid),
             Some(ExecReply::Refused(message)) => {
                 // The second stage ends now, and so does the first process of its namespace.
                 child.wait()?;
@@ -202,7 +201,7 @@ impl PreparedCommand {
             None => child_pid,
         };
         let running = RunningCommand {
-            pid: command,
+            pid: command_pid,
             child: child_pid,
             replies: matches!(namespace, PidNamespace::New).then_some(replies),
         };
@@ -271,13 +270,16 @@ fn spawn_in_pid_namespace(
     command: &mut Command,
     namespace: &PidNamespace,
 ) -> Result<Child, StartError> {
-    let own_namespace = match namespace {
+    let existing_namespace = match namespace {
         PidNamespace::Shared => return Ok(command.spawn()?),
-        PidNamespace::New | PidNamespace::Joined(_) => File::open("/proc/self/ns/pid")?,
+        PidNamespace::New => None,
+        PidNamespace::Joined(file) => Some(file),
     };
-    let switch = match namespace {
-        PidNamespace::Joined(other) => setns(other, CloneFlags::CLONE_NEWPID),
-        PidNamespace::New | PidNamespace::Shared => unshare(CloneFlags::CLONE_NEWPID),
+    let own_namespace = File::open("/proc/self/ns/pid")?;
+    // Both calls change only the namespace in which the next children of this process start.
+    let switch = match existing_namespace {
+        Some(file) => setns(file, CloneFlags::CLONE_NEWPID),
+        None => unshare(CloneFlags::CLONE_NEWPID),
     };
     switch
         .map_err(|error| StartError::NotEntered(format!("cannot make a pid namespace: {error}")))?;

@@ -1,4 +1,4 @@
-//! Finding, signalling and reaping the descendants of the shim.
+//! Finding, signalling and reaping the descendants of the shim, the process that starts and supervises a task's command.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -76,7 +76,7 @@ pub(super) fn kill_all() {
 }
 
 /// Whether the shim has descendants. As a subreaper it adopts orphans, so checking for children is enough, and far
-/// cheaper than a scan of `/proc`.
+/// cheaper than a scan of `/proc`. Children that have exited are reaped, and do not count.
 pub(super) fn has_children() -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {

@@ -91,7 +91,7 @@ impl ExecChannel {
         })
     }
 
-    /// The command that starts the second stage.
+    /// The command that starts the second stage. `flag` is `--enter`, or `--init` for process 1 of a new pid namespace.
     pub(super) fn command(&self, flag: &str) -> Command {
         second_stage(flag, self.spec.as_raw_fd())
     }
@@ -134,6 +134,7 @@ fn second_stage(flag: &str, descriptor: RawFd) -> Command {
     if let Some(name) = std::env::args_os().next() {
         command.arg0(name);
     }
+    // The variable `SHIM_MARK` identifies a process as a shim, which the second stage is not.
     command
         .args([SUBCOMMAND, flag, &descriptor.to_string()])
         .env_remove(SHIM_MARK);

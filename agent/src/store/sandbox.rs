@@ -118,30 +118,27 @@ pub(crate) fn open_to_container(runs: &Path, sandbox: &Path, mode: SandboxMode) 
 /// Any I/O error.
 pub(crate) fn close_earlier_runs(runs: &Path) -> io::Result<()> {
     // Garbage collection may remove any of these directories concurrently.
-    let unless_missing = |result: io::Result<()>| match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    };
-    let close = |entry: io::Result<fs::DirEntry>| {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        if metadata.is_dir() {
-            fs::set_permissions(
-                entry.path(),
-                Permissions::from_mode(metadata.mode() & !OTHERS_READ),
-            )
-        } else {
-            Ok(())
-        }
-    };
-    let result = runs.metadata().and_then(|metadata| {
-        // `open_to_container` closes `runs` to other users. If they may enter it, there is nothing to undo.
-        if metadata.mode() & OTHERS_ENTER != 0 {
-            return Ok(());
-        }
-        fs::read_dir(runs)?.map(close).try_for_each(unless_missing)
-    });
-    unless_missing(result)
+    ignore_not_found(close_sandboxes_in(runs))
+}
+
+fn close_sandboxes_in(runs: &Path) -> io::Result<()> {
+    // `open_to_container` closes `runs` to other users. If they may enter it, there is nothing to undo.
+    if runs.metadata()?.mode() & OTHERS_ENTER != 0 {
+        return Ok(());
+    }
+    for entry in fs::read_dir(runs)? {
+        ignore_not_found(entry.and_then(|entry| close_to_other_users(&entry)))?;
+    }
+    Ok(())
+}
+
+fn close_to_other_users(sandbox: &fs::DirEntry) -> io::Result<()> {
+    let metadata = sandbox.metadata()?;
+    if !metadata.is_dir() {
+        return Ok(());
+    }
+    let mode = metadata.mode() & !OTHERS_READ;
+    fs::set_permissions(sandbox.path(), Permissions::from_mode(mode))
 }
 
 /// Removes the directory `within` of `base`. A missing one is no error.
@@ -151,6 +148,10 @@ pub(crate) fn close_earlier_runs(runs: &Path) -> io::Result<()> {
 pub(crate) fn remove(base: &Path, within: &Path) -> io::Result<()> {
     let result = Dir::open_ambient_dir(base, ambient_authority())
         .and_then(|base| remove_within(&base, within));
+    ignore_not_found(result)
+}
+
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,

@@ -16,7 +16,7 @@ use crate::session::executors::AllowedInstances;
 
 /// Size limit of a call of `/api/v1`.
 const CALL_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// ACL actions of the calls that carry a command.
+/// ACL actions of the calls that carry a command. An operator may send a large body only with one of them.
 const LAUNCH_ACTIONS: &[Action] = &[
     Action::LaunchNestedContainersAsUser,
     Action::LaunchNestedContainerSessionsAsUser,
@@ -38,7 +38,8 @@ pub(crate) async fn read(
 ) -> Response {
     let (head, body) = request.into_parts();
     let client = head.extensions.get::<Client>().cloned();
-    // An executor is identified by the container in its token, on the operator API as on the executor API.
+    // The body's memory is charged to its sender. An executor is named by the container in its token, which is in
+    // `Client` on the operator API, and in `AllowedInstances` on the executor API.
     let container = match (&client, head.extensions.get::<AllowedInstances>()) {
         (Some(Client::Executor(claims)), _) | (_, Some(AllowedInstances::Token(claims))) => {
             Some(claims.container.clone())

@@ -65,12 +65,12 @@ pub(super) fn framework_containers(
     let mut containers = Vec::new();
     for (framework, workloads) in model::frameworks(view, paths) {
         for executor in &workloads.executors {
-            // A built-in executor has no process of its own.
+            // A built-in executor has no process of its own, only those of its members, the tasks of its groups.
             let executor_process = executor.process.into_iter();
-            let roots: Vec<_> = executor_process
+            let root_processes: Vec<_> = executor_process
                 .chain(executor.members.iter().map(|member| member.process))
                 .collect();
-            if roots.is_empty() {
+            if root_processes.is_empty() {
                 continue;
             }
             let id = v1::ContainerId {
@@ -85,7 +85,7 @@ pub(super) fn framework_containers(
                 source: info.source.clone().unwrap_or_default(),
                 user: model::user_or_default(executor.user(), &workloads.info),
             });
-            let usage = roots
+            let usage = root_processes
                 .into_iter()
                 .filter_map(|process| processes.usage(process));
             let usage = usage.reduce(Usage::plus);

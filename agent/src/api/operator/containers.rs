@@ -33,7 +33,7 @@ impl From<ContainerError> for HttpError {
             ContainerError::Running(_) | ContainerError::InputTaken(_) => Self::conflict(error),
             ContainerError::NoSignal(_) => Self::bad_request(error),
             ContainerError::Full => Self::unavailable(error),
-            // The status of Mesos, which clients interpret as the end of the container.
+            // Mesos answers these with 500 too, which clients interpret as the end of the container.
             ContainerError::NoStreams | ContainerError::NotRemoved(_) => Self::internal(error),
         }
     }
@@ -182,6 +182,7 @@ async fn wait(
         (None, Exit::Exited(_) | Exit::Container(_)) => None,
         (None, Exit::Signaled(_) | Exit::NotStarted | Exit::Lost) => Some(exit.message()),
     };
+    // Only a container that ended for a limitation, such as its memory limit, reports a state and a reason.
     let state = limitation
         .as_ref()
         .map(|_| v1::TaskState::TaskFailed as i32);
@@ -233,6 +234,7 @@ pub(super) async fn list(
     if call.show_nested != Some(true) {
         containers.retain(|stats| stats.id.parent.is_none());
     }
+    // Next come the containers that operators launched. A nested one belongs to the owner of its outermost container.
     let owners: Vec<(String, Option<ContainerOwner>)> = containers
         .iter()
         .map(|stats| (stats.id.value.clone(), stats.owner.clone()))

@@ -32,8 +32,11 @@ pub(super) async fn launch(
         .ok_or_else(|| HttpError::conflict("its Docker container is not running"))?;
     let name = request.name.clone();
     // The command's processes inherit this value in a variable, by which they are found and killed at the end.
+    // The search may match substrings; the dot keeps the mark of session `a1` from matching that of `a12`.
     let mark = format!("{}.", request.name);
     let arguments = docker_exec_arguments(&spec, request.command, request.io, &mark)?;
+    // The Docker client runs on the host as the agent's user. Its working directory is the folder of the task's
+    // supervising shim, which the session does not own and so does not remove.
     let config = ContainerConfig {
         environment: spec.client.variables().collect(),
         owner: None,

@@ -153,38 +153,9 @@ pub(super) async fn launch(
     };
     authorization.authorize()?;
     let docker = docker_session::docker_ancestor(operator, &view, &name);
-    let placement = match name.parent() {
-        // A container nested in a Docker session would run beside the Docker client: on the host, as the agent's user.
-        Some(parent) if docker.is_some() => {
-            let is_direct_child = docker
-                .as_ref()
-                .is_some_and(|(ancestor, _)| *ancestor == parent);
-            if !is_session || command.user.is_some() || !is_direct_child {
-                return Err(HttpError::bad_request(
-                    "a Docker container has no nested containers, only sessions without a 'user'",
-                ));
-            }
-            authorization.authorize_as_task()?;
-            // This is a placeholder, which `docker_session::launch` replaces.
-            Placement::Standalone
-        }
-        None => {
-            if lookup::find_task_or_executor(&view, &name).is_some() {
-                let message = format!("'{field}.container_id': {name} is the container of a task");
-                return Err(HttpError::bad_request(message));
-            }
-            Placement::Standalone
-        }
-        Some(parent) => {
-            let enclosing = parent_container(operator, &view, &parent)?;
-            authorization.authorize_user(&command, enclosing.config.owner.map(|(uid, _)| uid))?;
-            if is_session {
-                Placement::InParentSandbox(enclosing)
-            } else {
-                Placement::BelowParentSandbox(enclosing)
-            }
-        }
-    };
+    let docker_ancestor = docker.as_ref().map(|(ancestor, _)| ancestor);
+    let placement =
+        authorize_placement(&authorization, field, &command, is_session, docker_ancestor)?;
     let io = match (terminal, is_session) {
         (Some((rows, columns)), _) => Io::Terminal {
             rows,
@@ -212,6 +183,45 @@ pub(super) async fn launch(
         Some((_, parent)) => docker_session::launch(operator, &parent, request).await,
         None => Ok(operator.containers.launch(request).await?),
     }
+}
+
+/// Decides where a container runs, and checks that the client may run `command` there. `docker_ancestor` is the Docker
+/// container that it would be in, at any depth.
+fn authorize_placement(
+    authorization: &permission::AuthorizationRequest<'_>,
+    field: &str,
+    command: &v1::CommandInfo,
+    is_session: bool,
+    docker_ancestor: Option<&ContainerName>,
+) -> Result<Placement, HttpError> {
+    let name = authorization.name;
+    let Some(parent) = name.parent() else {
+        if lookup::find_task_or_executor(authorization.view, name).is_some() {
+            let message = format!("'{field}.container_id': {name} is the container of a task");
+            return Err(HttpError::bad_request(message));
+        }
+        return Ok(Placement::Standalone);
+    };
+    if let Some(docker_ancestor) = docker_ancestor {
+        // A session in a Docker container is run by a Docker client on the host. A container nested in that session
+        // would run on the host too, as the agent's user.
+        let is_direct_child = *docker_ancestor == parent;
+        if !is_session || command.user.is_some() || !is_direct_child {
+            return Err(HttpError::bad_request(
+                "a Docker container has no nested containers, only sessions without a 'user'",
+            ));
+        }
+        authorization.authorize_as_task()?;
+        // This is a placeholder, which `docker_session::launch` replaces.
+        return Ok(Placement::Standalone);
+    }
+    let enclosing = parent_container(authorization.operator, authorization.view, &parent)?;
+    authorization.authorize_user(command, enclosing.config.owner.map(|(uid, _)| uid))?;
+    Ok(if is_session {
+        Placement::InParentSandbox(enclosing)
+    } else {
+        Placement::BelowParentSandbox(enclosing)
+    })
 }
 
 /// Validates a `ContainerInfo`, and returns its only supported setting: the size of a terminal.
@@ -295,9 +305,10 @@ fn parent_container(
         HttpError::not_found(message)
     };
     if let Some(enclosing) = operator.containers.parent_container(parent) {
-        // A container that is based among the shims' directories is the Docker client of a session. It runs on the
-        // host, and may briefly outlive its Docker container, so nothing may be nested in it.
-        if enclosing.config.base.starts_with(operator.paths.shims()) {
+        // The Docker client of a session runs on the host, and may briefly outlive its Docker container, so nothing
+        // may be nested in it.
+        let is_docker_client = enclosing.config.base.starts_with(operator.paths.shims());
+        if is_docker_client {
             return Err(not_found());
         }
         return Ok(enclosing);

@@ -102,16 +102,7 @@ pub(super) fn wait_until_revoked(
                 operation,
                 name,
             };
-            let authorize_session_user =
-                || match super::docker_session::docker_ancestor(operator, &view, name) {
-                    Some(_) => request.authorize_as_task(),
-                    None => request.authorize_user(
-                        &v1::CommandInfo::default(),
-                        operator.containers.uid_of(name),
-                    ),
-                };
-            request.authorize().is_ok()
-                && (operation != Operation::LaunchSession || authorize_session_user().is_ok())
+            request.is_still_allowed()
         };
         caller
             .access_revoked(&format!("container {name}"), is_allowed)
@@ -129,26 +120,30 @@ pub(super) struct AuthorizationRequest<'a> {
 }
 
 impl AuthorizationRequest<'_> {
+    /// Repeats the checks that a stream passed when it was opened. For a session, they include its user.
+    fn is_still_allowed(&self) -> bool {
+        if self.authorize().is_err() {
+            return false;
+        }
+        if self.operation != Operation::LaunchSession {
+            return true;
+        }
+        if super::docker_session::docker_ancestor(self.operator, self.view, self.name).is_some() {
+            return self.authorize_as_task().is_ok();
+        }
+        let command_without_user = v1::CommandInfo::default();
+        let session_uid = self.operator.containers.uid_of(self.name);
+        self.authorize_user(&command_without_user, session_uid)
+            .is_ok()
+    }
+
     /// Authorizes the operation by the user of the top-level container.
     pub(super) fn authorize(&self) -> Result<(), HttpError> {
-        let can_expose_secrets = !matches!(
-            self.operation,
-            Operation::Wait | Operation::Kill | Operation::Remove
-        );
-        // Only the masters know the names of a task's secrets, and check the right to each. A call that no master
-        // forwarded therefore needs the right to all secrets.
-        if let Client::Operator(caller) = self.client
-            && can_expose_secrets
-            && !caller.is_forwarded()
-            && !caller.is_allowed_for_all_objects(Action::UseSecrets)
-            && self.has_stored_secrets()
-        {
-            caller.authorize_all(Action::UseSecrets)?;
-        }
         let caller = match self.client {
             Client::Executor(claims) => return self.authorize_executor_token(claims).map(drop),
             Client::Operator(caller) => caller,
         };
+        self.authorize_secrets(caller)?;
         if let Some(action) = self.operation.standalone_action()
             && !self.name.is_nested()
         {
@@ -159,6 +154,23 @@ impl AuthorizationRequest<'_> {
             return Ok(());
         }
         Ok(caller.authorize(action, Some(&self.outermost_user()))?)
+    }
+
+    /// Only the masters know the names of a task's secrets, and check the right to each. A call that could expose them,
+    /// and that no master forwarded, therefore needs the right to all secrets.
+    fn authorize_secrets(&self, caller: &Caller) -> Result<(), HttpError> {
+        let can_expose_secrets = !matches!(
+            self.operation,
+            Operation::Wait | Operation::Kill | Operation::Remove
+        );
+        if !can_expose_secrets || caller.is_forwarded() {
+            return Ok(());
+        }
+        // The first test only saves the search through all tasks.
+        if !caller.is_allowed_for_all_objects(Action::UseSecrets) && self.has_stored_secrets() {
+            caller.authorize_all(Action::UseSecrets)?;
+        }
+        Ok(())
     }
 
     /// Authorizes the user of a session in a Docker container, which is always its task's.

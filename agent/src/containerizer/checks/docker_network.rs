@@ -69,7 +69,8 @@ impl ContainerNetwork {
             .and_then(|text| InspectedContainer::read(text).ok());
         let inspection = match recorded.filter(|it| it.phase == Phase::Running) {
             Some(inspection) => inspection,
-            // Either a full disk left the record empty, or the task is not in Docker and has no Docker spec.
+            // The output of `docker inspect` is saved when a container starts, but a full disk may leave that file empty.
+            // A task that is not in Docker has no spec either, and uses the agent's network.
             None => {
                 let spec = docker::read_spec(&folder).await?;
                 tracing::info!(container = %spec.container, "check waits for a Docker inspection");

@@ -157,7 +157,7 @@ impl Checks {
     }
 }
 
-/// Probes periodically, until dropped or the driver is gone.
+/// Probes periodically, until dropped or the receiver of `events` is gone.
 async fn run_check_loop(
     context: Arc<LaunchContext>,
     clients: HttpClients,
@@ -173,7 +173,7 @@ async fn run_check_loop(
     let health = Arc::clone(&target.health);
     let explains_failures = target.explains_failures;
     let mark = process_mark(kind, container);
-    let spec = match &plan.probe {
+    let command_spec = match &plan.probe {
         Probe::Command(command) => {
             match build_command_spec(&context, target, command, &mark).await {
                 Ok(spec) => Some(spec),
@@ -186,7 +186,7 @@ async fn run_check_loop(
         Probe::Http(_) | Probe::Tcp(_) => None,
     };
     // Set only for a command check of a task that runs in Docker.
-    let docker_spec = match spec {
+    let docker_spec = match command_spec {
         Some(_) => docker::read_spec(&ShimFolder::for_task(&context, container)).await,
         None => None,
     };
@@ -199,8 +199,14 @@ async fn run_check_loop(
         }
     };
     loop {
-        let probing = probe::probe(&plan.probe, &route, &context, container, spec.as_ref());
-        let (probe_result, why) = match tokio::time::timeout(plan.timeout, probing).await {
+        let probing = probe::probe(
+            &plan.probe,
+            &route,
+            &context,
+            container,
+            command_spec.as_ref(),
+        );
+        let (probe_result, explanation) = match tokio::time::timeout(plan.timeout, probing).await {
             Ok(Ok(probe_result)) => (Some(probe_result), probe_result.to_string()),
             Ok(Err(error)) => {
                 tracing::info!(launch = %id, error = format!("{error:#}"), "check failed");
@@ -232,7 +238,7 @@ async fn run_check_loop(
             let input = match check_result {
                 CheckResult::Health(false) if explains_failures => Input::HealthCheckFailed(
                     id.clone(),
-                    format!("{}{why:.200}", CheckOptions::FAILURE_PREFIX),
+                    format!("{}{explanation:.200}", CheckOptions::FAILURE_PREFIX),
                 ),
                 _ => Input::CheckCompleted(id.clone(), check_result),
             };

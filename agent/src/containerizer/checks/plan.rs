@@ -37,7 +37,8 @@ pub(crate) enum Probe {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct CheckPlan {
     pub(crate) probe: Probe,
-    /// Whether it probes as Marathon does from another host, see [`CheckOptions`].
+    /// Whether it imitates a probe from another host, as Marathon makes them: it names the agent as `Host`, follows no
+    /// redirect, and also reaches a server that does not listen on loopback.
     pub(crate) is_external: bool,
     /// Between the start of the task and the first probe.
     pub(crate) delay: Duration,

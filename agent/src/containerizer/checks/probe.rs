@@ -60,8 +60,10 @@ impl ProbeResult {
     }
 }
 
-/// Tries once; `spec` is what to run for a command. Dropped before it is done, it leaves nothing
-/// behind.
+/// Tries once. Dropping the future kills a command that still runs.
+///
+/// `spec` is the command of a `Probe::Command` with its environment, which the caller prepares once for all attempts.
+/// It is `None` for other probes, and if that preparation failed.
 pub(super) async fn probe(
     probe: &Probe,
     route: &ProbeRoute,

@@ -98,11 +98,11 @@ impl ProbeRoute {
             Some(network) => network.connect(to).await,
             None => TcpStream::connect(to).await,
         };
-        // The first result is final if it is a success, or if there is no other host to try.
-        let (Err(error), Some(host)) = (&loopback_result, self.fallback_host()) else {
-            return loopback_result
-                .map(drop)
-                .with_context(|| format!("cannot connect to {to}"));
+        let Err(error) = loopback_result else {
+            return Ok(());
+        };
+        let Some(host) = self.fallback_host() else {
+            return Err(error).with_context(|| format!("cannot connect to {to}"));
         };
         let fallback_result = TcpStream::connect((host.as_str(), to.port())).await;
         fallback_result

@@ -39,7 +39,8 @@ pub(crate) struct DiscoveryClient {
     /// `--upstreams-timeout`.
     timeout: Duration,
     has_vips: AtomicBool,
-    /// Cleared by each launch with upstreams. While it is set, the watcher need not look at the tasks.
+    /// Whether no task has upstreams. The `watcher` module caches the result of its search through the tasks here, and
+    /// each launch with upstreams clears it.
     pub(super) is_known_unneeded: AtomicBool,
 }
 
@@ -86,6 +87,7 @@ impl DiscoveryClient {
             gateway: Some(gateway),
             ..Request::default()
         };
+        // This first query only finds out whether a discovery is running.
         self.query(&request)
             .await
             .map_err(UpstreamError::Unreachable)?;

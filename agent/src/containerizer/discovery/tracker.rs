@@ -29,7 +29,10 @@ impl ReportTracker {
         }
     }
 
-    /// Takes the result of a poll. The report has [`NoticeKind::Missing`] whether or not tasks have upstreams.
+    /// Takes the result of a poll. `is_attached` is whether the agent has a leader.
+    ///
+    /// A discovery that stays silent is reported as [`NoticeKind::Missing`]. The caller drops that notice if no task has
+    /// upstreams, which are the apps that it calls through the discovery.
     pub(super) fn observe(
         &mut self,
         poll: Result<Response, LinkError>,

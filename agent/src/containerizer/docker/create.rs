@@ -105,7 +105,8 @@ async fn create_when_reachable(
         let Err(error) = result else {
             return result;
         };
-        // The daemon may have returned since the failure, so the first time the error's text counts too.
+        // A daemon that was restarting may respond again by now; then only the client's error shows that it was down.
+        // That text is trusted once, so that an error that always contains it is not retried without end.
         let was_unreachable = is_first_attempt && format!("{error:#}").contains(CONNECTION_FAILURE);
         is_first_attempt = false;
         if !was_unreachable && is_daemon_reachable(client).await {
@@ -140,13 +141,15 @@ async fn create_once(
         .log_driver
         .as_ref()
         .unwrap_or(&daemon.logging_driver);
-    let parent = docker.cgroup_parent(context);
-    let parent = parent.and_then(|name| daemon.cgroup_parent(name));
+    let cgroup_parent = docker
+        .cgroup_parent(context)
+        .and_then(|name| daemon.cgroup_parent(name));
     let image_options = match &launch.mesos_image {
-        Some(rules) => rules.options(&image::config(client, &launch.image).await?),
+        Some(mesos_image) => mesos_image.options(&image::config(client, &launch.image).await?),
         None => Vec::new(),
     };
-    let list = gateway::connect_upstreams(&context.discovery, client, arguments, upstreams).await?;
+    let arguments_with_upstreams =
+        gateway::connect_upstreams(&context.discovery, client, arguments, upstreams).await?;
     let secrets = arguments.secrets.clone();
     let file = folder.join(SECRETS_FILE);
     let env_file = tokio::task::spawn_blocking(move || secrets.write(&file)).await?;
@@ -157,10 +160,10 @@ async fn create_once(
         .stdout(Stdio::piped())
         .arg("create")
         .args(log_limit::options(log_driver, context.output_limits))
-        .args(parent.map(|parent| format!("--cgroup-parent={parent}")))
+        .args(cgroup_parent.map(|parent| format!("--cgroup-parent={parent}")))
         .args(image_options)
         .args(env_file.context("cannot write the secrets of the container")?)
-        .args(list)
+        .args(arguments_with_upstreams)
         .envs(arguments.secrets.environment.iter().cloned());
     let output = client.run_to_completion(command, CREATE_TIMEOUT).await?;
     parse_container_id(&output).context("'docker create' gave no container id")

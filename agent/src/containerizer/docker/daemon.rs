@@ -32,11 +32,11 @@ pub(crate) async fn watch(
     view_requests: mpsc::Sender<ViewRequest>,
 ) {
     let mut collector = OrphanCollector::default();
-    let mut answered_at: Option<Instant> = None;
+    let mut last_reachable_at: Option<Instant> = None;
     loop {
         let poll = poll_daemon(&context, &docker, &mut collector, &view_requests).await;
         record_reachability(&docker, &poll);
-        let is_outage_long = answered_at.is_none_or(|at| at.elapsed() >= FAULT_AFTER);
+        let is_outage_long = last_reachable_at.is_none_or(|at| at.elapsed() >= FAULT_AFTER);
         let cause = match &poll {
             Err(error) if is_outage_long && docker.is_required => Some(error.to_string()),
             _ => None,
@@ -45,14 +45,18 @@ pub(crate) async fn watch(
         let polled_at = Instant::now();
         tokio::time::sleep(PROBE_INTERVAL).await;
         if poll.is_ok() {
-            // Probes cost less than starting the client. One that fails brings the next poll forward.
-            while polled_at.elapsed() < POLL_INTERVAL
-                && UnixStream::connect(&docker.client.socket).await.is_ok()
-            {
-                tokio::time::sleep(PROBE_INTERVAL).await;
-            }
-            answered_at = Some(Instant::now());
+            probe_until_poll_is_due(&docker, polled_at).await;
+            last_reachable_at = Some(Instant::now());
         }
+    }
+}
+
+/// Returns after the poll interval, or as soon as a probe fails. Probes cost less than starting the Docker client.
+async fn probe_until_poll_is_due(docker: &Docker, polled_at: Instant) {
+    while polled_at.elapsed() < POLL_INTERVAL
+        && UnixStream::connect(&docker.client.socket).await.is_ok()
+    {
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }
 

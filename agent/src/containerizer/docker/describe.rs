@@ -14,7 +14,7 @@ use crate::shim::docker::inspect::InspectedContainer;
 
 /// Encodes a `mesos.v1.TaskStatus` that has only `data` and `container_status`, as Mesos fills them (docker/executor.cpp).
 pub(crate) fn describe(task_info: &[u8], inspect_output: Vec<u8>) -> Bytes {
-    // The description was validated at the launch.
+    // `task_info` was validated at the launch.
     let task = v1::TaskInfo::decode(task_info).unwrap_or_default();
     let addresses = match InspectedContainer::read(inspect_output.clone()) {
         Ok(container) => container.addresses,

@@ -81,14 +81,14 @@ pub(super) async fn pull_if_needed(
     let config_dir = directory.clone();
     let sandbox = launch.sandbox.clone();
     let operator_config = docker.config.clone();
-    let secret_config = launch
+    let inline_config = launch
         .mesos_image
         .as_ref()
         .and_then(|it| it.pull_config.clone());
     let owner = launch.owner;
     let limits = context.output_limits;
     let preparation = tokio::task::spawn_blocking(move || {
-        let task_config = match secret_config {
+        let task_config = match inline_config {
             Some(bytes) => Some(config::parse(&bytes).context("cannot use 'image.docker.config'")?),
             None => config::read_from_sandbox(&sandbox)?,
         };
@@ -104,6 +104,7 @@ pub(super) async fn pull_if_needed(
     let pull = preparation
         .await?
         .context("cannot prepare the pull of the image")?;
+
     let mut command = docker.client.command_for_pull();
     if pull.has_config {
         // Podman reads REGISTRY_AUTH_FILE instead.
@@ -123,18 +124,18 @@ pub(super) async fn pull_if_needed(
     if let Err(error) = tokio::task::spawn_blocking(move || removal::remove(&directory)).await? {
         tracing::warn!(%error, "cannot remove the credentials of a pull");
     }
-    let helpers = pull.ignored_helpers;
-    result.with_context(|| {
-        let image = &launch.image;
-        if helpers.is_empty() {
-            return format!("cannot pull the image '{image}'");
-        }
-        format!(
-            "cannot pull the image '{image}' without the credential helpers {helpers:?}, which --docker-config of the \
-             agent does not name"
-        )
-    })?;
+    result.with_context(|| pull_failure_message(&launch.image, &pull.ignored_helpers))?;
     Ok(())
+}
+
+fn pull_failure_message(image: &str, ignored_helpers: &[String]) -> String {
+    if ignored_helpers.is_empty() {
+        return format!("cannot pull the image '{image}'");
+    }
+    format!(
+        "cannot pull the image '{image}' without the credential helpers {ignored_helpers:?}, which --docker-config of the \
+         agent does not name"
+    )
 }
 
 /// Writes the credentials of a pull into `config_dir`, and opens the file for its progress output. Blocks.

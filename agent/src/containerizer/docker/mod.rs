@@ -98,40 +98,44 @@ impl Docker {
             is_swap_limited: flags.isolation.cgroups_limit_swap,
         };
         let root = &flags.isolation.cgroups_root;
-        let cgroup_parent = root.replace(|it: char| !it.is_ascii_alphanumeric(), "_") + "_docker";
+        let default_cgroup_parent =
+            root.replace(|it: char| !it.is_ascii_alphanumeric(), "_") + "_docker";
         let agent_variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let environment =
             client::environment(agent_variables, flags.executor_environment_variables.list());
         let cgroups = flags.isolation.cgroups_hierarchy.clone();
         let limits_host_paths = flags.volumes.allowed_host_paths.is_some();
-        let flags = &flags.docker;
-        if !flags.is_on() {
+        let docker_flags = &flags.docker;
+        if !docker_flags.is_on() {
             return Ok(None);
         }
         let client = DockerClient {
-            program: find_client_program(&flags.docker)?,
-            socket: flags.docker_socket.clone(),
+            program: find_client_program(&docker_flags.docker)?,
+            socket: docker_flags.docker_socket.clone(),
             environment,
         };
-        warn_if_unrestricted(flags, limits_host_paths);
+        warn_if_unrestricted(docker_flags, limits_host_paths);
         Ok(Some(Arc::new(Self {
             client,
             policy: DockerPolicy {
-                refuses_privileged: flags.docker_allow_privileged == Some(false),
+                refuses_privileged: docker_flags.docker_allow_privileged == Some(false),
                 limits_host_paths,
-                parameters: flags.docker_allowed_parameters.clone(),
+                parameters: docker_flags.docker_allowed_parameters.clone(),
             },
-            config: flags.docker_config.clone().map(|config| config.0),
-            pull_timeout: flags.docker_pull_timeout,
-            removes_orphans: flags.docker_kill_orphans,
-            remove_delay: flags.docker_remove_delay,
+            config: docker_flags.docker_config.clone().map(|config| config.0),
+            pull_timeout: docker_flags.docker_pull_timeout,
+            removes_orphans: docker_flags.docker_kill_orphans,
+            remove_delay: docker_flags.docker_remove_delay,
             limits: limit_rules,
-            cgroup_parent: flags.docker_cgroup_parent.clone().unwrap_or(cgroup_parent),
-            is_required: flags.docker_required,
+            cgroup_parent: docker_flags
+                .docker_cgroup_parent
+                .clone()
+                .unwrap_or(default_cgroup_parent),
+            is_required: docker_flags.docker_required,
             predecessors_removed: SetOnce::new(),
             cgroups,
-            dns: flags.default_container_dns.clone(),
+            dns: docker_flags.default_container_dns.clone(),
             is_unreachable: AtomicBool::new(false),
         })))
     }

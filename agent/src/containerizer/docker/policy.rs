@@ -64,7 +64,8 @@ impl DockerPolicy {
         Ok(())
     }
 
-    /// Returns why the parameter `--key=value` is refused, if it is.
+    /// Returns why the parameter `--key=value` is refused, if it is. An allowlist overrides the other restrictions,
+    /// except that it cannot allow `privileged` itself.
     fn refusal(&self, key: &str, value: &str) -> Option<&'static str> {
         let is_named = |(name, required_value): &(String, Option<String>)| {
             name == key
@@ -100,7 +101,7 @@ impl DockerPolicy {
         None
     }
 
-    /// Refuses the name of a volume that the client would take for a path.
+    /// Refuses the name of a volume that Docker would take for a path.
     pub(super) fn check_volume_name(&self, name: &str) -> anyhow::Result<()> {
         if self.limits_host_paths && name.starts_with(['/', '.']) {
             Err(anyhow!(

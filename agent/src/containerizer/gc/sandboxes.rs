@@ -119,15 +119,19 @@ pub(super) fn remove(sandbox: &Sandbox) {
             return;
         }
     }
-    let Some(runs) = sandbox.path.parent() else {
-        return;
-    };
+    if let Some(runs) = sandbox.path.parent() {
+        remove_empty_parents(runs);
+    }
+}
+
+/// Cleans up above a removed sandbox: the link `latest` if it led there, and the directories that are now empty.
+fn remove_empty_parents(runs: &Path) {
     let latest = runs.join("latest");
     let is_dangling = latest.is_symlink() && !latest.exists();
     if is_dangling && let Err(error) = std::fs::remove_file(&latest) {
         tracing::debug!(link = %latest.display(), %error, "cannot remove link to sandbox");
     }
-    // Up through …/FRAMEWORK/executors/EXECUTOR/runs, until a directory is not empty.
+    // The four levels of …/FRAMEWORK/executors/EXECUTOR/runs, until a directory is not empty.
     for folder in runs.ancestors().take(4) {
         if std::fs::remove_dir(folder).is_err() {
             return;

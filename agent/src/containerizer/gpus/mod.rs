@@ -4,7 +4,7 @@
 //! * [`visible`]: the variables and options that give them to a container.
 //!
 //! Each task and executor has a *claim* in the table. It waits until it has an *assignment*: its devices, or the reason
-//! why it gets none.
+//! why it gets none. If a task of a group asks for no GPUs, the claim of its executor is effective for it.
 
 mod record;
 mod table;
@@ -80,11 +80,10 @@ impl GpuAllocator {
                 };
                 if let Ok(devices) = &assignment
                     && !devices.is_empty()
+                    && let Err(error) = record::write(&self.paths, container, devices)
                 {
-                    let recorded = record::write(&self.paths, container, devices);
-                    if let Err(error) = recorded {
-                        assignment = Err(table::AssignmentError::NotRecorded(error.to_string()));
-                    }
+                    // Without the record, a restarted agent would not know that these devices are taken.
+                    assignment = Err(table::AssignmentError::NotRecorded(error.to_string()));
                 }
                 if let Some(claim) = table.claims.get_mut(&container) {
                     claim.assignment = Some(assignment);
@@ -102,8 +101,10 @@ impl GpuAllocator {
         });
     }
 
-    /// Waits until a container has its devices. The masters offer those of a removed framework at once, while its tasks
-    /// still have the `shutdown_grace` to end.
+    /// Waits until a container has its devices.
+    ///
+    /// They may still be in use: when a framework is removed, the masters offer its GPUs immediately, although its
+    /// tasks have the `shutdown_grace` to end.
     ///
     /// # Errors
     /// When the container is refused its devices, or the wait times out.

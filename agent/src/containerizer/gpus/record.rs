@@ -29,14 +29,16 @@ pub(super) fn restore(
     table: &mut GpuTable,
     running: &BTreeSet<ContainerId>,
 ) -> anyhow::Result<()> {
-    let running_groups: BTreeSet<_> = running
+    // The built-in executor of a task group counts as running while any task of the group runs.
+    let running_group_executors: BTreeSet<_> = running
         .iter()
         .filter_map(|it| table.claims.get(it)?.group_executor)
         .collect();
     for (container, claim) in &mut table.claims {
-        // The task of a custom executor has no process of its own.
+        // The task of a custom executor has no process of its own. So its executor's file shows whether devices were
+        // assigned at the start, and the task's own file may be absent.
         let process = claim.custom_executor.unwrap_or(*container);
-        let is_running = running.contains(&process) || running_groups.contains(container);
+        let is_running = running.contains(&process) || running_group_executors.contains(container);
         if !is_running {
             continue;
         }

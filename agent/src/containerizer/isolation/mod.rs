@@ -96,6 +96,15 @@ pub(crate) struct Grant {
     pub(crate) role: Option<String>,
 }
 
+/// The parent cgroup of this agent's containers.
+#[derive(Default)]
+struct AgentCgroup {
+    /// `None` if no controller is used.
+    cgroup: Option<Cgroup>,
+    /// Keeps other agents from removing the cgroup; `None` if it could not be taken.
+    lock: Option<CgroupLock>,
+}
+
 impl Isolation {
     /// Creates the agent's cgroup, if `selection` needs one. `cpus` are those that this agent offers.
     ///
@@ -115,14 +124,15 @@ impl Isolation {
         let controller_roots = used_hierarchies(controller_roots, &isolators);
         let agent_cgroup =
             match create_agent_cgroup(&controller_roots, &flags.cgroups_root, epoch, cpus) {
-                Err(error) if !has_explicit_isolators => {
+                Ok(agent_cgroup) => agent_cgroup,
+                Err(error) if has_explicit_isolators => return Err(error),
+                // No operator asked for limits, so the agent runs without them.
+                Err(error) => {
                     selection::warn_unlimited(&format!("{error:#}"));
                     isolators = BTreeSet::from(selection::MEASURE_ONLY_ISOLATORS);
-                    None
+                    AgentCgroup::default()
                 }
-                agent_cgroup => agent_cgroup?,
             };
-        let (agent_cgroup, lock) = agent_cgroup.unzip();
         let policy = LimitPolicy {
             caps_cpu_at_request: flags.cgroups_enable_cfs,
             includes_swap: flags.cgroups_limit_swap,
@@ -136,8 +146,8 @@ impl Isolation {
             isolators,
             has_explicit_isolators,
             cpus,
-            table: CgroupTable::new(agent_cgroup, policy),
-            _lock: lock.flatten(),
+            table: CgroupTable::new(agent_cgroup.cgroup, policy),
+            _lock: agent_cgroup.lock,
         })
     }
 
@@ -228,6 +238,13 @@ impl Isolation {
     /// Divides the agent's CPU weight between its own cgroup and the parent cgroup of its Docker containers, which has
     /// one of `names`. Example: on 8 CPUs, with 1 allocated to plain tasks and 3 to Docker, the weights are 2 and 6.
     ///
+    /// ```text
+    /// root
+    /// ├── common_parent      --cgroups-root, for all agents on this machine
+    /// │   └── agent_cgroup   plain tasks
+    /// └── docker_parent      Docker containers
+    /// ```
+    ///
     /// # Errors
     /// If a control file cannot be written.
     pub(crate) fn share_cpu_weight_with_docker(&self, names: &[String]) -> anyhow::Result<()> {
@@ -253,7 +270,6 @@ impl Isolation {
         };
         controls::set_cpu_weight(agent_cgroup, share(plain))?;
         controls::set_weight_to_sum_of_children(&common_parent)?;
-        // The parent of the Docker containers is a sibling of the common parent of all agents' cgroups.
         if docker.0 > 0
             && let Some(root) = common_parent.parent()
         {
@@ -316,18 +332,16 @@ fn used_hierarchies(controller_roots: Cgroup, isolators: &BTreeSet<Isolator>) ->
 /// Creates the parent cgroup of this agent's containers. It is outside of the agent's unit: systemd cannot restart a
 /// service with child cgroups, and with v1 moves processes back into the service's own (systemd,
 /// `CGROUP_DELEGATION.md`).
-///
-/// Returns `None` if no controller is used. The lock keeps other agents from removing the cgroup, and is `None` if it
-/// could not be taken.
 fn create_agent_cgroup(
     controller_roots: &Cgroup,
     root: &str,
     epoch: AgentEpoch,
     cpus: Milli,
-) -> anyhow::Result<Option<(Cgroup, Option<CgroupLock>)>> {
+) -> anyhow::Result<AgentCgroup> {
     if controller_roots.directories().is_empty() {
-        return Ok(None);
+        return Ok(AgentCgroup::default());
     }
+    // With cgroup v2, a cgroup that has processes cannot enable controllers for its children.
     for group in controller_roots.directories() {
         let has_moved_processes = group.move_processes_to_leaf()?;
         let is_systemd_service = group.path.extension().is_some_and(|it| it == "service");
@@ -350,7 +364,10 @@ fn create_agent_cgroup(
         controls::set_cpu_weight(agent_cgroup, cpus)?;
         controls::set_weight_to_sum_of_children(common_parent)?;
     }
-    Ok(Some((agent_cgroup, lock)))
+    Ok(AgentCgroup {
+        cgroup: Some(agent_cgroup),
+        lock,
+    })
 }
 
 #[cfg(test)]

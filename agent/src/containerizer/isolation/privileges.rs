@@ -25,7 +25,8 @@ pub(crate) fn restrict_capabilities(
             first.unwrap_or_default().as_str_name()
         ));
     }
-    // Raising a hard limit takes this capability, see setrlimit(2).
+    // Raising a hard limit takes this capability, see setrlimit(2). If it is not allowed, the limits are set
+    // after the switch from root to the task's user, so that the kernel refuses to raise them.
     let may_raise = bit(Capability::SysResource).is_some_and(|bit| allowlist.0 & bit != 0);
     confinement.sets_rlimits_as_user = !may_raise && !confinement.rlimits.is_empty();
     Ok(())

@@ -72,37 +72,46 @@ impl IsolatorSelection {
                 controller_roots,
             });
         }
-        let isolators = match stored_default(stored)? {
-            None => {
-                tracing::warn!(
-                    "containers are not limited, as before on this work directory; start the agent with \
-                     --isolation={DEFAULT} to limit them to what they were given"
-                );
-                None
-            }
-            Some(names) => match isolators::parse(&names, why_unavailable) {
-                Ok(mut isolators) => {
-                    let additions = OPTIONAL_DEFAULTS.into_iter();
-                    isolators
-                        .extend(additions.filter(|isolator| why_unavailable(*isolator).is_none()));
-                    Some(isolators)
-                }
-                // The operator did not name these isolators, so listing the available ones would not help.
-                Err(NameError::Missing { reason, .. }) => {
-                    warn_unlimited(&reason);
-                    None
-                }
-                Err(error) => {
-                    warn_unlimited(&error);
-                    None
-                }
-            },
+        let isolators = if let Some(names) = stored_default(stored)? {
+            default_isolators(&names, &controller_roots, flags)
+        } else {
+            tracing::warn!(
+                "containers are not limited, as before on this work directory; start the agent with \
+                 --isolation={DEFAULT} to limit them to what they were given"
+            );
+            None
         };
         Ok(Self {
             isolators: isolators.unwrap_or_else(|| BTreeSet::from(MEASURE_ONLY_ISOLATORS)),
             has_explicit_isolators: false,
             controller_roots,
         })
+    }
+}
+
+/// The isolators in `names`, the stored default, plus the optional ones that the host supports. Warns and returns `None`
+/// if one in `names` cannot be used.
+fn default_isolators(
+    names: &str,
+    controller_roots: &Cgroup,
+    flags: &IsolationFlags,
+) -> Option<BTreeSet<Isolator>> {
+    let why_unavailable = |isolator| why_unavailable(isolator, controller_roots, flags);
+    match isolators::parse(names, why_unavailable) {
+        Ok(mut isolators) => {
+            let additions = OPTIONAL_DEFAULTS.into_iter();
+            isolators.extend(additions.filter(|isolator| why_unavailable(*isolator).is_none()));
+            Some(isolators)
+        }
+        // The whole error also lists the available isolators, which helps only an operator who named some.
+        Err(NameError::Missing { reason, .. }) => {
+            warn_unlimited(&reason);
+            None
+        }
+        Err(error) => {
+            warn_unlimited(&error);
+            None
+        }
     }
 }
 

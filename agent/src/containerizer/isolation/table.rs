@@ -1,4 +1,4 @@
-//! The table of containers with their cgroups and allocated resources.
+//! The table of containers with their cgroups and allocated resources, and their usage by role.
 //!
 //! The table has one entry for each top-level container, whose cgroup is the *outer* one. A *grant* is the resources of
 //! one task or executor, and the limits of an outer cgroup are the sum of its grants. In a *pod*, the tasks of a
@@ -105,8 +105,7 @@ impl CgroupTable {
         self.entries().get(outer).cloned()
     }
 
-    /// Adds a grant, creates or adjusts its cgroups, and names them in `confinement`. New outer cgroups are recorded in
-    /// `folder`.
+    /// Adds a grant, creates or adjusts its cgroups, and names them in `confinement`.
     pub(super) fn set_up_cgroups(
         &self,
         folder: &Path,
@@ -117,43 +116,60 @@ impl CgroupTable {
         let mut entry = lock(&entry);
         entry.add(grant);
         let sum = entry.total_limits();
-        let cgroup = match (&entry.cgroup, &self.agent_cgroup) {
-            (CgroupState::Absent | CgroupState::Docker, _) => return Ok(()),
-            (CgroupState::Pending, None) => {
-                entry.cgroup = CgroupState::Absent;
-                return Ok(());
-            }
-            (CgroupState::Created(cgroup), _) => {
-                controls::update_limits(cgroup, &sum, self.policy)?;
-                cgroup.clone()
-            }
-            (CgroupState::Pending, Some(agent_cgroup)) => {
-                let cgroup = agent_cgroup.create_child(&grant.cgroup_name.outer)?;
-                entry.cgroup = CgroupState::Created(cgroup.clone());
-                cgroups_file::write(folder, &cgroup)?;
-                controls::set_initial_limits(&cgroup, &sum, self.policy)?;
-                cgroup
-            }
+        let Some(outer) =
+            self.create_or_update_outer(folder, &grant.cgroup_name.outer, &mut entry, &sum)?
+        else {
+            return Ok(());
         };
         // An OOM kill ends the whole pod, unless its tasks have limits of their own.
-        let shared_memory_cgroup = cgroup.memory.clone().filter(|_| !grant.has_own_limits);
-        let (cgroup, limits) = match &grant.cgroup_name.inner {
-            None => (cgroup, sum),
+        let shared_memory_cgroup = outer.memory.clone().filter(|_| !grant.has_own_limits);
+        let (own_cgroup, limits) = match &grant.cgroup_name.inner {
+            None => (outer, sum),
             Some(name) => {
-                let inner = cgroup.create_child(name)?;
+                let inner = outer.create_child(name)?;
                 controls::set_pod_task_limits(&inner, grant, self.policy)?;
                 (inner, grant.resource_limits)
             }
         };
-        confinement.oom_score = limits.oom_score().filter(|_| cgroup.memory.is_some());
-        if let Some(memory) = cgroup.memory.as_ref().filter(|memory| memory.unified) {
+        let own_memory_cgroup = own_cgroup.memory.as_ref();
+        confinement.oom_score = limits.oom_score().filter(|_| own_memory_cgroup.is_some());
+        if let Some(memory) = own_memory_cgroup.filter(|memory| memory.unified) {
             cgroup_v2::enable_oom_group(memory)?;
         }
-        confinement.groups = directories(&cgroup);
-        let oom_cgroup = shared_memory_cgroup.as_ref().or(cgroup.memory.as_ref());
-        confinement.memory = oom_cgroup.map(|group| group.path.clone());
-        confinement.kill = cgroup.kill_directory().map(|group| group.path.clone());
+        confinement.groups = directories(&own_cgroup);
+        let watched_for_oom_kills = shared_memory_cgroup.as_ref().or(own_memory_cgroup);
+        confinement.memory = watched_for_oom_kills.map(|group| group.path.clone());
+        confinement.kill = own_cgroup.kill_directory().map(|group| group.path.clone());
         Ok(())
+    }
+
+    /// Returns a container's outer cgroup with `limits` applied, or `None` if the agent manages none for it. A new one
+    /// is recorded in `folder`, where [`Self::adopt`] finds it after a restart of the agent.
+    fn create_or_update_outer(
+        &self,
+        folder: &Path,
+        name: &str,
+        entry: &mut ContainerEntry,
+        limits: &ResourceLimits,
+    ) -> anyhow::Result<Option<Cgroup>> {
+        match &entry.cgroup {
+            CgroupState::Absent | CgroupState::Docker => Ok(None),
+            CgroupState::Created(cgroup) => {
+                controls::update_limits(cgroup, limits, self.policy)?;
+                Ok(Some(cgroup.clone()))
+            }
+            CgroupState::Pending => {
+                let Some(agent_cgroup) = &self.agent_cgroup else {
+                    entry.cgroup = CgroupState::Absent;
+                    return Ok(None);
+                };
+                let cgroup = agent_cgroup.create_child(name)?;
+                entry.cgroup = CgroupState::Created(cgroup.clone());
+                cgroups_file::write(folder, &cgroup)?;
+                controls::set_initial_limits(&cgroup, limits, self.policy)?;
+                Ok(Some(cgroup))
+            }
+        }
     }
 
     /// Adds a grant, and adjusts the limits of the outer cgroup if that exists already.

@@ -1,4 +1,4 @@
-//! Translation of a `CommandInfo` into the program to run and its user, and the errors of an unusable description.
+//! Translation of a `CommandInfo` into the program to run and its user, and the reasons why a task cannot be run.
 
 use nix::unistd::User;
 use regency_wire::{resources, v1};
@@ -34,6 +34,7 @@ pub(crate) enum SpecError {
     Volumes(String),
     #[error("the path of a config file is invalid")]
     FilePath(#[from] regency_wire::config_files::PathError),
+    /// A sidecar could replace the source of this volume by a symlink to a forbidden host path before Docker mounts it.
     #[error("the volume '{}' shows a part of the sandbox or of a persistent volume; with an image and sidecars, --allowed-host-paths of this agent forbids that", .0.display())]
     ReplaceableVolume(std::path::PathBuf),
     /// Docker cannot run it.
@@ -44,7 +45,7 @@ pub(crate) enum SpecError {
         "the task asks for a container image; start the agent with --containerizers=docker,mesos"
     )]
     NoDocker,
-    /// Nothing can run beside it.
+    /// A nested container was requested in a Docker container.
     #[error(
         "the task runs in a Docker container, which has no containers of this agent in it; use \
          'docker exec'"
@@ -75,11 +76,11 @@ pub(crate) fn owner(name: &str) -> Result<Option<(u32, u32)>, SpecError> {
     let user = User::from_name(name)
         .map_err(SpecError::Users)?
         .ok_or_else(|| SpecError::NoUser(name.to_owned()))?;
-    let other = user.uid != nix::unistd::geteuid();
-    if other && !nix::unistd::geteuid().is_root() {
+    let is_other_user = user.uid != nix::unistd::geteuid();
+    if is_other_user && !nix::unistd::geteuid().is_root() {
         return Err(SpecError::NotRoot(name.to_owned()));
     }
-    Ok(other.then(|| (user.uid.as_raw(), user.gid.as_raw())))
+    Ok(is_other_user.then(|| (user.uid.as_raw(), user.gid.as_raw())))
 }
 
 /// The program of a command. With a shell the value is a script and arguments are ignored. Without one the

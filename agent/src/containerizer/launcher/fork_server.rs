@@ -128,11 +128,11 @@ impl ServerProcess {
 /// which shims and tasks are found.
 fn server_command(program: &ShimProgram, shim: &Command) -> Command {
     let folder_bytes = shim.get_args().last().map_or(0, OsStr::len);
+    let flag_padded_to_folder_length = format!("{FORK_SERVER_FLAG:folder_bytes$}");
     let mut command = program.command();
-    command
-        .arg(format!("{FORK_SERVER_FLAG:folder_bytes$}"))
-        .env_clear();
+    command.arg(flag_padded_to_folder_length).env_clear();
     for (name, value) in variables(shim) {
+        // The log format identifies no task, and an empty value has no byte to give up for the "#".
         if name == LOG_FORMAT || value.is_empty() {
             command.env(name, value);
         } else {

@@ -1,7 +1,8 @@
 //! The agent's handle of a shim: its process, and the socket to it until its command runs.
 //!
 //! A *shim* is the process that supervises one command. It outlives the agent, and records in its *folder* how the
-//! command ended. An end counts as *interrupted* if the shim got a SIGTERM that this run of the agent did not send.
+//! command ended. If the shim got a SIGTERM that this run of the agent did not send, the command did not finish its
+//! work, so an exit with 0 is reported as an end by SIGTERM.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
@@ -53,6 +54,7 @@ struct Process {
 /// The state of a shim at the agent's restart.
 #[derive(Debug)]
 pub(crate) enum RecoveredShim {
+    /// It runs, or it is gone and its Docker container may still run.
     Alive(Shim),
     /// It is gone, and this is how its command ended.
     Ended(Termination),

@@ -46,6 +46,7 @@ fn grant(name: &ContainerName, resources: &Resources) -> Grant {
     Grant {
         cgroup_name: CgroupName::top_level(name.root().to_owned()),
         resource_limits: ResourceLimits::for_standalone(resources),
+        // This flag is only for a task of a pod that has limits besides the pod's.
         has_own_limits: false,
         role: None,
     }

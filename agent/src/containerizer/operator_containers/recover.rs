@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
+use regency_resources::Resources;
 use regency_wire::v1;
 
 use super::entry::{ContainerEntry, ContainerPhase};
@@ -13,6 +14,11 @@ use super::table::{Containers, Limits};
 use super::{limits, record};
 use crate::containerizer::fetch::Fetcher;
 use crate::containerizer::launcher::{LaunchContext, RecoveredShim, Shim, strays};
+
+fn parse_resources(json: &str) -> Option<Resources> {
+    let list: Vec<v1::Resource> = serde_json::from_str(json).ok()?;
+    Some(regency_wire::resources::from_wire(&list).ok()?.resources)
+}
 
 impl Containers {
     /// Adopts the containers of an earlier run of the agent, and kills those whose I/O was tied to that run. Blocks.
@@ -54,7 +60,7 @@ impl Containers {
             }
             return Ok(false);
         }
-        let recovery = match process {
+        let recovered_shim = match process {
             Some(process) if !record.tied => Shim::find(&self.context, process, folder.clone())?,
             _ => {
                 // A tied container exits automatically with the agent; this makes sure of it, and waits for its process
@@ -63,14 +69,9 @@ impl Containers {
                 RecoveredShim::Ended(folder.collect_termination())
             }
         };
-        let resources = serde_json::from_str::<Vec<v1::Resource>>(&record.resources);
-        let resources = resources.ok().and_then(|list| {
-            // Unreadable resources count as none.
-            Some(regency_wire::resources::from_wire(&list).ok()?.resources)
-        });
-        let resources = resources.unwrap_or_default();
+        let resources = parse_resources(&record.resources).unwrap_or_default();
         limits::adopt(&self.context, folder.path(), &record.name, &resources);
-        if let RecoveredShim::Ended(_) = recovery {
+        if let RecoveredShim::Ended(_) = recovered_shim {
             self.context
                 .isolation
                 .release_container(&record.name.to_string());
@@ -79,7 +80,7 @@ impl Containers {
         entry.state().config = Some(record.config);
         let mut table = self.table();
         table.entries.insert(entry.name.clone(), Arc::clone(&entry));
-        match recovery {
+        match recovered_shim {
             RecoveredShim::Alive(shim) => {
                 drop(table);
                 entry.state().shim = Some(shim.clone());

@@ -26,7 +26,7 @@ pub(crate) struct ContainerIo {
     /// One permit while the command may be given more input. It is closed when the output ends.
     input_credit: Semaphore,
     /// One permit: only one connection has the input.
-    input: Arc<Semaphore>,
+    input_lock: Arc<Semaphore>,
     listeners: Mutex<Vec<mpsc::Sender<ProcessIo>>>,
     /// Messages that may wait for one connection.
     messages_max: usize,
@@ -61,7 +61,7 @@ impl ContainerIo {
         let container_io = Arc::new(Self {
             writer: tokio::sync::Mutex::new(writer),
             input_credit: Semaphore::new(1),
-            input: Arc::new(Semaphore::new(1)),
+            input_lock: Arc::new(Semaphore::new(1)),
             listeners: Mutex::new(Vec::new()),
             messages_max: messages_max.max(1),
         });
@@ -83,7 +83,6 @@ impl ContainerIo {
             };
             let read = tokio::select! {
                 read = frame::read(&mut reader) => read,
-                // The client of the session has disconnected.
                 () = client_disconnected => break,
             };
             let frame = match read {
@@ -141,7 +140,8 @@ impl ContainerIo {
     pub(crate) fn attach_output(&self) -> Result<Output, ContainerEnded> {
         let (sender, output) = mpsc::channel(self.messages_max);
         let mut listeners = self.listeners();
-        if self.input_credit.is_closed() {
+        let has_output_ended = self.input_credit.is_closed();
+        if has_output_ended {
             return Err(ContainerEnded);
         }
         listeners.push(sender);
@@ -150,7 +150,7 @@ impl ContainerIo {
 
     /// Takes exclusive hold of the input; `None` while another client holds it.
     pub(crate) fn attach_input(self: &Arc<Self>) -> Option<Input> {
-        let permit = Arc::clone(&self.input).try_acquire_owned().ok()?;
+        let permit = Arc::clone(&self.input_lock).try_acquire_owned().ok()?;
         let container_io = Arc::clone(self);
         Some(Input {
             container_io,

@@ -44,7 +44,19 @@ pub(super) fn provide(
             Vec::new()
         });
     }
-    // An executor without an image gets the volumes as links in its sandbox.
+    link_into_sandbox(context, durable, executor, &info, launch, &plan)?;
+    Ok(Vec::new())
+}
+
+/// Gives the volumes to an executor without an image, as links in its sandbox.
+fn link_into_sandbox(
+    context: &LaunchContext,
+    durable: &DurableState,
+    executor: &Executor,
+    info: &v1::ExecutorInfo,
+    launch: &Launch,
+    plan: &VolumePlan,
+) -> anyhow::Result<()> {
     let (Some(agent_id), Some(id)) = (&durable.agent_id, &launch.executor) else {
         bail!("the task has no executor");
     };
@@ -68,7 +80,7 @@ pub(super) fn provide(
         empty.make(context.paths.root())?;
     }
     plan.link_into_executor_sandbox(&path, owner)?;
-    Ok(Vec::new())
+    Ok(())
 }
 
 /// Fails if another active task of the same executor has a different volume at a container path of `plan`.

@@ -132,9 +132,13 @@ impl TaskProcess {
         variables.push(variable);
     }
 
-    /// Sets the request for the resource `name` to `value`, or removes it for 0. Its limit loses the requests of the
-    /// sidecars, but is at least `value`: a limit of 4 CPUs with a sidecar of 0.5 becomes 3.5.
     fn set_amount(&mut self, name: &str, value: f64) {
+        self.set_request(name, value);
+        self.subtract_sidecars_from_limit(name, value);
+    }
+
+    /// Replaces all entries of the resource `name` with one of `value`, or with none for 0.
+    fn set_request(&mut self, name: &str, value: f64) {
         let resources = &mut self.task.resources;
         let first = resources.iter().find(|it| it.name == name).cloned();
         resources.retain(|it| it.name != name);
@@ -144,19 +148,24 @@ impl TaskProcess {
         {
             resources.push(v1::Resource { scalar, ..first });
         }
-        // The task's limits include the requests of its sidecars.
+    }
+
+    /// The task's limits include the requests of its sidecars: a limit of 4 CPUs with a sidecar of 0.5 leaves 3.5 for
+    /// this process. It never falls below the `request` of this process.
+    fn subtract_sidecars_from_limit(&mut self, name: &str, request: f64) {
         let sidecars = self.task.members().iter().filter(|it| it.sidecar());
         let reserved: f64 = sidecars
             .map(|it| if name == "cpus" { it.cpus } else { it.mem })
             .sum();
         if let Some(limit) = self.task.limits.get_mut(name) {
-            limit.value = (limit.value - reserved).max(value);
+            limit.value = (limit.value - reserved).max(request);
         }
     }
 
     /// Turns the copy of the task's description into that of `member`.
     fn apply_member(&mut self, member: &Member) {
         self.output_directory = Some(members::output_directory(&member.name).into());
+        // A sidecar gets only its request. An init step may use the limits of the command, which does not run yet.
         if member.sidecar() {
             self.task.limits.clear();
         }

@@ -2,7 +2,7 @@
 //! `go`.
 //!
 //! The *shim* is the process that will supervise the command; the message `go` lets it start the command. A task's
-//! *extension* adds config files and *members*: init steps and sidecars that share its sandbox. Each one is prepared
+//! *extension* adds config files and *members*: init steps and sidecars that share its sandbox. Each member is prepared
 //! separately, and only the first process creates the sandbox. *Upstreams* are services that the task reaches through
 //! ports of the agent.
 
@@ -80,6 +80,7 @@ impl Preparer {
             upstreams,
             extension,
         } = setup.await??;
+        // A command with an `owner` runs as another user than the agent's, and gets only the allowed capabilities.
         if let Runnable::Command(spec, _) = &mut runnable
             && spec.owner.is_some()
         {
@@ -88,6 +89,7 @@ impl Preparer {
             restricted.map_err(SpecError::Container)?;
         }
         if extension.is_some() {
+            // A task with members continues after an agent restart, so an interrupted preparation may need cleaning up.
             let is_docker = matches!(runnable, Runnable::Docker(..));
             leftovers::begin_preparation(&self.context, container, is_docker).await?;
         }
@@ -147,9 +149,14 @@ impl Preparer {
                 }
                 let context = Arc::clone(&self.context);
                 let confined_spec = tokio::task::spawn_blocking(move || {
-                    let outer = context.paths.shims().join(&grant.cgroup_name.outer);
+                    let top_level_shim_folder =
+                        context.paths.shims().join(&grant.cgroup_name.outer);
                     let isolation = &context.isolation;
-                    isolation.set_up_cgroups(&outer, &grant, &mut spec.confinement)?;
+                    isolation.set_up_cgroups(
+                        &top_level_shim_folder,
+                        &grant,
+                        &mut spec.confinement,
+                    )?;
                     anyhow::Ok(spec)
                 });
                 self.start_shim(folder, confined_spec.await??).await

@@ -55,9 +55,12 @@ impl SandboxPlan {
 
     fn make_directory(&self, work_dir: &Path) -> io::Result<()> {
         let mode = self.volumes.rules.mode;
-        // A task of a group has no `runs` directory, and runs as the owner of its sandbox even with an image.
+        // A Docker image may switch to any user, so its sandbox is made readable to all, and the permissions of `runs`
+        // keep the machine's other users out. A task of a group needs none of that, since it always runs as the owner
+        // of its sandbox; `runs` is `None` for it.
         let runs = self.path.parent().filter(|it| it.ends_with("runs"));
         if let Some(runs) = runs {
+            // An earlier task with this id, perhaps of another user, may have left such a readable sandbox.
             sandbox::close_earlier_runs(runs)?;
         }
         create(work_dir, &self.path, self.owner, mode)?;
@@ -94,9 +97,11 @@ pub(super) fn task_link(launch: &Launch, sandbox: &Path) -> SandboxLink {
     if launch.parent.is_none() {
         return latest_link(sandbox);
     }
-    let executor = sandbox.ancestors().nth(2).unwrap_or(sandbox);
+    let executor_sandbox = sandbox.ancestors().nth(2).unwrap_or(sandbox);
     SandboxLink {
-        path: executor.join("tasks").join(launch.id.key.task.as_str()),
+        path: executor_sandbox
+            .join("tasks")
+            .join(launch.id.key.task.as_str()),
         target: Path::new("../containers").join(container_name(launch.container)),
     }
 }

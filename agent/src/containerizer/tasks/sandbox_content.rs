@@ -40,6 +40,7 @@ pub(super) fn write(
     }
     // The volumes are completed only now, because the source of one may be a file that was just written.
     plan.complete()?;
+    // A config file with a secret or an absolute path lies outside of the sandbox, in a secret volume that is still empty.
     for file in configs.iter().filter(|it| it.is_volume) {
         plan.volumes
             .fill_secret(

@@ -211,7 +211,8 @@ fn parse_source(
             let subpath = sandbox_relative("source.sandbox_path.path", &path.path)?;
             match (path.r#type(), consumer) {
                 (PathType::Self_, _) => Ok(Source::OwnSandbox(subpath)),
-                // Another task could put a link in its place before Docker, as root, follows it.
+                // With a path such as `a/b`, another task of the group could replace `b` by a symbolic link before
+                // Docker mounts it, and Docker would follow that link as root.
                 (PathType::Parent, VolumeConsumer::DockerInGroup)
                     if subpath.components().count() > 1 =>
                 {

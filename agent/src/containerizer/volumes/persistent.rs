@@ -171,8 +171,9 @@ impl PersistentData {
             )));
         }
         let is_new = !data.exists();
-        if let (DataLocation::Directory { root, .. }, Some(parent), Some(name)) =
-            (&self.location, data.parent(), data.file_name())
+        if let DataLocation::Directory { root, .. } = &self.location
+            && let Some(parent) = data.parent()
+            && let Some(name) = data.file_name()
         {
             let result = files::create_traversable(root, parent).and_then(|()| {
                 if self.shared {
@@ -224,16 +225,16 @@ pub(crate) fn persistent_volumes(
 }
 
 /// Permanently moves the data of a volume out of its location, so that a new volume with the same identity starts
-/// empty. Idempotent. The caller removes the returned directory, if any, later. `mark` is the UUID that names it.
+/// empty. Idempotent. The caller removes the returned directory, if any, later. `trash_uuid` becomes its name.
 ///
 /// # Errors
 /// When the data may still be in its location.
 pub(crate) fn destroy(
     work_dir: &Path,
     volume: &[u8],
-    mark: u128,
+    trash_uuid: u128,
 ) -> Result<Option<PathBuf>, VolumeError> {
-    let name = uuid::Uuid::from_u128(mark).hyphenated().to_string();
+    let name = uuid::Uuid::from_u128(trash_uuid).hyphenated().to_string();
     match DataLocation::for_encoded(work_dir, volume)? {
         DataLocation::Directory { root, data } => {
             if !data.exists() {

@@ -49,13 +49,16 @@ impl VolumeRules {
             .iter()
             .max()
             .ok_or_else(|| MountError::HostPathNotAllowed(real_path.clone()))?;
-        let mut exposed_roots = others
+        if read_only {
+            return Ok(());
+        }
+        let descendants = others
             .iter()
-            .filter(|(root, _)| root.starts_with(&real_path))
-            .chain([innermost]);
-        if !read_only && let Some((root, _)) = exposed_roots.find(|(_, is_read_only)| *is_read_only)
-        {
-            return Err(MountError::HostPathReadOnly(root.clone()));
+            .filter(|(root, _)| root.starts_with(&real_path));
+        for (root, is_read_only) in descendants.chain([innermost]) {
+            if *is_read_only {
+                return Err(MountError::HostPathReadOnly(root.clone()));
+            }
         }
         Ok(())
     }

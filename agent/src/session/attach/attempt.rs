@@ -107,10 +107,10 @@ pub(super) async fn run_attempt(
     next_hint: impl Future<Output = LeaderHint>,
 ) -> AttemptOutcome {
     let mut attempt = AttemptOutcome::default();
-    let (outbound, inbound) = mpsc::channel(OUTBOUND_MAX);
-    // The first message must wait in the channel already: a master answers nothing before it.
+    let (outbound_sender, outbound) = mpsc::channel(OUTBOUND_MAX);
+    // On this event the driver queues the agent's first message, before which a master answers nothing.
     if events
-        .send(StreamEvent::Opened(stream, outbound))
+        .send(StreamEvent::Opened(stream, outbound_sender))
         .await
         .is_err()
     {
@@ -119,7 +119,7 @@ pub(super) async fn run_attempt(
     let exchange = exchange_messages(
         master,
         stream,
-        inbound,
+        outbound,
         events,
         leave_requests,
         &mut attempt,
@@ -164,12 +164,12 @@ async fn exchange_messages(
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
     // An address that the agent learnt from masters may belong to another cluster by now.
     let is_learnt = master.target.is_learnt;
-    let mut is_unanswered = false;
+    let mut has_timed_out = false;
     let mut timeout_error = |timeout: Duration| {
-        is_unanswered = true;
+        has_timed_out = true;
         anyhow!("no answer within {timeout:?}")
     };
-    let answer = async {
+    let handshake = async {
         let started_at = tokio::time::Instant::now();
         let call_deadline = started_at + master.answer_timeout;
         let mut request = timeout_at(call_deadline, outbound.recv())
@@ -177,13 +177,16 @@ async fn exchange_messages(
             .map_err(|_| timeout_error(master.answer_timeout))?
             .context("the agent left the stream")?;
         let mut own_cluster = Bytes::new();
-        let mut answer_timeout = master.answer_timeout;
+        // The master first accepts the gRPC call, and then decides on the attachment in its first message. Only the
+        // decision has another timeout for a new agent.
+        let mut decision_timeout = master.answer_timeout;
         if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
             attach.own_cluster_only = is_learnt;
             own_cluster = attach.cluster_id.clone();
-            if attach.agent_id.is_empty() {
+            let is_new_agent = attach.agent_id.is_empty();
+            if is_new_agent {
                 // A new agent opens no leader watches: thousands of new agents would open three streams each.
-                answer_timeout = REGISTRATION_TIMEOUT;
+                decision_timeout = REGISTRATION_TIMEOUT;
                 attach.registration_timeout_ms = REGISTRATION_TIMEOUT.as_millis() as u64;
             } else {
                 master.scope.send_replace(Some(WatchScope {
@@ -204,15 +207,15 @@ async fn exchange_messages(
         master.scope.send_replace(None);
         search::check_grpc(&answer)?;
         let mut inbound = answer.into_inner();
-        let first = timeout_at(started_at + answer_timeout, inbound.message())
+        let first = timeout_at(started_at + decision_timeout, inbound.message())
             .await
-            .map_err(|_| timeout_error(answer_timeout))?
+            .map_err(|_| timeout_error(decision_timeout))?
             .map_err(|status| anyhow!(search::describe_error(&status)))?;
         anyhow::Ok((inbound, first, own_cluster))
     };
     let (mut inbound, mut message, own_cluster) = tokio::select! {
-        answer = answer => {
-            attempt.timed_out = is_unanswered;
+        answer = handshake => {
+            attempt.timed_out = has_timed_out;
             answer?
         }
         leave = wait_for_leave(stream, leave_requests) => {
@@ -240,17 +243,13 @@ async fn exchange_messages(
             transfer.note_message(message, tokio::time::Instant::now());
         }
         if changes_watches(&envelope) {
-            let scope = Some(WatchScope {
-                // A copy, which does not keep the buffer of the stream.
-                cluster: Bytes::copy_from_slice(&envelope.cluster_id),
-                term_min: envelope.term.saturating_add(1),
-                targets: master.known_masters.other_masters(master.target),
-                pending_master: None,
-                reattach_spread: attempt.reattach_spread,
-            });
-            if *master.scope.borrow() != scope {
-                master.scope.send_replace(scope);
-            }
+            let other_masters = master.known_masters.other_masters(master.target);
+            watch_for_next_leader(
+                master.scope,
+                &envelope,
+                other_masters,
+                attempt.reattach_spread,
+            );
         }
         if events
             .send(StreamEvent::Received(stream, envelope))
@@ -263,6 +262,7 @@ async fn exchange_messages(
             attempt.was_attached = true;
             search.log_attached(master.address);
         }
+        // While a large message arrives, the driver must know that the master is not silent.
         let mut report_bytes = || {
             if transfer.take_due_report(tokio::time::Instant::now()) {
                 // A driver whose queue is full has messages of this stream to read.
@@ -285,6 +285,26 @@ async fn exchange_messages(
     // A refusal ends the stream; the leave request that it triggers names the actual leader.
     attempt.note_leave_request(wait_for_late_leave(stream, leave_requests).await);
     Ok(())
+}
+
+/// Makes the leader watches wait for a leader of a later term than that of `leader_message`.
+fn watch_for_next_leader(
+    watches: &watch::Sender<Option<WatchScope>>,
+    leader_message: &rpc::MasterMessage,
+    other_masters: Vec<Target>,
+    reattach_spread: Duration,
+) {
+    let scope = Some(WatchScope {
+        // A copy, which does not keep the buffer of the stream.
+        cluster: Bytes::copy_from_slice(&leader_message.cluster_id),
+        term_min: leader_message.term.saturating_add(1),
+        targets: other_masters,
+        pending_master: None,
+        reattach_spread,
+    });
+    if *watches.borrow() != scope {
+        watches.send_replace(scope);
+    }
 }
 
 /// Whether a message may change what the leader watches depend on: the term, the masters, or `reattach_spread`.

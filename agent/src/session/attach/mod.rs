@@ -21,6 +21,7 @@ mod search;
 mod timeouts;
 mod transfer;
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -107,38 +108,28 @@ pub async fn keep_attached(
         if round.is_empty() {
             return;
         }
-        while let Some(target) = round.pop_front() {
+        'round: while let Some(target) = round.pop_front() {
             if target.needs_lookup() {
-                match target.lookup().await {
-                    Ok(sockets) => masters.expand_host_name(&target, &sockets, &mut round),
-                    Err(error) => {
-                        let reason = format!("cannot resolve the name: {error}");
-                        search.record_failure(
-                            &target.address,
-                            AttachFailure {
-                                reason,
-                                is_follower: false,
-                            },
-                        );
-                    }
-                }
+                resolve_host_name(&target, &mut masters, &mut round, &mut search).await;
                 continue;
             }
+            // Try this master, and then each one that a redirect or a hint names, before the round goes on.
             let mut next = Some(target);
             let mut n_redirects = 0;
-            let mut was_attached = false;
             while let Some(target) = next.take() {
                 let address = target.to_string();
                 last_stream = StreamNo(last_stream.0 + 1);
                 let timeout = timeouts.take_for_attempt(&address);
+                // On this channel the attempt tells the leader watches which masters to watch.
                 let (scope, scopes) = watch::channel(None);
-                // The watches outlive the attempt, so that a killed leader's agents do not all close theirs together.
+                // This future owns the watches. It lives until after the random pause below, so that the agents of a
+                // killed leader do not all close their watches together.
                 let mut next_hint = Box::pin(leader_watch::next_hint(
                     &dial_watch,
                     scopes,
                     last_hint.clone(),
                 ));
-                let master = AttemptContext {
+                let context = AttemptContext {
                     address: &address,
                     target: &target,
                     scope: &scope,
@@ -148,7 +139,7 @@ pub async fn keep_attached(
                     answer_timeout: timeout,
                 };
                 let attempt = run_attempt(
-                    master,
+                    context,
                     last_stream,
                     &events,
                     &mut leave_requests,
@@ -156,30 +147,31 @@ pub async fn keep_attached(
                     &mut next_hint,
                 );
                 let attempt = attempt.await;
-                was_attached = attempt.was_attached;
                 let reason = attempt
                     .reason
                     .unwrap_or_else(|| "the stream ended".to_owned());
+                let has_hint = attempt.new_leader_hint.is_some();
                 if let Some(successor) = attempt.new_leader_hint {
                     next = Some(successor.target.clone());
                     // Following this hint is the first redirect of a new series.
                     n_redirects = 1;
                     last_hint = Some(successor);
                 }
-                if was_attached {
+                if attempt.was_attached {
                     tracing::info!(master = address, why = reason, "detached");
                     search = search.restart(Instant::now());
                     timeouts = AnswerTimeouts::after_attachment(attempt.reattach_spread);
                     masters.note_lost_leader(target);
                     reattach_spread = attempt.reattach_spread;
-                    if next.is_some() {
+                    if has_hint {
                         // No pause here: the master that sent the hint has already delayed it to spread the reconnects.
                         backoff.reset();
                         round = masters.targets_for_round();
                         continue;
                     }
                     tokio::time::sleep(jitter(reattach_spread)).await;
-                    break;
+                    backoff.reset();
+                    break 'round;
                 }
                 let is_follower = attempt.is_follower;
                 search.record_failure(
@@ -190,26 +182,44 @@ pub async fn keep_attached(
                     },
                 );
                 if let Some(delay) = attempt.retry_after {
+                    // The leader is overloaded, and has asked the agent to call again later.
                     timeouts.note_deferred(&address, timeout);
                     search.end_round(Instant::now());
                     tokio::time::sleep(delay / 2 + jitter(delay / 2)).await;
                     next = Some(target).filter(|_| !events.is_closed());
                 } else if attempt.timed_out {
                     timeouts.note_unanswered(&address, timeout);
-                } else if next.is_none() && n_redirects < REDIRECTS_MAX {
+                } else if !has_hint && n_redirects < REDIRECTS_MAX {
                     next = attempt
                         .redirect
                         .map(|redirect| Target::new(&redirect, attempt.is_own_cluster));
                     n_redirects += 1;
                 }
             }
-            if was_attached {
-                // A stream to a leader ended, so the search restarts.
-                backoff.reset();
-                break;
-            }
         }
         search.end_round(Instant::now());
         backoff.wait().await;
+    }
+}
+
+/// Puts the addresses of a host name at the front of `round`, or records why the lookup failed.
+async fn resolve_host_name(
+    target: &Target,
+    masters: &mut MasterList,
+    round: &mut VecDeque<Target>,
+    search: &mut LeaderSearch,
+) {
+    match target.lookup().await {
+        Ok(sockets) => masters.expand_host_name(target, &sockets, round),
+        Err(error) => {
+            let reason = format!("cannot resolve the name: {error}");
+            search.record_failure(
+                &target.address,
+                AttachFailure {
+                    reason,
+                    is_follower: false,
+                },
+            );
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Logging of failed attempts to attach, while the agent searches for the leader.
+//! Logging of failed attempts to attach while the agent searches for the leader, and the diagnosis of their causes,
+//! such as a wrong port.
 //!
 //! A failure is logged as a warning, with its reason, if no other master accepted the agent in the same round; the same
 //! reason is repeated once a minute. A master that is a follower is normal, unless there is no leader for long.

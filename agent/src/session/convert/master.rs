@@ -15,7 +15,7 @@ use super::command::decode_command;
 use super::ids::{MessageError, with_field_name};
 use crate::state::constants::ContainerSupport;
 
-/// Decodes a message for an agent with these features.
+/// Decodes a message for an agent that can run the containers that `support` describes.
 ///
 /// # Errors
 /// When it is invalid.

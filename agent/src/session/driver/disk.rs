@@ -32,6 +32,7 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An outage of the checkpoints, and the time of the next try to end it.
 pub(super) struct DiskOutage {
+    /// Decides which actions are performed, put off or failed while their records cannot be written.
     rules: CheckpointOutage,
     next_repair: Instant,
 }
@@ -75,16 +76,11 @@ impl<H: Host> Driver<H> {
         if self.outage.is_none() {
             // Acknowledgements that cause no action may wait, and are written with a later step.
             records = self.deferred.due(records, &actions);
-        }
-        if self.outage.is_none()
-            && !records.is_empty()
-            && let Err(error) = self.write_step(&mut records).await?
-        {
-            self.report_failure(error);
-            self.outage = Some(DiskOutage {
-                rules: CheckpointOutage::new(self.written_cursors),
-                next_repair: Instant::now() + REPAIR_INTERVAL,
-            });
+            if !records.is_empty()
+                && let Err(error) = self.write_step(&mut records).await?
+            {
+                self.begin_outage(error);
+            }
         }
         let Some(outage) = &mut self.outage else {
             return Ok(actions);
@@ -92,6 +88,14 @@ impl<H: Host> Driver<H> {
         let step = outage.rules.restrict(&self.core, &records, actions);
         self.failed_starts.extend(step.failures);
         Ok(step.actions)
+    }
+
+    fn begin_outage(&mut self, error: DiskError) {
+        self.report_failure(error);
+        self.outage = Some(DiskOutage {
+            rules: CheckpointOutage::new(self.written_cursors),
+            next_repair: Instant::now() + REPAIR_INTERVAL,
+        });
     }
 
     /// Ends an outage if the disk takes the whole state. That goes into a new file, because the content of the old one
@@ -104,13 +108,7 @@ impl<H: Host> Driver<H> {
         let Some(mut outage) = self.outage.take_if(is_repair_due) else {
             return Ok(());
         };
-        let mut repaired = self.destroy_volumes();
-        if repaired.is_ok() {
-            let durable = self.core.durable().clone();
-            let written = self.with_log(move |log| log.rewrite(durable)).await?;
-            repaired = self.classify_write_result(written)?;
-        }
-        if let Err(error) = repaired {
+        if let Err(error) = self.write_whole_state().await? {
             self.report_failure(error);
             outage.next_repair = Instant::now() + REPAIR_INTERVAL;
             self.outage = Some(outage);
@@ -121,10 +119,21 @@ impl<H: Host> Driver<H> {
         if let Some((stream, _)) = self.stream {
             self.leave_stream(stream, "checkpoints are written again".to_owned(), None);
         }
-        for action in outage.rules.end() {
+        let deferred_actions = outage.rules.end();
+        for action in deferred_actions {
             self.perform_action(action)?;
         }
         Ok(())
+    }
+
+    /// Destroys the queued volumes, and replaces the log with a snapshot of the state.
+    async fn write_whole_state(&mut self) -> anyhow::Result<Result<(), DiskError>> {
+        if let Err(error) = self.destroy_volumes() {
+            return Ok(Err(error));
+        }
+        let durable = self.core.durable().clone();
+        let written = self.with_log(move |log| log.rewrite(durable)).await?;
+        self.classify_write_result(written)
     }
 
     /// Destroys the queued volumes, assigns GPUs and resources, and writes `records`. On a full disk it retries for up
@@ -143,7 +152,8 @@ impl<H: Host> Driver<H> {
         self.host.assign_gpus(self.core.durable());
         self.grant_resources(records);
         loop {
-            // The snapshot is the state right after this step, because nothing is decided during the write.
+            // A log that has grown long is replaced with a snapshot. That is the state right after this step, because
+            // the state machine does not run during the write.
             let wants_rewrite = self.log.as_ref().is_some_and(Log::wants_rewrite);
             let snapshot = wants_rewrite.then(|| self.core.durable().clone());
             let batch = std::mem::take(records);

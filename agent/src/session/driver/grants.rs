@@ -52,6 +52,7 @@ impl<H: Host> Driver<H> {
         if self.failed_grants.is_empty() {
             return Ok(());
         }
+        // They are cleared only after the step, so that no action of the step sends one of these launches.
         let failed_grants = self.failed_grants.clone();
         let step = self.step(|core, cx| {
             for (id, reason) in failed_grants {

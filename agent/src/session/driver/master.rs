@@ -28,45 +28,55 @@ impl<H: Host> Driver<H> {
                 self.stream = Some((stream, outbound));
                 batch.inputs.push(Input::StreamOpened(stream));
             }
-            StreamEvent::Received(stream, mut message) => {
-                batch.bytes += message.encoded_len();
-                match &mut message.message {
-                    Some(WireMessage::Attached(attached)) => {
-                        self.master_hostname = std::mem::take(&mut attached.master_hostname);
-                    }
-                    Some(WireMessage::ResyncRequest(request)) => {
-                        self.master_accepts_split_resync = request.parts;
-                        self.reservations.known_volumes =
-                            std::mem::take(&mut request.known_volumes);
-                    }
-                    _ => {}
-                }
-                match convert::from_master(message, &self.constants.support) {
-                    Ok((fence, mut message)) => {
-                        if let Some(grace) = self.constants.docker_stop_timeout {
-                            docker::set_default_grace(&mut message, grace);
-                        }
-                        counters::count_master_message(
-                            &message,
-                            &self.core.durable().executors,
-                            |id| self.executor_streams.is_open(id),
-                        );
-                        batch.inputs.push(Input::Received(stream, fence, message));
-                    }
-                    Err(error) => {
-                        self.leave_stream(
-                            stream,
-                            format!("invalid message from master: {error}"),
-                            None,
-                        );
-                    }
-                }
-            }
+            StreamEvent::Received(stream, message) => self.add_message(stream, message, batch),
             StreamEvent::Receiving(stream) => batch.inputs.push(Input::Receiving(stream)),
             StreamEvent::Closed(stream) => {
                 self.drop_sender_if_current(stream);
                 batch.inputs.push(Input::StreamClosed(stream));
             }
+        }
+    }
+
+    /// Turns a master's message into an input of `batch`, or leaves the stream if the message is invalid.
+    fn add_message(
+        &mut self,
+        stream: StreamNo,
+        mut message: rpc::MasterMessage,
+        batch: &mut Batch,
+    ) {
+        batch.bytes += message.encoded_len();
+        self.take_driver_fields(&mut message);
+        match convert::from_master(message, &self.constants.support) {
+            Ok((fence, mut message)) => {
+                if let Some(grace) = self.constants.docker_stop_timeout {
+                    docker::set_default_grace(&mut message, grace);
+                }
+                counters::count_master_message(&message, &self.core.durable().executors, |id| {
+                    self.executor_streams.is_open(id)
+                });
+                batch.inputs.push(Input::Received(stream, fence, message));
+            }
+            Err(error) => {
+                self.leave_stream(
+                    stream,
+                    format!("invalid message from master: {error}"),
+                    None,
+                );
+            }
+        }
+    }
+
+    /// Keeps the fields of a message that are for the driver, and not for the state machine.
+    fn take_driver_fields(&mut self, message: &mut rpc::MasterMessage) {
+        match &mut message.message {
+            Some(WireMessage::Attached(attached)) => {
+                self.master_hostname = std::mem::take(&mut attached.master_hostname);
+            }
+            Some(WireMessage::ResyncRequest(request)) => {
+                self.master_accepts_split_resync = request.parts;
+                self.reservations.known_volumes = std::mem::take(&mut request.known_volumes);
+            }
+            _ => {}
         }
     }
 

@@ -64,7 +64,7 @@ pub(crate) struct Driver<H> {
     log: Option<Log>,
     /// The command and report numbers of the last checkpoint.
     written_cursors: CheckpointCursors,
-    /// Records that wait for the next write. Empty during an outage.
+    /// Records that wait for the next write. Empty while checkpoints cannot be written.
     deferred: DeferredRecords,
     /// Present while checkpoints cannot be written.
     outage: Option<DiskOutage>,
@@ -201,8 +201,8 @@ impl<H: Host> Driver<H> {
             });
             self.carry_out(step).await?;
             self.report_failed_grants().await?;
-            for answer in batch.answers {
-                answer();
+            for respond_to_executor in batch.answers {
+                respond_to_executor();
             }
             self.repair_checkpoints().await?;
         }
@@ -267,24 +267,29 @@ impl<H: Host> Driver<H> {
                 }
             }
             TaskEvent::Input(mut input) => {
-                if let Input::Ended(id, exit, limitation) = &mut input {
-                    batch
-                        .inputs
-                        .extend(self.collect_output(id, *exit, limitation));
-                }
-                if let Input::LaunchFailed(..) = &input {
-                    counters::count_launch_failure();
-                }
-                if let Input::Ended(id, ..) | Input::LaunchFailed(id, _) = &input {
-                    let task = self.core.durable().tasks.get(id);
-                    // Only a task with init steps or sidecars has `progress`. Those may still need its secrets.
-                    let are_secrets_in_use = task.is_some_and(|it| it.progress.is_some());
-                    self.host.clean_up_after_exit(id, are_secrets_in_use);
-                    self.executor_streams.close(id);
+                match &mut input {
+                    Input::Ended(id, exit, limitation) => {
+                        let output = self.collect_output(id, *exit, limitation);
+                        batch.inputs.extend(output);
+                        self.clean_up_ended_launch(id);
+                    }
+                    Input::LaunchFailed(id, _) => {
+                        counters::count_launch_failure();
+                        self.clean_up_ended_launch(id);
+                    }
+                    _ => {}
                 }
                 batch.inputs.push(input);
             }
         }
+    }
+
+    fn clean_up_ended_launch(&mut self, id: &LaunchId) {
+        let task = self.core.durable().tasks.get(id);
+        // Only a task with init steps or sidecars has `progress`. Those may still need its secrets.
+        let are_secrets_in_use = task.is_some_and(|it| it.progress.is_some());
+        self.host.clean_up_after_exit(id, are_secrets_in_use);
+        self.executor_streams.close(id);
     }
 
     fn send_view(&self, request: ViewRequest) {

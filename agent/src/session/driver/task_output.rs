@@ -20,7 +20,8 @@ impl<H: Host> Driver<H> {
         let durable = self.core.durable();
         let task = durable.tasks.get(id)?;
         let has_succeeded = matches!(exit, Exit::Exited(0) | Exit::Container(0));
-        if !has_succeeded || limitation.is_some() || task.ordered_kill_grace.is_some() {
+        let is_being_killed = task.ordered_kill_grace.is_some();
+        if !has_succeeded || limitation.is_some() || is_being_killed {
             return None;
         }
         match self
@@ -29,8 +30,9 @@ impl<H: Host> Driver<H> {
         {
             Ok(output) if output.is_empty() => None,
             Ok(output) => {
-                let description = task_status::with_output(&task.description, output);
-                Some(Input::Described(id.clone(), description))
+                // `description` holds extra fields for the task's status updates. The output becomes their `data`.
+                let status_fields = task_status::with_output(&task.description, output);
+                Some(Input::Described(id.clone(), status_fields))
             }
             Err(error) => {
                 ::metrics::counter!(metrics::OUTPUT_FILES_REFUSED_TOTAL).increment(1);

@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 
 /// The longest record (`Documentation/ABI/testing/dev-kmsg` of Linux, which also describes the errors below).
 const RECORD_BYTES_MAX: usize = 8192;
+/// The length of a full container id. A shorter text could also occur in the cgroup of another container.
 const ID_LENGTH: usize = 64;
 
 /// Whether the kernel has logged a kill for the memory limit of the container with this id.

@@ -1,4 +1,4 @@
-//! The agent's request to the fork server, and the reply of the new shim.
+//! The agent's request to the fork server for a new shim, the process that supervises one command, and its reply.
 //!
 //! The request is one packet: the shim's arguments and variables, with its socket and its log as descriptors. The reply
 //! is the first thing on that socket, and names the shim's process.
@@ -15,7 +15,7 @@ use rustix::net::{
 
 /// A received request.
 pub(crate) struct ForkRequest {
-    /// As [`crate::os::process::ProcessTitle`] holds it.
+    /// The shim's arguments and environment variables, in the layout of [`crate::os::process::ProcessTitle`].
     pub(crate) title: Vec<u8>,
     pub(crate) socket: OwnedFd,
     pub(crate) log: OwnedFd,

@@ -1,4 +1,5 @@
-//! The specs that describe what a shim runs: the first line that the agent sends it.
+//! The specs that describe what a shim, the process that supervises a command, is to run. The agent sends one as the
+//! first line.
 
 use std::path::PathBuf;
 
@@ -10,7 +11,7 @@ use crate::store::format_version::Version;
 
 /// A spec that can be sent to a shim.
 pub(crate) trait ShimSpec: Serialize {
-    /// The flag before the folder in the arguments of a shim that reads this kind of spec.
+    /// The command-line flag that tells a shim to expect this kind of spec; `None` for the default kind.
     const FLAG: Option<&'static str>;
 
     /// Its confinement; `None` if the shim is not the one to apply it.

@@ -168,63 +168,42 @@ impl Log {
             path: path.to_owned(),
             source,
         };
-        match std::fs::read(path) {
-            Ok(bytes) => {
-                let scan = scan(path, &bytes)?;
-                let file = OpenOptions::new()
-                    .append(true)
-                    .open(path)
-                    .map_err(io_error)?;
-                let is_torn = scan.end < bytes.len() as u64;
-                if is_torn {
-                    file.set_len(scan.end)
-                        .and_then(|()| file.sync_all())
-                        .map_err(io_error)?;
-                }
-                Ok(RecoveredLog {
-                    epoch: scan.epoch,
-                    log: Self {
-                        path: path.to_owned(),
-                        epoch: scan.epoch,
-                        file,
-                        synced: scan.end,
-                        snapshot_bytes: scan.snapshot_bytes,
-                        outdated: scan.outdated,
-                        rewrite_threshold: REWRITE_BYTES_MIN,
-                        preallocation: Preallocation::default(),
-                    },
-                    durable: scan.durable,
-                    torn: is_torn.then(|| TornTail {
-                        offset: scan.end,
-                        bytes: bytes.len() as u64 - scan.end,
-                    }),
-                })
-            }
+        let (scan, file_bytes) = match std::fs::read(path) {
+            Ok(bytes) => (scan(path, &bytes)?, bytes.len() as u64),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 files::write_durably(path, &preface(new_epoch)).map_err(io_error)?;
-                let file = OpenOptions::new()
-                    .append(true)
-                    .open(path)
-                    .map_err(io_error)?;
-                let synced = PREFACE_BYTES as u64;
-                Ok(RecoveredLog {
-                    epoch: new_epoch,
-                    log: Self {
-                        path: path.to_owned(),
-                        epoch: new_epoch,
-                        file,
-                        synced,
-                        snapshot_bytes: synced,
-                        outdated: false,
-                        rewrite_threshold: REWRITE_BYTES_MIN,
-                        preallocation: Preallocation::default(),
-                    },
-                    durable: DurableState::default(),
-                    torn: None,
-                })
+                (Scan::without_frames(new_epoch), PREFACE_BYTES as u64)
             }
-            Err(error) => Err(io_error(error)),
+            Err(error) => return Err(io_error(error)),
+        };
+        let file = OpenOptions::new()
+            .append(true)
+            .open(path)
+            .map_err(io_error)?;
+        let torn = (scan.end < file_bytes).then(|| TornTail {
+            offset: scan.end,
+            bytes: file_bytes - scan.end,
+        });
+        if torn.is_some() {
+            file.set_len(scan.end)
+                .and_then(|()| file.sync_all())
+                .map_err(io_error)?;
         }
+        Ok(RecoveredLog {
+            epoch: scan.epoch,
+            log: Self {
+                path: path.to_owned(),
+                epoch: scan.epoch,
+                file,
+                synced: scan.end,
+                snapshot_bytes: scan.snapshot_bytes,
+                outdated: scan.outdated,
+                rewrite_threshold: REWRITE_BYTES_MIN,
+                preallocation: Preallocation::default(),
+            },
+            durable: scan.durable,
+            torn,
+        })
     }
 
     /// Makes `records` durable. With a `snapshot`, which includes them, the log is compacted to it; if the disk has no
@@ -262,8 +241,9 @@ impl Log {
         if let Err(error) = self.file.write_all(&bytes) {
             // A partial frame must be cut off before the next append.
             self.preallocation.reset_after_truncation();
-            let is_cut = files::is_disk_full(&error) && self.file.set_len(self.synced).is_ok();
-            return Err(if is_cut {
+            let is_rolled_back =
+                files::is_disk_full(&error) && self.file.set_len(self.synced).is_ok();
+            return Err(if is_rolled_back {
                 self.disk_full_error(error)
             } else {
                 self.io_error(error)
@@ -367,19 +347,25 @@ struct Scan {
     outdated: bool,
 }
 
+impl Scan {
+    fn without_frames(epoch: AgentEpoch) -> Self {
+        Self {
+            epoch,
+            durable: DurableState::default(),
+            end: PREFACE_BYTES as u64,
+            snapshot_bytes: PREFACE_BYTES as u64,
+            outdated: false,
+        }
+    }
+}
+
 fn scan(path: &Path, bytes: &[u8]) -> Result<Scan, OpenError> {
     let Some(epoch) = read_preface(bytes) else {
         return Err(OpenError::NotALog {
             path: path.to_owned(),
         });
     };
-    let mut scan = Scan {
-        epoch,
-        durable: DurableState::default(),
-        end: PREFACE_BYTES as u64,
-        snapshot_bytes: PREFACE_BYTES as u64,
-        outdated: false,
-    };
+    let mut scan = Scan::without_frames(epoch);
     let mut offset = PREFACE_BYTES;
     while offset < bytes.len() {
         let damaged = |description: &str| OpenError::Damaged {

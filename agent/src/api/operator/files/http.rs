@@ -85,7 +85,6 @@ pub(crate) async fn read(
     Query(parameters): Query<Parameters>,
 ) -> Result<Response<Body>, HttpError> {
     let path = path_parameter(&parameters)?.clone();
-    // For both, -1 means unset; the offset defaults to -1.
     let offset = byte_count_parameter(&parameters, "offset")?;
     let length = byte_count_parameter(&parameters, "length")?;
     let files = FileBrowser::for_caller(&operator, &caller).await?;
@@ -105,6 +104,7 @@ pub(crate) async fn read(
     )
 }
 
+/// `None` if the parameter is missing or -1.
 fn byte_count_parameter(parameters: &Parameters, name: &str) -> Result<Option<u64>, HttpError> {
     match parameters.get(name).map(String::as_str) {
         None | Some("-1") => Ok(None),
@@ -132,6 +132,7 @@ pub(crate) async fn download(
     let file = operator
         .run_blocking(move || files.open(&file_path))
         .await??;
+    // The start of a task's output is gone once rotation has removed its oldest file.
     let first = file.first_kept_offset();
     let size = file.size();
     let range = headers.get(RANGE).and_then(|range| range.to_str().ok());
@@ -240,6 +241,8 @@ fn parse_range(text: &str, size: u64) -> Option<Result<(u64, u64), Unsatisfiable
     })
 }
 
+/// Maps each path that the other handlers accept to its path on the host. A sandbox is accepted under two: a virtual
+/// path, and its own.
 pub(crate) async fn debug(
     State(operator): State<Arc<OperatorContext>>,
     caller: Caller,

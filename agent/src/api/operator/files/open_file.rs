@@ -52,12 +52,13 @@ impl OpenFile {
         open: impl Fn(&Path) -> Result<File, FileError>,
     ) -> Result<Self, FileError> {
         let name = within.file_name().and_then(|name| name.to_str());
-        let name = name.filter(|name| ROTATED_FILE_NAMES.contains(name));
+        let Some(name) = name.filter(|name| ROTATED_FILE_NAMES.contains(name)) else {
+            return Self::single(open(within)?, path);
+        };
+        // During a rotation the files are being renamed, and do not match the index for a moment.
         let mut incomplete = None;
         for _ in 0..OPEN_ATTEMPTS_MAX {
-            let offsets = name.and_then(|name| read_offsets(&within.with_file_name(name), &open));
-            // Any other file, or an output without a readable index, ends the attempts.
-            let (Some(name), Some(offsets)) = (name, offsets) else {
+            let Some(offsets) = read_offsets(&within.with_file_name(name), &open) else {
                 break;
             };
             let parts = open_indexed_parts(&offsets, |n| {

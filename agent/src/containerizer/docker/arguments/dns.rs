@@ -3,7 +3,7 @@
 use regency_wire::v1::container_info::docker_info::Network;
 
 use super::parameters::Parameters;
-use crate::flags::{ContainerDns, NetworkMode};
+use crate::flags::{ContainerDns, Dns, NetworkMode};
 
 /// Client options that configure DNS.
 const OPTIONS: [&str; 4] = ["--dns=", "--dns-search=", "--dns-opt=", "--dns-option="];
@@ -22,21 +22,7 @@ pub(super) fn options(
     if parameters.options.iter().any(is_dns_option) {
         return Vec::new();
     }
-    let find = |mode: NetworkMode, name: Option<&str>| {
-        let mut entries = dns.docker.iter();
-        entries.rfind(|entry| entry.network_mode == mode && entry.network_name.as_deref() == name)
-    };
-    let settings = match network {
-        Network::Bridge => dns
-            .docker
-            .iter()
-            .rfind(|entry| entry.network_mode == NetworkMode::Bridge),
-        Network::User => {
-            find(NetworkMode::User, Some(name)).or_else(|| find(NetworkMode::User, None))
-        }
-        Network::Host | Network::None => None,
-    };
-    let Some(settings) = settings.map(|settings| &settings.dns) else {
+    let Some(settings) = settings_for_network(dns, network, name) else {
         return Vec::new();
     };
     let servers = settings.nameservers.iter().map(|ip| format!("--dns={ip}"));
@@ -49,4 +35,27 @@ pub(super) fn options(
         .iter()
         .map(|entry| format!("--dns-opt={entry}"));
     servers.chain(search).chain(options).collect()
+}
+
+/// The last entry that matches a network. A user-defined network without an entry gets the one that has no name.
+fn settings_for_network<'a>(
+    dns: &'a ContainerDns,
+    network: Network,
+    name: &str,
+) -> Option<&'a Dns> {
+    let find = |mode: NetworkMode, name: Option<&str>| {
+        let mut entries = dns.docker.iter();
+        entries.rfind(|entry| entry.network_mode == mode && entry.network_name.as_deref() == name)
+    };
+    let entry = match network {
+        Network::Bridge => dns
+            .docker
+            .iter()
+            .rfind(|entry| entry.network_mode == NetworkMode::Bridge),
+        Network::User => {
+            find(NetworkMode::User, Some(name)).or_else(|| find(NetworkMode::User, None))
+        }
+        Network::Host | Network::None => None,
+    };
+    entry.map(|entry| &entry.dns)
 }

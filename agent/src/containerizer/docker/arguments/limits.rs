@@ -47,12 +47,11 @@ pub(super) fn task_options(
         parameters,
     )?;
     let task_limits = ResourceLimits::new(&allocated.resources, &task.limits)?;
-    let options = cpu_and_memory_options(
-        &settings.resource_limits.unwrap_or(task_limits),
-        settings.limits,
-    );
-    let options = options.into_iter();
-    Ok(options
+    // The settings override the limits of an executor, which also needs room for its tasks.
+    let limits = settings.resource_limits.unwrap_or(task_limits);
+    let rules = settings.limits;
+    Ok(cpu_and_memory_options(&limits, rules)
+        .into_iter()
         .filter_map(|it| adapt_to_parameters(it, parameters))
         .chain(gpus)
         .collect())
@@ -94,12 +93,14 @@ fn adapt_to_parameters(option: String, parameters: &Parameters) -> Option<String
     if option.starts_with("--memory-swap=")
         && let Some(memory) = parameters.value("memory")
     {
+        // `--memory-swap` is memory plus swap. To allow no swap, it must follow the memory that the task sets itself.
         return Some(format!("--memory-swap={memory}"));
     }
     let Some(quota) = option.strip_prefix("--cpu-quota=") else {
         return Some(option);
     };
     if parameters.value("cpus").is_some() {
+        // `--cpus` is another way to set the quota.
         return None;
     }
     // The quota assumes the default period, so it is scaled to the task's own. A period that is not a number is left
@@ -114,19 +115,19 @@ fn adapt_to_parameters(option: String, parameters: &Parameters) -> Option<String
     }
 }
 
-/// The options of `docker update`. `memory_bytes` is the container's current limit, or 0 for none. That limit is only
+/// The options of `docker update`. `current_memory_bytes` is the container's limit, or 0 for none. That limit is only
 /// raised, since lowering it could cause an OOM kill.
 pub(in crate::containerizer::docker) fn update(
     limits: &ResourceLimits,
     rules: LimitRules,
-    memory_bytes: u64,
+    current_memory_bytes: u64,
 ) -> Vec<String> {
     let mut options = cpu_and_memory_options(limits, rules);
     options.retain(|option| option.starts_with("--cpu-"));
     if let Limit::Finite(maximum) = limits.mem.effective_limit()
         && let maximum = scale(maximum, BYTES_PER_MB)
-        && memory_bytes != 0
-        && memory_bytes < maximum
+        && current_memory_bytes != 0
+        && current_memory_bytes < maximum
     {
         let with_swap = if rules.is_swap_limited {
             maximum

@@ -104,9 +104,7 @@ pub(crate) fn why_unrunnable(
     assigns_gpus: bool,
 ) -> Option<String> {
     let mut task = task.clone();
-    if !is_docker(task.container.as_ref())
-        && let Err(error) = MesosImage::translate(&mut task, None, &Confinement::default())
-    {
+    if let Err(error) = convert_to_docker_type(&mut task) {
         return Some(error.to_string());
     }
     for_task(
@@ -121,11 +119,18 @@ pub(crate) fn why_unrunnable(
     .map(|error| error.to_string())
 }
 
+/// Rewrites a container of type MESOS with an image to the type DOCKER, as its launch would. The result is only for
+/// inspection, since it lacks the task's user and confinement.
+fn convert_to_docker_type(task: &mut v1::TaskInfo) -> anyhow::Result<()> {
+    if !is_docker(task.container.as_ref()) {
+        MesosImage::translate(task, None, &Confinement::default())?;
+    }
+    Ok(())
+}
+
 /// The Docker network of a task; `None` for one that Docker does not run.
 pub(crate) fn network_name(mut task: v1::TaskInfo) -> Option<String> {
-    if !is_docker(task.container.as_ref()) {
-        MesosImage::translate(&mut task, None, &Confinement::default()).ok()?;
-    }
+    convert_to_docker_type(&mut task).ok()?;
     let container = task.container?;
     let docker = container.docker.as_ref()?;
     let parameters = parameters::parse(docker).ok()?;

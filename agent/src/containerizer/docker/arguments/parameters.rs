@@ -1,4 +1,4 @@
-//! Validation of a task's `docker.parameters`. They are passed to the client unchanged, except those that would restart
+//! Validation of a task's `docker.parameters`. They are passed to `docker create` as given, except those that would restart
 //! the container after its end was reported, or hide its identity.
 
 use regency_wire::v1::container_info::DockerInfo;
@@ -10,7 +10,7 @@ use crate::flags::is_parameter_name;
 #[derive(Debug, Default)]
 pub(super) struct Parameters {
     pub(super) options: Vec<String>,
-    /// The network, which replaces that of the description.
+    /// The first `net` or `network`, which replaces the network of the task's container. Further ones are in `options`.
     pub(super) network: Option<String>,
     /// The log driver among the options.
     pub(super) log_driver: Option<String>,
@@ -70,6 +70,7 @@ pub(super) fn parse(docker: &DockerInfo) -> anyhow::Result<Parameters> {
                     "never" => PullPolicy::Never,
                     _ => return refuse(&format!("is '{value}'; give always, missing or never")),
                 });
+                // Otherwise `docker create` would pull a missing image itself.
                 if value == "never" {
                     parameters.options.push("--pull=never".to_owned());
                 }

@@ -1,7 +1,11 @@
 //! Environment options of `docker create` and `docker exec`.
 //!
-//! The value of a secret goes through a private file, since other users can read the client's arguments. One that does
-//! not fit into a line goes through the client's environment, unless the client, which runs as root, would act on it.
+//! Other users can read the arguments of the *client*, the program `docker`. So a secret is passed in the first of these
+//! ways that is possible:
+//!
+//! 1. In a private file for `--env-file`, if it fits into one line.
+//! 2. In the client's own environment, unless its name, such as `LD_PRELOAD`, would affect the client, which runs as root.
+//! 3. As an argument, like any other variable.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -79,10 +83,10 @@ impl EnvOptions {
     /// Adds a variable. A secret that fits neither the file nor the client's environment becomes a plain option.
     pub(crate) fn add(&mut self, name: String, value: String, is_secret: bool) {
         let line = format!("{name}={value}");
-        let is_word = name
+        let has_plain_name = name
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        if is_secret && is_word && fits_env_file(&line) {
+        if is_secret && has_plain_name && fits_env_file(&line) {
             self.secrets.lines.push(line);
         } else if is_secret && is_ignored_by_client(&name) {
             self.options.push(format!("--env={name}"));
