@@ -19,7 +19,7 @@ pub struct EventStream {
     body: BufReader<Stream>,
     /// `get_state` of SUBSCRIBED; none if the stream was resumed.
     pub state: Option<Value>,
-    /// The last received position.
+    /// The `regency_position` of the last record. A new stream can resume after it.
     pub position: String,
 }
 
@@ -86,7 +86,7 @@ impl EventStream {
             .ok()
             .filter(|bytes| *bytes > 0)
             .context("stream closed")?;
-        let mut chunk = vec![0; bytes + 2];
+        let mut chunk = vec![0; bytes + b"\r\n".len()];
         self.body.read_exact(&mut chunk).await?;
         chunk.truncate(bytes);
         let chunk = String::from_utf8(chunk)?;

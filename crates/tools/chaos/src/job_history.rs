@@ -2,6 +2,8 @@
 //!
 //! [`ROOT`] is an array of two, whose second index fails once. [`CHILD`] and [`SLOW`] follow it. [`SLOW`] times out and
 //! then exits with 0; [`CLEANUP`] follows its failure, and [`NEVER_RUN`] would follow its success.
+//!
+//! Each restore from a backup begins a new *epoch* of the test, with a history of its own.
 
 use std::collections::BTreeSet;
 

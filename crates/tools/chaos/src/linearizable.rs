@@ -15,8 +15,6 @@ use crate::history::{Operation, OperationOutcome, RegisterCall};
 const STEPS_MAX: u64 = 20_000_000;
 /// The place of the head of the list, which belongs to no operation.
 const HEAD: usize = 0;
-/// Stands for the place of the end of an operation whose outcome is unknown.
-const NO_END: usize = 0;
 
 /// Result of the search.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,11 +32,15 @@ struct Op<'a> {
     from_us: u64,
     /// None if it may take effect at any later time.
     to_us: Option<u64>,
-    /// The written value; `None` for a read.
-    write: Option<u64>,
-    /// For a read, the value that it returned; `None` if the register had none yet.
-    read: Option<u64>,
+    access: Access,
     original: &'a Operation,
+}
+
+#[derive(Clone, Copy)]
+enum Access {
+    Write(u64),
+    /// A read that returned this value; `None` if the register had none yet.
+    Read(Option<u64>),
 }
 
 /// Looks for an order of the operations of one register. Reads that allow a stale result are left out.
@@ -60,20 +62,23 @@ fn value_read(op: &Operation) -> Option<u64> {
 }
 
 fn searchable_op<'a>(op: &'a Operation, values_read: &HashSet<u64>) -> Option<Op<'a>> {
-    let (write, read, is_outcome_known) = match (op.call, op.outcome) {
-        (RegisterCall::Write(value), OperationOutcome::Written) => (Some(value), None, true),
+    let (access, to_us) = match (op.call, op.outcome) {
+        (RegisterCall::Write(value), OperationOutcome::Written) => {
+            (Access::Write(value), Some(op.to_us))
+        }
         // An unknown write whose value was never read can be ignored.
         (RegisterCall::Write(value), OperationOutcome::Unknown) if values_read.contains(&value) => {
-            (Some(value), None, false)
+            (Access::Write(value), None)
         }
-        (RegisterCall::Read, OperationOutcome::Read { value, .. }) => (None, value, true),
+        (RegisterCall::Read, OperationOutcome::Read { value, .. }) => {
+            (Access::Read(value), Some(op.to_us))
+        }
         _ => return None,
     };
     Some(Op {
         from_us: op.from_us,
-        to_us: is_outcome_known.then_some(op.to_us),
-        write,
-        read,
+        to_us,
+        access,
         original: op,
     })
 }
@@ -119,8 +124,8 @@ struct Search<'a> {
     boundaries: Vec<OpBoundary>,
     next: Vec<usize>,
     prev: Vec<usize>,
-    /// The place of the end of each operation, or [`NO_END`].
-    end_of: Vec<usize>,
+    /// The place of the end of each operation; `None` if its outcome is unknown.
+    end_of: Vec<Option<usize>>,
 }
 
 impl<'a> Search<'a> {
@@ -144,10 +149,10 @@ impl<'a> Search<'a> {
             }));
         }
         boundaries[1..].sort_unstable();
-        let mut end_of = vec![NO_END; ops.len()];
+        let mut end_of = vec![None; ops.len()];
         for (place, boundary) in boundaries.iter().enumerate() {
             if boundary.is_end {
-                end_of[boundary.op_index] = place;
+                end_of[boundary.op_index] = Some(place);
             }
         }
         let n = boundaries.len();
@@ -193,46 +198,50 @@ impl<'a> Search<'a> {
                 };
                 let undone_op = self.boundaries[last_applied.place].op_index;
                 applied.remove(undone_op);
-                n_unapplied += usize::from(self.end_of[undone_op] != NO_END);
+                n_unapplied += usize::from(self.end_of[undone_op].is_some());
                 value = last_applied.value_before;
                 self.relink_op(last_applied.place, undone_op);
                 place = self.next[last_applied.place];
                 continue;
             }
-            let op = &self.ops[op_index];
-            let fits = op.write.is_some() || op.read == value;
-            if fits {
-                let value_after = op.write.or(value);
-                applied.insert(op_index);
-                let is_new_state = tried_states.insert((applied.clone(), value_after));
-                if is_new_state {
-                    order.push(AppliedOp {
-                        place,
-                        value_before: value,
-                    });
-                    value = value_after;
-                    n_unapplied -= usize::from(self.end_of[op_index] != NO_END);
-                    self.unlink_op(place, op_index);
-                    place = self.next[HEAD];
+            let value_after = match self.ops[op_index].access {
+                Access::Write(written) => Some(written),
+                Access::Read(returned) if returned == value => value,
+                // A read that returned another value cannot come next.
+                Access::Read(_) => {
+                    place = self.next[place];
                     continue;
                 }
+            };
+            applied.insert(op_index);
+            let is_new_state = tried_states.insert((applied.clone(), value_after));
+            if is_new_state {
+                order.push(AppliedOp {
+                    place,
+                    value_before: value,
+                });
+                value = value_after;
+                n_unapplied -= usize::from(self.end_of[op_index].is_some());
+                self.unlink_op(place, op_index);
+                place = self.next[HEAD];
+            } else {
                 applied.remove(op_index);
+                place = self.next[place];
             }
-            place = self.next[place];
         }
         SearchResult::Linearizable
     }
 
     fn unlink_op(&mut self, place: usize, op_index: usize) {
         self.unlink(place);
-        if self.end_of[op_index] != NO_END {
-            self.unlink(self.end_of[op_index]);
+        if let Some(end) = self.end_of[op_index] {
+            self.unlink(end);
         }
     }
 
     fn relink_op(&mut self, place: usize, op_index: usize) {
-        if self.end_of[op_index] != NO_END {
-            self.link(self.end_of[op_index]);
+        if let Some(end) = self.end_of[op_index] {
+            self.link(end);
         }
         self.link(place);
     }
@@ -244,6 +253,7 @@ impl<'a> Search<'a> {
         self.prev[next] = prev;
     }
 
+    /// Undoes the latest `unlink`. That left the neighbours of `place` in its own `prev` and `next`.
     fn link(&mut self, place: usize) {
         let prev = self.prev[place];
         let next = self.next[place];

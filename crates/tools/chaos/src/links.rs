@@ -1,8 +1,8 @@
 //! Links between masters, as proxies in this process: each master is known to the others by the address of
 //! its proxy, so messages can be lost, delayed or blocked.
 //!
-//! The caller is identified by the process that owns the socket. A second set of links, whose callers are agents, may
-//! lie before the masters' ports for agents.
+//! Rules depend on which master opened a connection, its *caller*. A proxy finds that out from the process that owns
+//! the socket. A second [`Links`] may proxy the masters' ports for agents; its callers are then agents.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,6 +19,8 @@ use tokio::task::JoinHandle;
 
 /// Buffer size of each direction of a proxied connection.
 const BUFFER_BYTES: usize = 16 * 1024;
+/// Tries to find a caller's socket in `/proc/net/tcp`.
+///
 /// The kernel resumes each read of its table of sockets at a position (`tcp_seek_last_pos` in `net/ipv4/tcp_ipv4.c`),
 /// so a row can be missed while other sockets close.
 const TABLE_READS_MAX: usize = 3;
@@ -159,35 +161,8 @@ impl Links {
             return;
         };
         let caller = Caller::new(Arc::clone(&self), peer, proxy.port());
-        let mut rules = self.rules.subscribe();
-        if !rules.borrow_and_update().is_empty() {
-            let Some(caller) = caller.master_id().await else {
-                // A port check, or a caller that is already gone.
-                return;
-            };
-            let link_rules = |rules: &Rules| {
-                let forward = rules.get(&(caller, to)).copied().unwrap_or_default();
-                let backward = rules.get(&(to, caller)).copied().unwrap_or_default();
-                (forward, backward)
-            };
-            let rule = link_rules(&rules.borrow());
-            match rule {
-                (LinkRule::Reset, _) | (_, LinkRule::Reset) => {
-                    self.counters.resets.fetch_add(1, Relaxed);
-                    return;
-                }
-                (LinkRule::Lose, _) | (_, LinkRule::Lose) => {
-                    // A packet that opens a connection, or its answer, is lost. The caller waits.
-                    self.counters.blocked_connections.fetch_add(1, Relaxed);
-                    let is_healed = |rules: &Rules| {
-                        !matches!(link_rules(rules), (LinkRule::Lose, _) | (_, LinkRule::Lose))
-                    };
-                    if rules.wait_for(is_healed).await.is_err() {
-                        return;
-                    }
-                }
-                _ => {}
-            }
+        if !self.wait_until_admitted(&caller, to).await {
+            return;
         }
         let Ok(upstream) = TcpStream::connect(target).await else {
             return;
@@ -209,6 +184,32 @@ impl Links {
             () = forward => {}
             () = backward => {}
         }
+    }
+
+    /// Holds a new connection while either direction loses data. Returns `false` if it must be closed.
+    async fn wait_until_admitted(&self, caller: &Caller, to: u64) -> bool {
+        let mut rules = self.rules.subscribe();
+        if rules.borrow_and_update().is_empty() {
+            return true;
+        }
+        let Some(from) = caller.master_id().await else {
+            // A port check, or a caller that is already gone.
+            return false;
+        };
+        let both_directions =
+            |rules: &Rules| [rule_of(rules, (from, to)), rule_of(rules, (to, from))];
+        let current = both_directions(&rules.borrow());
+        if current.contains(&LinkRule::Reset) {
+            self.counters.resets.fetch_add(1, Relaxed);
+            return false;
+        }
+        if current.contains(&LinkRule::Lose) {
+            // A packet that opens a connection, or its answer, is lost. The caller waits.
+            self.counters.blocked_connections.fetch_add(1, Relaxed);
+            let is_healed = |rules: &Rules| !both_directions(rules).contains(&LinkRule::Lose);
+            return rules.wait_for(is_healed).await.is_ok();
+        }
+        true
     }
 
     /// Copies data in one direction, under the current rule. `link` maps the caller's id to the sender and
@@ -238,17 +239,13 @@ impl Links {
             let mut rule = LinkRule::Pass;
             let has_rules = !rules.borrow_and_update().is_empty();
             if has_rules && let Some(caller) = caller.master_id().await {
-                rule = rules
-                    .borrow()
-                    .get(&link(caller))
-                    .copied()
-                    .unwrap_or_default();
+                rule = rule_of(&rules.borrow(), link(caller));
             }
             if rule == LinkRule::Reset {
                 self.counters.resets.fetch_add(1, Relaxed);
                 return;
             }
-            // Bytes are missing, so the connection cannot continue.
+            // The link has healed, but nobody sends the lost bytes again, so the connection cannot continue.
             if has_lost_bytes && rule != LinkRule::Lose {
                 return;
             }
@@ -326,6 +323,10 @@ impl Caller {
         };
         *self.master_id.get_or_init(identify).await
     }
+}
+
+fn rule_of(rules: &Rules, sender_and_receiver: (u64, u64)) -> LinkRule {
+    rules.get(&sender_and_receiver).copied().unwrap_or_default()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -204,18 +204,16 @@ impl Drop for DisconnectGuard<'_> {
 /// Removes namespaces of runs whose process is gone.
 fn remove_stale() -> anyhow::Result<()> {
     let links = ip(&["-o", "link"])?;
-    let named = std::fs::read_dir(NETNS_DIR).into_iter().flatten().flatten();
-    let named = named.filter_map(|entry| entry.file_name().into_string().ok());
-    let bridges = links.lines().filter_map(|line| line.split(": ").nth(1));
-    for (kind, name) in named
-        .map(|name| ("netns", name))
-        .chain(bridges.map(|name| ("link", name.to_owned())))
-    {
-        // A veth interface is listed as `NAME@PEER`, and is removed with its namespace.
-        if is_stale(&name) {
-            // Another run may remove it, too.
-            let _ = ip(&[kind, "delete", &name]);
-        }
+    let entries = std::fs::read_dir(NETNS_DIR).into_iter().flatten().flatten();
+    let namespaces = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    // Errors are ignored, because another run may remove the same names.
+    for namespace in namespaces.filter(|name| is_stale(name)) {
+        let _ = ip(&["netns", "delete", &namespace]);
+    }
+    // Each line begins with `INDEX: NAME: `. This is for the bridges; a veth interface goes with its namespace.
+    let interfaces = links.lines().filter_map(|line| line.split(": ").nth(1));
+    for interface in interfaces.filter(|name| is_stale(name)) {
+        let _ = ip(&["link", "delete", interface]);
     }
     Ok(())
 }

@@ -79,14 +79,14 @@ pub fn per_fault(faults: &[InjectedFault], history: &History, end_us: u64) -> Ve
 /// is 30.
 fn longest_gap(write_times: &[u64], since: u64, until: u64, end: u64) -> u64 {
     let first = write_times.partition_point(|at| *at < since);
-    let mut last = since;
+    let mut gap_start = since;
     let mut longest = 0;
-    for at in write_times[first..].iter().copied().chain([end]) {
-        if last > until || last >= end {
+    for gap_end in write_times[first..].iter().copied().chain([end]) {
+        if gap_start > until || gap_start >= end {
             break;
         }
-        longest = longest.max(at.min(end) - last);
-        last = at;
+        longest = longest.max(gap_end.min(end) - gap_start);
+        gap_start = gap_end;
     }
     longest
 }

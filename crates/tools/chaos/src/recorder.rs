@@ -37,7 +37,7 @@ pub struct KnownMaster {
     pub http: String,
     /// Number of restarts of the master.
     pub n_restarts: u32,
-    /// Whether it runs the older of two programs.
+    /// Whether it runs the older release, in a test of an upgrade.
     pub old: bool,
 }
 
@@ -140,7 +140,7 @@ impl Recorder {
         self.lock_masters().insert(id, KnownMaster::new(http));
     }
 
-    /// Whether a master runs the older of two programs.
+    /// Whether a master runs the older release, in a test of an upgrade.
     #[must_use]
     pub fn is_old(&self, id: u64) -> bool {
         self.lock_masters()
@@ -148,7 +148,7 @@ impl Recorder {
             .is_some_and(|master| master.old)
     }
 
-    /// Records which of two programs a master runs; agents are ignored.
+    /// Records whether a master runs the older release; agents are ignored.
     pub fn set_old_program(&self, member: Member, old: bool) {
         let mut masters = self.lock_masters();
         if let (Kind::Master, Some(master)) = (member.kind, masters.get_mut(&member.id)) {

@@ -196,7 +196,7 @@ impl Report {
         Ok(serde_json::from_str(text)?)
     }
 
-    /// Formats the number of terms led by each of the two programs.
+    /// Formats the number of terms led by the earlier release and by the release under test.
     #[must_use]
     pub fn terms_led_text(&self) -> String {
         let [old, new] = terms_led(&self.history.leaders);
@@ -248,13 +248,10 @@ pub fn longest_outage(history: &History, end_us: u64) -> (u64, u64) {
             && operation.outcome == OperationOutcome::Written
     });
     let mut times: Vec<u64> = written.map(|operation| operation.to_us).collect();
+    let has_no_write = times.is_empty();
     times.push(end_us);
     times.sort_unstable();
-    let mut last = match times.len() {
-        // No write succeeded.
-        1 => 0,
-        _ => times[0],
-    };
+    let mut last = if has_no_write { 0 } else { times[0] };
     // Pairs of a duration and a start compare by duration first.
     let mut longest = (0, 0);
     for at in times {

@@ -27,7 +27,8 @@ pub struct Step {
 #[must_use]
 pub fn random_schedule(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(seed);
-    // First each fault once in random order, the demanded ones before the others; then by weight.
+    // First each fault once in random order, then by weight. The demanded faults, which must take effect for the run
+    // to pass, come before the others.
     let (mut required, mut optional): (Vec<_>, Vec<_>) = {
         let demanded = scenario.demanded();
         let faults = scenario.nemesis.iter();

@@ -107,7 +107,7 @@ impl StatefulLedger {
         Ok(LedgerState::replay(&self.events()?))
     }
 
-    /// All lines, and the volumes in these work directories of agents.
+    /// All lines, and for each volume in these work directories of agents, the id of the task that wrote it last.
     ///
     /// # Errors
     /// As [`Self::events`], or when a volume cannot be read.
@@ -116,10 +116,10 @@ impl StatefulLedger {
         let mut volumes = BTreeSet::new();
         for work_dir in work_dirs {
             let dir = work_dir.join("volumes/roles").join(APP_POOL);
-            for volume in unless_missing(fs::read_dir(&dir), &dir)?
-                .into_iter()
-                .flatten()
-            {
+            let Some(entries) = unless_missing(fs::read_dir(&dir), &dir)? else {
+                continue;
+            };
+            for volume in entries {
                 volumes.extend(complete_lines(&volume?.path().join("writer"))?);
             }
         }

@@ -91,10 +91,10 @@ fn check_flags(name: &str, command: &Command) {
     }
     for argument in command.get_positionals() {
         let usage = argument.to_string();
-        let is_completed = !name_kinds(verb, argument.get_id().as_str()).is_empty();
+        let has_shell_completion = !name_kinds(verb, argument.get_id().as_str()).is_empty();
         let takes_name = ["APP", "JOB", "TASK"].iter().any(|it| usage.contains(it));
         assert!(
-            is_completed || !takes_name,
+            has_shell_completion || !takes_name,
             "{name}: {usage} is not completed"
         );
     }

@@ -222,18 +222,16 @@ fn main() -> ExitCode {
     synonyms::resolve_process_noun(&command, &mut arguments);
     // `MESOS_*` variables become further flags. An error in them is reported below, after errors of usage.
     let variables = MesosVariables::from_environment(&command, &arguments, std::env::vars_os());
-    arguments.extend(
-        variables
-            .iter()
-            .flat_map(|it| &it.arguments)
-            .map(OsString::from),
-    );
+    if let Ok(variables) = &variables {
+        arguments.extend(variables.arguments.iter().map(OsString::from));
+    }
     // This parses the arguments again, so it is only called after a failure.
     let error_format = || ErrorFormat::from_arguments(&command, &arguments);
     let parsed = command
         .clone()
         .try_get_matches_from(&arguments)
         .and_then(|matches| {
+            // `None` unless the command has `--cluster`.
             let selection = ClusterSelection::from_matches(&matches)?;
             Ok((Program::from_arg_matches(&matches)?, selection))
         });

@@ -147,6 +147,15 @@ const UNSUPPORTED: [UnsupportedSetting; 18] = [
     ),
 ];
 
+/// Mesos also takes 1 and 0 for true and false.
+fn spell_out_boolean(value: &str) -> &str {
+    match value {
+        "1" => "true",
+        "0" => "false",
+        other => other,
+    }
+}
+
 /// The flags derived from `MESOS_*` variables, and the names of the variables that were applied or ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MesosVariables {
@@ -194,6 +203,7 @@ impl MesosVariables {
         Ok(variables)
     }
 
+    /// Turns one variable into an argument, records it as ignored, or refuses it. `flags` is the given command line.
     fn add(
         &mut self,
         command: &Command,
@@ -207,16 +217,10 @@ impl MesosVariables {
             .iter()
             .find(|(alias, _)| *alias == name)
             .map_or(&*name, |(_, own_name)| own_name);
-        // A switch is a flag that is true or false. It also takes 1 and 0.
-        let switch = match value {
-            "1" => "true",
-            "0" => "false",
-            other => other,
-        };
         let applies =
             |it: &&UnsupportedSetting| it.name == name && it.commands.contains(&command.get_name());
         if let Some(setting) = UNSUPPORTED.iter().find(applies) {
-            return if value.is_empty() || switch == setting.harmless_value {
+            return if value.is_empty() || spell_out_boolean(value) == setting.harmless_value {
                 Ok(())
             } else {
                 Err(anyhow!(
@@ -240,11 +244,11 @@ impl MesosVariables {
             return Ok(());
         };
         let is_switch = flag.get_value_parser().type_id() == clap::value_parser!(bool).type_id();
-        // In Mesos an empty switch is on.
-        let value = match (is_switch, switch) {
-            (true, "") => "true",
-            (true, _) => switch,
-            (false, _) => value,
+        let value = match value {
+            // In Mesos an empty switch is on.
+            "" if is_switch => "true",
+            _ if is_switch => spell_out_boolean(value),
+            _ => value,
         };
         if !APPLIED_VARIABLES.contains(&name) {
             self.ignored.push(variable.to_owned());

@@ -1,6 +1,6 @@
 //! Generator of `docs/reference/commands.md`, the reference of all commands and flags, and the test that keeps it current.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use clap::{Arg, Command};
@@ -88,16 +88,21 @@ fn row(arg: &Arg) -> String {
     format!("| {} |\n", cells.join(" | "))
 }
 
-fn page() -> Result<String, std::fmt::Error> {
-    let mut program = crate::command_line();
-    program.build();
-    let commands = flatten("regency".to_owned(), &program);
+fn rows_of_shared_flags(commands: &[(String, &Command)]) -> BTreeSet<String> {
     let mut uses: BTreeMap<String, usize> = BTreeMap::new();
     for arg in commands.iter().flat_map(|(_, command)| arguments(command)) {
         *uses.entry(row(arg)).or_default() += 1;
     }
-    // Only the rows of shared flags remain. A positional argument, whose row has no leading `-`, is never shared.
+    // A positional argument, whose row has no leading `-`, is never shared.
     uses.retain(|row, n_commands| *n_commands >= SHARED_MIN && row.starts_with("| `-"));
+    uses.into_keys().collect()
+}
+
+fn page() -> Result<String, std::fmt::Error> {
+    let mut program = crate::command_line();
+    program.build();
+    let commands = flatten("regency".to_owned(), &program);
+    let shared_rows = rows_of_shared_flags(&commands);
 
     let mut page = HEAD.to_owned();
     for (heading, names) in help::GROUPS {
@@ -120,7 +125,7 @@ fn page() -> Result<String, std::fmt::Error> {
             )?;
         }
         let (shared, own): (Vec<&Arg>, Vec<&Arg>) =
-            arguments(command).partition(|arg| uses.contains_key(&row(arg)));
+            arguments(command).partition(|arg| shared_rows.contains(&row(arg)));
         if !own.is_empty() {
             page += TABLE_HEAD;
             page.extend(own.into_iter().map(row));
@@ -137,7 +142,7 @@ fn page() -> Result<String, std::fmt::Error> {
         )?;
     }
     write!(page, "\n## Shared flags\n{TABLE_HEAD}")?;
-    page.extend(uses.into_keys());
+    page.extend(shared_rows);
     Ok(page)
 }
 

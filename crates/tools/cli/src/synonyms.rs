@@ -67,7 +67,8 @@ pub(crate) fn with_synonyms(mut command: Command) -> Command {
     with_wait_flag(command.aliases(aliases)).mut_subcommands(with_synonyms)
 }
 
-/// Lets a command that waits by default accept `--wait`, which `agents drain` needs.
+/// Lets a command that waits by default accept `--wait`, without effect. Users know that flag from `agents drain`,
+/// which waits only with it.
 fn with_wait_flag(command: Command) -> Command {
     let has = |id: &str| command.get_arguments().any(|it| it.get_id() == id);
     if !has("detach") || has("wait") {

@@ -24,8 +24,8 @@ use crate::state::State;
 use crate::store::{ListFile, Store};
 use crate::{host_names, http};
 
-/// The reason why the list counts as stale at the start. A saved list may be of any age, so tasks that need its stable
-/// ports do not start yet.
+/// The reason why the list counts as stale at the start. A saved list may be of any age, so agents must not yet start
+/// tasks that reach other apps through the forwarder.
 const UNCONFIRMED: &str = "no master has confirmed it since the start";
 const STALENESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -101,7 +101,7 @@ impl Discovery {
 
     /// Follows the masters until `stop` completes, and saves the list a last time.
     ///
-    /// Lists are parsed within this future. Run it with `block_on`, so that a large one delays no query.
+    /// Lists are parsed within this future. Run it with `block_on`, not on the worker threads that answer DNS queries.
     ///
     /// # Errors
     /// When `stop` fails, a server ends, or the last save fails.
@@ -126,6 +126,7 @@ impl Discovery {
     }
 }
 
+/// Binds DNS on each address of `--ip`. Only the first, the main one, must exist already.
 fn bind_dns(flags: &DiscoveryFlags) -> anyhow::Result<Vec<DnsSockets>> {
     let bind = |address: SocketAddr| match DnsSockets::bind(address) {
         Err(error)
@@ -160,27 +161,28 @@ fn bind_error(error: &io::Error, address: SocketAddr, flag: &str) -> anyhow::Err
 
 /// Reports whether the list is stale to metrics, the log and, through the forwarder, the agents. Never returns.
 async fn report_staleness(state: Arc<State>) {
-    let mut logged_reason = None;
+    let mut was_stale = false;
     let mut forwarder_reason = Some(UNCONFIRMED.to_owned());
     loop {
         tokio::time::sleep(STALENESS_INTERVAL).await;
         let now = Instant::now();
-        let mut staleness = state.health().stale_reason(now);
+        let staleness = state.health().stale_reason(now);
         gauge!(SILENCE).set(state.health().time_since_confirmation(now));
         gauge!(STALE).set(f64::from(staleness.is_some()));
-        match (&logged_reason, &staleness) {
-            (None, Some(reason)) => tracing::warn!(reason, "list is stale"),
-            (Some(_), None) => tracing::info!("list is current again"),
+        match &staleness {
+            Some(reason) if !was_stale => tracing::warn!(reason, "list is stale"),
+            None if was_stale => tracing::info!("list is current again"),
             _ => {}
         }
-        logged_reason.clone_from(&staleness);
+        was_stale = staleness.is_some();
         // The forwarder also counts the list as stale until a master has first confirmed it.
-        if staleness.is_none() && state.health().confirmed_by.is_none() {
-            staleness = Some(UNCONFIRMED.to_owned());
-        }
-        if staleness != forwarder_reason {
-            state.forwarder.set_staleness(staleness.clone());
-            forwarder_reason = staleness;
+        let new_forwarder_reason = staleness.or_else(|| {
+            let is_unconfirmed = state.health().confirmed_by.is_none();
+            is_unconfirmed.then(|| UNCONFIRMED.to_owned())
+        });
+        if new_forwarder_reason != forwarder_reason {
+            state.forwarder.set_staleness(new_forwarder_reason.clone());
+            forwarder_reason = new_forwarder_reason;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Directories and command lines of the members that a cluster starts with.
+//! Directories and command lines of the members of a local cluster: its masters, agents and discovery server.
 
 use std::path::{Path, PathBuf};
 
@@ -21,18 +21,6 @@ pub(crate) struct Layout<'a> {
 
 impl Layout<'_> {
     pub(crate) fn master(&self, id: u16) -> anyhow::Result<Member> {
-        let peers: Vec<String> = (1..=self.config.masters)
-            .map(|id| {
-                let proxy = self.config.raft_proxies.get(usize::from(id) - 1).copied();
-                format!(
-                    "{id}={}:{}:{}:{}",
-                    self.config.netns.host(id),
-                    proxy.unwrap_or_else(|| self.ports.master_raft(id)),
-                    self.ports.master_http(id),
-                    self.advertised_agent_port(id)
-                )
-            })
-            .collect();
         let http = self.ports.master_http(id);
         let raft = self.ports.master_raft(id);
         let agents = self.ports.master_agents(id);
@@ -49,7 +37,7 @@ impl Layout<'_> {
                 ["--port", &http.to_string()],
                 ["--raft-port", &raft.to_string()],
                 ["--agent-port", &agents.to_string()],
-                ["--peers", &peers.join(",")],
+                ["--peers", &self.peers_flag()],
             ]
             .concat()
             .into_iter()
@@ -84,13 +72,31 @@ impl Layout<'_> {
         })
     }
 
+    /// The value of `--peers`: `ID=HOST:RAFT_PORT:HTTP_PORT:AGENT_PORT` for each master. A proxy's port replaces the
+    /// master's own.
+    fn peers_flag(&self) -> String {
+        let peers: Vec<String> = (1..=self.config.masters)
+            .map(|id| {
+                let proxy = self.config.raft_proxies.get(usize::from(id) - 1).copied();
+                format!(
+                    "{id}={}:{}:{}:{}",
+                    self.config.netns.host(id),
+                    proxy.unwrap_or_else(|| self.ports.master_raft(id)),
+                    self.ports.master_http(id),
+                    self.advertised_agent_port(id)
+                )
+            })
+            .collect();
+        peers.join(",")
+    }
+
     /// The port at which agents reach a master.
     fn advertised_agent_port(&self, id: u16) -> u16 {
         let proxy = self.config.agent_proxies.get(usize::from(id) - 1).copied();
         proxy.unwrap_or_else(|| self.ports.master_agents(id))
     }
 
-    /// The configured resources, with the agent's ports unless they name some or are not a plain list.
+    /// The value of `--resources`. A range of task ports is added if it is a plain list that has no ports.
     fn agent_resources(&self, id: u16) -> String {
         let configured = self.config.agent_resources.trim().trim_end_matches(';');
         let is_json_or_file = configured.starts_with(['[', '/']) || configured.starts_with("file:");

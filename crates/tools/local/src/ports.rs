@@ -153,24 +153,28 @@ impl Ports {
         self.base + AGENT_HTTP + id - 1
     }
 
-    /// The ports that an agent offers. A cluster that found the first block taken runs beside another, and so uses
-    /// ports of its own block, if its agents leave them free. In the first block the agents divide the default ports. With a
-    /// fixed `--port-base` each offers all of them, so that a task with fixed ports fits on any agent.
+    /// The ports that an agent offers to tasks. They are divided among the `n_agents` that the cluster starts with.
     pub(crate) fn task_ports(&self, id: u16, n_agents: u16) -> RangeInclusive<u16> {
         let has_fixed_base = self.block_lock.is_none();
-        if has_fixed_base || id > n_agents {
+        let was_added_later = id > n_agents;
+        let has_first_block = self.base == SEARCH_RANGE.start;
+        if has_fixed_base || was_added_later {
+            // Not divided, so that a task with fixed ports fits on any such agent.
             DEFAULT_TASK_PORTS
-        } else if self.base == SEARCH_RANGE.start {
+        } else if has_first_block {
             share_of_default_ports(id, n_agents)
         } else {
+            // Another cluster has the first block, and uses the default ports.
             self.block_task_ports(id, n_agents)
         }
     }
 
     /// An agent's equal share of the block's task ports: of two agents, the first gets the offsets 55 to 154 and the second
-    /// 155 to 254. An agent gets the default ports instead if it has no share, or if the agents' HTTP ports reach that far.
+    /// 155 to 254.
     pub(crate) fn block_task_ports(&self, id: u16, n_agents: u16) -> RangeInclusive<u16> {
-        if id > n_agents || AGENT_HTTP + n_agents > BLOCK_TASK_PORTS.start {
+        let was_added_later = id > n_agents;
+        let overlaps_http_ports = AGENT_HTTP + n_agents > BLOCK_TASK_PORTS.start;
+        if was_added_later || overlaps_http_ports {
             return DEFAULT_TASK_PORTS;
         }
         let share = (BLOCK_TASK_PORTS.end - BLOCK_TASK_PORTS.start) / n_agents;

@@ -61,6 +61,7 @@ fn kill_matching(root: &Path, belongs: ProcessFilter) -> Vec<i32> {
         }
         for &pid in &found {
             let descendants = table.descendants(pid);
+            // A process with descendants is spared until a later scan finds it without any.
             let victims = if descendants.is_empty() {
                 vec![pid]
             } else {

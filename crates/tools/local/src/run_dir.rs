@@ -8,7 +8,7 @@ use anyhow::Context;
 /// Maximum number of names tried; names repeat only if pids do.
 const NAMES_MAX: u32 = 1000;
 
-/// A new directory, removed at the end unless it should be kept.
+/// A new temporary directory. It stays when this is dropped; [`Self::remove`] deletes it.
 #[derive(Debug)]
 pub struct RunDir(PathBuf);
 

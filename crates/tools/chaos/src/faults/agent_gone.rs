@@ -136,26 +136,26 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// Waits until an agent is registered at an address under an id other than `other_than`, and returns the id. On a
-    /// timeout, returns `other_than` if that is still registered.
+    /// timeout, returns `other_than` if that is still registered, so that invariant I8 reports the reused id.
     async fn wait_for_registration(
         &self,
         address: &str,
         other_than: Option<&str>,
     ) -> anyhow::Result<String> {
         let deadline = Instant::now() + RETRY_TIMEOUT;
-        let mut found = None;
+        let mut unchanged_id = None;
         while Instant::now() < deadline {
             if let SampleContent::Agents(agents) = self.sample_agents().await?.content
                 && let Some(agent) = agents.into_iter().find(|agent| agent.address == address)
             {
-                let id = found.insert(agent.id);
-                if other_than != Some(id.as_str()) {
-                    return Ok(id.clone());
+                if other_than != Some(agent.id.as_str()) {
+                    return Ok(agent.id);
                 }
+                unchanged_id = Some(agent.id);
             }
             sleep(super::POLL_INTERVAL).await;
         }
-        found.with_context(|| format!("no agent is registered at {address}"))
+        unchanged_id.with_context(|| format!("no agent is registered at {address}"))
     }
 
     /// Waits until an agent has exited; returns its exit status with the end of its log, or `None` on a timeout.

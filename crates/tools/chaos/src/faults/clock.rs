@@ -23,22 +23,18 @@ impl<D: Driver> FaultInjector<'_, D> {
         random_bits: u64,
         duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
-        // The lowest bit of `random_bits` chooses the direction. The next one chooses between the
-        // leader and a random master, which the remaining bits select.
-        let offset = if random_bits.is_multiple_of(2) {
-            JUMP_SECS
-        } else {
-            -JUMP_SECS
-        };
+        let jumps_ahead = random_bits & 0b01 == 0;
+        let targets_leader = random_bits & 0b10 == 0;
+        let remaining_bits = random_bits >> 2;
+        let offset = if jumps_ahead { JUMP_SECS } else { -JUMP_SECS };
         let Some(status) = self.wait_for_leader().await else {
             return Ok(FaultEffect::none("no leader"));
         };
-        let victim = match random_bits / 2 % 2 {
-            0 => Member::master(status.node_id),
-            _ => {
-                let candidates = self.choose_members(Kind::Master, random_bits / 4, 1);
-                *candidates.first().context("no master")?
-            }
+        let victim = if targets_leader {
+            Member::master(status.node_id)
+        } else {
+            let candidates = self.choose_members(Kind::Master, remaining_bits, 1);
+            *candidates.first().context("no master")?
         };
         let file = self.driver.clock_file(victim);
         let file = file.with_context(|| format!("cannot change the clock of {victim}"))?;

@@ -19,8 +19,7 @@ const HALTS_WITHIN: Duration = Duration::from_secs(1);
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
 impl<D: Driver> FaultInjector<'_, D> {
-    /// Injects a fault into the disk of a master. A master that exits because of it is restarted; one that
-    /// continues after I/O errors is a finding.
+    /// Injects a fault into the disk of a master.
     pub(super) async fn inject_disk_fault(
         &mut self,
         step: &Step,
@@ -60,29 +59,39 @@ impl<D: Driver> FaultInjector<'_, D> {
             evidence.push_str(" of the leader");
         }
         if fault == DiskFault::Error && n_affected > 0 {
-            // A master that halts takes a moment to exit.
-            sleep(HALTS_WITHIN).await;
-            let reaction = self.wait_for_reaction(victim).await?;
+            let reaction = self.check_reaction_to_errors(victim).await?;
             evidence.push_str(&format!("; {reaction}"));
-            match reaction {
-                // Any exit is expected here, and no crash.
-                CorruptionReaction::Refused { .. } | CorruptionReaction::Crashed { .. } => {
-                    self.start_and_wait(victim).await?
-                }
-                CorruptionReaction::Differs { digests } => {
-                    let what = format!("{victim} continued after disk errors with {digests}");
-                    self.record.add_finding(what);
-                }
-                CorruptionReaction::Repaired
-                | CorruptionReaction::Unseen
-                | CorruptionReaction::Silent => {}
-            }
         }
         Ok(FaultEffect {
             targets: vec![victim.to_string()],
             n_observed_effects: u64::from(n_affected > 0),
             evidence,
         })
+    }
+
+    /// Restarts a master that has exited after I/O errors. One that continues with another state than the other
+    /// masters is a finding.
+    async fn check_reaction_to_errors(
+        &mut self,
+        victim: Member,
+    ) -> anyhow::Result<CorruptionReaction> {
+        // A master that halts takes a moment to exit.
+        sleep(HALTS_WITHIN).await;
+        let reaction = self.wait_for_reaction(victim).await?;
+        match &reaction {
+            // After I/O errors even an exit by a panic or a signal is acceptable.
+            CorruptionReaction::Refused { .. } | CorruptionReaction::Crashed { .. } => {
+                self.start_and_wait(victim).await?
+            }
+            CorruptionReaction::Differs { digests } => {
+                let what = format!("{victim} continued after disk errors with {digests}");
+                self.record.add_finding(what);
+            }
+            CorruptionReaction::Repaired
+            | CorruptionReaction::Unseen
+            | CorruptionReaction::Silent => {}
+        }
+        Ok(reaction)
     }
 
     /// Returns `false` on a timeout.

@@ -50,7 +50,8 @@ struct ClusterContent {
 
 impl<D: Driver> FaultInjector<'_, D> {
     /// Makes a backup, stops all masters permanently, and restores the cluster from it. Later writes are lost by
-    /// design, so no client may be active. The restored cluster is left alone for the duration of the step.
+    /// design, so no other client may be active. The fault makes such writes itself, to outdate the backup. The restored
+    /// cluster is left alone for the duration of the step.
     pub(super) async fn restore(&mut self, step: &Step) -> anyhow::Result<FaultEffect> {
         let file = self.scratch.join(format!("{}.backup", step.at_ms));
         let backed_up = self.backup(&file).await?;
@@ -205,6 +206,11 @@ impl<D: Driver> FaultInjector<'_, D> {
         Ok(waits.map(|problem| problem.subject).collect())
     }
 
+    async fn restore_awaits_agents(&self) -> anyhow::Result<bool> {
+        let subjects = self.subjects_awaited_by_restore().await?;
+        Ok(subjects.iter().any(|subject| subject == "cluster"))
+    }
+
     /// Reads the content of the cluster from any master.
     async fn read_content(&self) -> anyhow::Result<ClusterContent> {
         let mut settings = Vec::new();
@@ -251,13 +257,7 @@ impl<D: Driver> FaultInjector<'_, D> {
                     && statuses.len() == n_masters
                     && statuses.iter().all(|status| status.term == leader.term)
             });
-            if are_all_connected
-                && !self
-                    .subjects_awaited_by_restore()
-                    .await?
-                    .iter()
-                    .any(|subject| subject == "cluster")
-            {
+            if are_all_connected && !self.restore_awaits_agents().await? {
                 return Ok(());
             }
             anyhow::ensure!(

@@ -4,8 +4,8 @@ use super::{FaultEffect, FaultInjector};
 use crate::driver::{Driver, Kind, Member, ProcessState};
 use crate::finding::ensure_or_finding;
 
-/// The last old master is upgraded only once in so many times; otherwise another one returns to the old
-/// program. After the last upgrade the feature level rises, and no master can go back.
+/// Once all masters run the new program, the feature level rises and none can go back. To keep the versions mixed for
+/// longer, the last old master is upgraded only once in this many tries; otherwise a new master is downgraded.
 const LAST_UPGRADE_ONE_OF: u64 = 12;
 
 /// The members that run the old program, and those that run the new one.

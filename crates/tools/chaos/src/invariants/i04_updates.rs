@@ -1,7 +1,7 @@
 //! Invariant I4: status updates are delivered in order until they are acknowledged, and never after that.
 //!
 //! An update is identified by its uuid. The framework's subscriptions are numbered in their order; each new one
-//! must bring all unacknowledged updates again.
+//! must bring all unacknowledged updates again. After a terminal state, a task must report no other kind of state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,12 @@ use crate::history::{FrameworkEventKind, History};
 /// A subscription that is in progress when the acknowledgement is answered may contain the update once more.
 const SUBSCRIPTIONS_IN_FLIGHT: u64 = 1;
 
+struct UnacknowledgedUpdate<'a> {
+    task: &'a str,
+    /// The subscription on which it was last received.
+    received_in: u64,
+}
+
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I4",
@@ -19,8 +25,7 @@ pub(super) fn check(history: &History) -> Verdict {
     );
     // Updates whose acknowledgement was answered, and on which subscription.
     let mut acknowledged: BTreeMap<&str, u64> = BTreeMap::new();
-    // Unacknowledged updates, with their task and the subscription on which each was last received.
-    let mut unacknowledged: BTreeMap<&str, (&str, u64)> = BTreeMap::new();
+    let mut unacknowledged: BTreeMap<&str, UnacknowledgedUpdate<'_>> = BTreeMap::new();
     let mut ended_tasks: BTreeSet<&str> = BTreeSet::new();
     let mut subscription = 0;
     for event in &history.framework_events {
@@ -45,8 +50,14 @@ pub(super) fn check(history: &History) -> Verdict {
                         "{state} of {task} ({uuid}) was sent again after it was acknowledged"
                     ));
                 }
-                if !acknowledged.contains_key(uuid.as_str()) {
-                    unacknowledged.insert(uuid, (task, subscription));
+                if acknowledged_in.is_none() {
+                    unacknowledged.insert(
+                        uuid,
+                        UnacknowledgedUpdate {
+                            task,
+                            received_in: subscription,
+                        },
+                    );
                 }
                 if ended_tasks.contains(task.as_str()) && !*terminal {
                     verdict.add_violation(format!("{task} is {state} after a terminal state"));
@@ -58,7 +69,7 @@ pub(super) fn check(history: &History) -> Verdict {
             _ => {}
         }
     }
-    for (uuid, (task, received_in)) in unacknowledged {
+    for (uuid, UnacknowledgedUpdate { task, received_in }) in unacknowledged {
         // If the cluster has not recovered, the update may still be on its way.
         if received_in < subscription && history.healed_after_ms.is_some() {
             verdict.add_violation(format!(

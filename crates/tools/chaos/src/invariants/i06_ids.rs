@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Verdict;
-use crate::history::{FrameworkEventKind, History, SampleContent, StateSample};
+use crate::history::{AgentSample, FrameworkEventKind, History, SampleContent, StateSample};
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
@@ -19,62 +19,71 @@ pub(super) fn check(history: &History) -> Verdict {
 fn check_listed_ids(history: &History, verdict: &mut Verdict) {
     let mut samples: Vec<&StateSample> = history.state_samples.iter().collect();
     samples.sort_by_key(|sample| sample.index);
-    let mut address_by_agent: BTreeMap<&str, &str> = BTreeMap::new();
-    let mut agent_by_address: BTreeMap<&str, &str> = BTreeMap::new();
-    let mut ended: BTreeSet<&str> = BTreeSet::new();
-    let gone_agents: BTreeSet<&str> = history
-        .gone_agents
-        .iter()
-        .map(|removal| removal.agent.as_str())
-        .collect();
+    let gone_agents = history.gone_agents.iter();
+    let mut ids = ListedIds {
+        gone_agents: gone_agents.map(|it| it.agent.as_str()).collect(),
+        ..ListedIds::default()
+    };
     for sample in samples {
         match &sample.content {
-            SampleContent::Agents(agents) => {
-                let mut listed_ids = BTreeSet::new();
-                for agent in agents {
-                    verdict.count_check();
-                    let is_duplicate = !listed_ids.insert(&agent.id);
-                    if is_duplicate {
-                        verdict.add_violation(format!("{} is listed twice", agent.id));
-                    }
-                    let address = *address_by_agent.entry(&agent.id).or_insert(&agent.address);
-                    if address != agent.address {
-                        verdict.add_violation(format!(
-                            "{} moved from {address} to {}",
-                            agent.id, agent.address
-                        ));
-                    }
-                    // No fault makes an agent lose its id, except when it is marked gone.
-                    let id = agent_by_address.entry(&agent.address).or_insert(&agent.id);
-                    if gone_agents.contains(id) {
-                        *id = &agent.id;
-                    }
-                    if *id != agent.id {
-                        verdict.add_violation(format!(
-                            "the agent at {} changed its id from {id} to {}",
-                            agent.address, agent.id
-                        ));
-                    }
-                }
-            }
-            SampleContent::Frameworks {
-                known,
-                ended: completed,
-            } => {
-                let mut listed_ids = BTreeSet::new();
-                for id in known {
-                    verdict.count_check();
-                    let is_duplicate = !listed_ids.insert(id);
-                    if is_duplicate {
-                        verdict.add_violation(format!("{id} is listed twice"));
-                    }
-                    if ended.contains(id.as_str()) || completed.contains(id) {
-                        verdict.add_violation(format!("{id} is listed after it was removed"));
-                    }
-                }
-                ended.extend(completed.iter().map(String::as_str));
+            SampleContent::Agents(agents) => ids.check_agents(agents, verdict),
+            SampleContent::Frameworks { known, ended } => {
+                ids.check_frameworks(known, ended, verdict)
             }
             SampleContent::Quota(_) | SampleContent::Schedule(_) => {}
+        }
+    }
+}
+
+/// The ids in the samples so far, and the agents that the test has marked gone.
+#[derive(Default)]
+struct ListedIds<'a> {
+    address_by_agent: BTreeMap<&'a str, &'a str>,
+    agent_by_address: BTreeMap<&'a str, &'a str>,
+    removed_frameworks: BTreeSet<&'a str>,
+    gone_agents: BTreeSet<&'a str>,
+}
+
+impl<'a> ListedIds<'a> {
+    fn check_agents(&mut self, agents: &'a [AgentSample], verdict: &mut Verdict) {
+        let mut listed_ids = BTreeSet::new();
+        for agent in agents {
+            let id = agent.id.as_str();
+            let address = agent.address.as_str();
+            verdict.count_check();
+            let is_duplicate = !listed_ids.insert(id);
+            if is_duplicate {
+                verdict.add_violation(format!("{id} is listed twice"));
+            }
+            let first_address = *self.address_by_agent.entry(id).or_insert(address);
+            if first_address != address {
+                verdict.add_violation(format!("{id} moved from {first_address} to {address}"));
+            }
+            let earlier_id = *self.agent_by_address.entry(address).or_insert(id);
+            if self.gone_agents.contains(earlier_id) {
+                // Only an agent that was marked gone may return with a new id.
+                self.agent_by_address.insert(address, id);
+            } else if earlier_id != id {
+                verdict.add_violation(format!(
+                    "the agent at {address} changed its id from {earlier_id} to {id}"
+                ));
+            }
+        }
+    }
+
+    fn check_frameworks(&mut self, known: &[String], removed: &'a [String], verdict: &mut Verdict) {
+        self.removed_frameworks
+            .extend(removed.iter().map(String::as_str));
+        let mut listed_ids = BTreeSet::new();
+        for id in known {
+            verdict.count_check();
+            let is_duplicate = !listed_ids.insert(id);
+            if is_duplicate {
+                verdict.add_violation(format!("{id} is listed twice"));
+            }
+            if self.removed_frameworks.contains(id.as_str()) {
+                verdict.add_violation(format!("{id} is listed after it was removed"));
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Invariant I10: an acknowledged write is visible in every later consistent read, from any master.
 //!
 //! A *register* is one value that clients write and read; no value is written twice. Writes may overlap, so a read
-//! need not return one particular value. But it must not return that of a write which had ended before another one
-//! began, if that other write was acknowledged before the read began.
+//! need not return one particular value. But it must not return an overwritten one: if write A ends before write B
+//! begins, and B is acknowledged before the read begins, the read must not return the value of A.
 
 use std::collections::BTreeMap;
 

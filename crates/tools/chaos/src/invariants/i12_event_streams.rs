@@ -12,10 +12,11 @@ use crate::history::{History, RecordedStream};
 
 /// Log index, and number of the event in that entry; `u64::MAX` means after all of its events.
 type Position = (u64, u64);
+type Digest = u64;
 
 /// The first recorded copy of an event.
 struct FirstCopy {
-    digest: u64,
+    digest: Digest,
     master: u64,
 }
 
@@ -25,7 +26,7 @@ pub(super) fn check(history: &History) -> Verdict {
         "Event streams are ordered, without duplicates and equal on all masters, and can be \
          resumed at any master",
     );
-    let streams: Vec<(&RecordedStream, Vec<(Position, u64)>)> = history
+    let streams: Vec<(&RecordedStream, Vec<(Position, Digest)>)> = history
         .streams
         .iter()
         .map(|stream| (stream, check_order(stream, &mut verdict)))
@@ -59,17 +60,14 @@ pub(super) fn check(history: &History) -> Verdict {
 /// Checks that a stream has all events that any reader received between the stream's start and its end.
 fn check_complete(
     stream: &RecordedStream,
-    events: &[(Position, u64)],
+    events: &[(Position, Digest)],
     all_events: &BTreeMap<Position, FirstCopy>,
     verdict: &mut Verdict,
 ) {
     let (Some((first, _)), Some((last, _))) = (events.first(), events.last()) else {
         return;
     };
-    let begin = match parse_position(&stream.after) {
-        Some(after) if !stream.began_with_state => after,
-        _ => *first,
-    };
+    let begin = resumed_after(stream).unwrap_or(*first);
     if *last <= begin {
         // The range is empty. If events are out of order, `check_order` has reported that.
         return;
@@ -87,14 +85,19 @@ fn check_complete(
     }
 }
 
-/// Whether a stream was resumed where another one had ended.
+/// The position after which a stream must have every event; `None` if it began with the whole state.
+fn resumed_after(stream: &RecordedStream) -> Option<Position> {
+    parse_position(&stream.after).filter(|_| !stream.began_with_state)
+}
+
+/// Whether a stream was resumed where another one had ended, and not at the start of the log.
 fn was_resumed(stream: &RecordedStream) -> bool {
-    !stream.began_with_state && parse_position(&stream.after).is_some_and(|(index, _)| index > 0)
+    resumed_after(stream).is_some_and(|(index, _)| index > 0)
 }
 
 /// Checks that the positions of a stream rise. Returns the position and the digest of each event.
-fn check_order(stream: &RecordedStream, verdict: &mut Verdict) -> Vec<(Position, u64)> {
-    let mut last = parse_position(&stream.after).filter(|_| !stream.began_with_state);
+fn check_order(stream: &RecordedStream, verdict: &mut Verdict) -> Vec<(Position, Digest)> {
+    let mut last = resumed_after(stream);
     let mut events = Vec::new();
     for (text, digest) in &stream.events {
         verdict.count_check();

@@ -22,14 +22,18 @@ pub(super) fn check(history: &History) -> Verdict {
         visits.entry(&visit.framework).or_default().push(visit);
     }
     for sample in &history.state_samples {
-        let SampleContent::Frameworks { known, ended } = &sample.content else {
+        let SampleContent::Frameworks {
+            known: present,
+            ended: removed,
+        } = &sample.content
+        else {
             continue;
         };
         let last_visit = |id: &String| {
             let mut framework_visits = visits.get(id.as_str())?.iter();
             framework_visits.rfind(|visit| visit.from_us < sample.to_us)
         };
-        for (id, visit) in ended.iter().filter_map(|id| Some((id, last_visit(id)?))) {
+        for (id, visit) in removed.iter().filter_map(|id| Some((id, last_visit(id)?))) {
             verdict.count_check();
             let is_too_early = visit
                 .timeout_end_us()
@@ -41,7 +45,7 @@ pub(super) fn check(history: &History) -> Verdict {
                 ));
             }
         }
-        for (id, visit) in known.iter().filter_map(|id| Some((id, last_visit(id)?))) {
+        for (id, visit) in present.iter().filter_map(|id| Some((id, last_visit(id)?))) {
             verdict.count_check();
             let deadline_us = removal_deadline_us(history, visit, sample.from_us);
             if deadline_us.is_some_and(|deadline_us| deadline_us < sample.from_us) {

@@ -10,6 +10,7 @@ pub(super) fn check(history: &History) -> Verdict {
          recovers",
     );
     for corruption in &history.corruptions {
+        // The master follows the leader again, but its state could not be compared, so nothing was checked.
         if corruption.reaction == CorruptionReaction::Unseen {
             continue;
         }

@@ -46,26 +46,18 @@ pub(super) async fn inject_faults<D: Driver>(
             // Earlier faults took longer than they should.
             break;
         }
-        if plan
+        let has_enough_kills = plan
             .kills
-            .is_some_and(|kills| count_master_kills(injected) >= kills)
-        {
+            .is_some_and(|kills| count_master_kills(injected) >= kills);
+        if has_enough_kills {
             return Ok(());
         }
-        show_progress_until(at, progress, &mut tick).await;
+        show_progress_during(sleep_until(at), progress, &mut tick).await;
         // Peak memory is lost when a process dies.
         record_memory(injector.driver, &injector.record);
         progress.fault_started(step.nemesis.name());
-        let fault = {
-            let injection = injector.inject(number, step);
-            tokio::pin!(injection);
-            loop {
-                tokio::select! {
-                    fault = &mut injection => break fault?,
-                    _ = tick.tick() => progress.tick(),
-                }
-            }
-        };
+        let fault =
+            show_progress_during(injector.inject(number, step), progress, &mut tick).await?;
         progress.fault_ended(&fault);
         coverage.entry(step.nemesis).or_default().count(&fault);
         injected.push(fault);
@@ -76,7 +68,7 @@ pub(super) async fn inject_faults<D: Driver>(
         }
         injector.record.add_crashes(&crashes);
     }
-    show_progress_until(end, progress, &mut tick).await;
+    show_progress_during(sleep_until(end), progress, &mut tick).await;
     Ok(())
 }
 
@@ -134,16 +126,15 @@ async fn wait_for_first_upgrades(record: &Recorder, limit: Duration) {
     }
 }
 
-async fn show_progress_until(
-    at: Instant,
+async fn show_progress_during<T>(
+    work: impl Future<Output = T>,
     progress: &mut ProgressDisplay,
     tick: &mut tokio::time::Interval,
-) {
-    let until = sleep_until(at);
-    tokio::pin!(until);
+) -> T {
+    tokio::pin!(work);
     loop {
         tokio::select! {
-            () = &mut until => return,
+            output = &mut work => return output,
             _ = tick.tick() => progress.tick(),
         }
     }

@@ -1,6 +1,7 @@
 //! A run: starts clients, injects the faults one after the other, waits for recovery, and checks the history.
 //!
-//! A *harness error* is a failure of this tool itself, and says nothing about the cluster.
+//! A *harness error* is a failure of this tool itself, and says nothing about the cluster. A *finding* is wrong
+//! behaviour of the cluster.
 
 mod injection;
 mod recovery;
@@ -64,9 +65,10 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     let record = Arc::new(new_recorder(plan, driver));
     let n_masters = record.masters().len() as u64;
     let ledger_dir = driver.ledger_dir();
-    // The load is not checked during the faults, some of which load the machine on purpose.
-    let busy_machine = || machine_busy().filter(|_| plan.driver == LOCAL);
-    let mut busy = busy_machine();
+    // An overloaded machine excuses missed time limits. Its load is checked now and after a failed recovery, but not
+    // during the faults, some of which load the machine on purpose.
+    let check_overload = || machine_busy().filter(|_| plan.driver == LOCAL);
+    let mut overload = check_overload();
     let addresses = driver.client_addresses();
     let workload = &plan.scenario.workload;
     let clients = Clients::start(&record, workload, plan.seed, addresses, ledger_dir.clone());
@@ -74,6 +76,7 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     let mut progress = ProgressDisplay::new(Arc::clone(&record));
     let mut injected = Vec::new();
     let mut harness_errors = Vec::new();
+
     let injection = {
         let mut injector = FaultInjector {
             driver,
@@ -99,6 +102,7 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
         }
     }
     let faults_end_us = record.now_us();
+
     if harness_errors.is_empty() {
         progress.print_line("last fault is over; waiting for recovery");
         if let Err(error) = wait_for_recovery(plan, driver, &record, &clients, &mut progress).await
@@ -107,9 +111,10 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
         }
     }
     let has_recovered = record.history().unrecovered_parts.is_empty();
-    if busy.is_none() && !has_recovered {
-        busy = busy_machine();
+    if overload.is_none() && !has_recovered {
+        overload = check_overload();
     }
+
     match driver.crashes() {
         Ok(crashes) => record.add_crashes(&crashes),
         Err(error) => harness_errors.push(format!("{error:#}")),
@@ -125,6 +130,7 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
         }
     }
     progress.close();
+
     let mut history = std::mem::take(&mut *record.history());
     history.outages = outages::per_fault(&injected, &history, writes_end_us);
     let ran_ms = record.now_us() / 1000;
@@ -133,13 +139,12 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     let leaders = &history.leaders;
     let (mut result, mut reasons) =
         decide_result(plan, &verdicts, &coverage, leaders, kills, harness_errors);
-    // A missed time limit proves nothing on a machine that is too busy.
-    if let Some(busy) = busy
+    if let Some(overload) = overload
         && result == RunResult::Failed
         && only_time_limits_violated(&verdicts)
     {
         result = RunResult::Inconclusive;
-        reasons.push(format!("nothing was lost, and {busy}"));
+        reasons.push(format!("nothing was lost, and {overload}"));
     }
     let (longest_outage_ms, longest_outage_at_ms) = longest_outage(&history, faults_end_us);
     Report {

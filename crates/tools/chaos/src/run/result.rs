@@ -45,15 +45,15 @@ pub(crate) fn decide_result(
         Some(format!("{}: {why}", verdict.id))
     });
     harness_errors.extend(undecided);
-    let violated = verdicts.iter().filter(|verdict| verdict.n_violations > 0);
-    let blames_cluster = |verdict: &Verdict| {
-        harness_errors.is_empty() || !TIME_LIMIT_INVARIANTS.contains(&verdict.id.as_str())
-    };
-    let fails = violated.clone().any(blames_cluster);
-    let summaries =
-        violated.map(|verdict| format!("{}: {} violations", verdict.id, verdict.n_violations));
-    let summaries: Vec<String> = summaries.collect();
-    if fails {
+    let summaries: Vec<String> = verdicts
+        .iter()
+        .filter(|verdict| verdict.n_violations > 0)
+        .map(|verdict| format!("{}: {} violations", verdict.id, verdict.n_violations))
+        .collect();
+    let has_violations = !summaries.is_empty();
+    let may_be_caused_by_harness =
+        !harness_errors.is_empty() && only_time_limits_violated(verdicts);
+    if has_violations && !may_be_caused_by_harness {
         let harness_errors = harness_errors
             .into_iter()
             .map(|what| format!("harness error: {what}"));
@@ -98,7 +98,8 @@ fn coverage_gaps(
             "only {n_kills} of {kills} masters were killed; increase --for"
         ));
     }
-    if plan.old.is_some() {
+    let mixes_two_releases = plan.old.is_some();
+    if mixes_two_releases {
         let [old_terms, new_terms] = terms_led(leaders);
         for (name, n_terms) in [("old", old_terms), ("new", new_terms)] {
             if n_terms == 0 {

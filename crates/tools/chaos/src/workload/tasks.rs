@@ -54,13 +54,6 @@ enum CallOutcome {
     NotLaunched(String),
 }
 
-/// A task to launch.
-struct PlannedLaunch {
-    task: String,
-    /// Whether its offer was used before, so that the launch must be refused.
-    reuses_offer: bool,
-}
-
 /// The state of the framework.
 struct TaskScheduler {
     record: Arc<Recorder>,
@@ -142,7 +135,6 @@ pub(super) async fn run(
                     }
                 }
             }
-            // The sender lives as long as the clients.
             () = wait_for_end(&mut phase) => {
                 scheduler.framework.teardown().await?;
                 return Ok(());
@@ -264,35 +256,27 @@ impl TaskScheduler {
         }
         // Only the first task is awaited: a launch with a reused offer may be refused without an update.
         self.open.insert(first.clone());
-        let launches = [
-            Some(PlannedLaunch {
-                task: first,
-                reuses_offer: false,
-            }),
-            task_reusing_offer.map(|task| PlannedLaunch {
-                task,
-                reuses_offer: true,
-            }),
-        ];
         let ledger_dir = self.ledger_dir.clone();
         self.calls.spawn(async move {
-            for PlannedLaunch { task, reuses_offer } in launches.into_iter().flatten() {
+            let record_and_build = |task: &str, reuses_offer: bool| {
                 record.add_framework_event(FrameworkEventKind::Launching {
-                    task: task.clone(),
+                    task: task.to_owned(),
                     offer: offer.id.value.clone(),
                     agent: offer.agent_id.value.clone(),
                     reuses_offer,
                 });
-                let info = task_builder(&task, runs_ms, ledger_dir.as_ref()).on(&offer);
-                let answer = launch(&framework, &offer, &info).await;
-                if reuses_offer {
-                    continue;
-                }
-                if answer.is_err() {
-                    // The offer is still unused, so the second launch is skipped.
-                    return CallOutcome::NotLaunched(task);
-                }
-                record.add_framework_event(FrameworkEventKind::Launched { task });
+                task_builder(task, runs_ms, ledger_dir.as_ref()).on(&offer)
+            };
+            let info = record_and_build(&first, false);
+            if launch(&framework, &offer, &info).await.is_err() {
+                // The offer is still unused, so the second launch is skipped.
+                return CallOutcome::NotLaunched(first);
+            }
+            record.add_framework_event(FrameworkEventKind::Launched { task: first });
+            if let Some(second) = task_reusing_offer {
+                let info = record_and_build(&second, true);
+                // A refusal is expected.
+                let _ = launch(&framework, &offer, &info).await;
             }
             CallOutcome::Done
         });

@@ -24,7 +24,7 @@ const REFUSE_FILTER: Filters = Filters {
     refuse_seconds: Some(3600.0),
 };
 
-/// Returns only on errors.
+/// Runs one visitor after another. Returns only on errors.
 pub(super) async fn visit(
     record: Arc<Recorder>,
     run: String,
@@ -59,6 +59,8 @@ async fn one_visit(
         builder = builder.framework_id(id);
     }
     let (framework, mut events) = builder.connect()?;
+    let is_returning = id.is_some();
+    // Both are set at the first subscription.
     let mut visit_index = None;
     let mut leaves_at = None;
     loop {
@@ -81,8 +83,9 @@ async fn one_visit(
                     // It is no error if the offer or the leader is gone.
                     let _ = framework.decline(ids, Some(REFUSE_FILTER)).await;
                 }
-                // It was disconnected for too long. If it was removed too early, the invariant finds that.
-                Event::Refused(_) if id.is_some() && visit_index.is_none() => return Ok(None),
+                // A returning visitor is refused if the masters removed it after its failover timeout. An invariant
+                // checks later that they did not remove it too early.
+                Event::Refused(_) if is_returning && visit_index.is_none() => return Ok(None),
                 Event::Refused(why) => {
                     return Err(Finding(format!("visiting framework refused: {why}")).into());
                 }

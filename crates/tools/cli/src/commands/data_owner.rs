@@ -96,7 +96,8 @@ impl DataOwner {
         dir: &Path,
         foreign: &[OsString],
     ) -> anyhow::Result<()> {
-        if !Uid::effective().is_root() || self.uid == 0 || !dir.join(IDENTITY).exists() {
+        let is_root_writing_for_other_user = Uid::effective().is_root() && self.uid != 0;
+        if !is_root_writing_for_other_user || !dir.join(IDENTITY).exists() {
             return Ok(());
         }
         let belongs_to_master = |name: &CStr| {
@@ -117,7 +118,8 @@ impl DataOwner {
 
     /// Changes the owner recursively.
     ///
-    /// It works on descriptors and follows no link, because the owner can change the directory during this.
+    /// It works on descriptors and follows no link, because the owner could otherwise swap an entry for a link during
+    /// this, and so be given any file of the machine.
     fn chown_tree(self, file: &File, includes: &dyn Fn(&CStr) -> bool) -> io::Result<()> {
         let metadata = file.metadata()?;
         if metadata.is_dir() {

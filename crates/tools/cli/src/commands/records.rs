@@ -26,7 +26,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(90);
 /// The first record of events has the whole state.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 
-/// A response that repeating the request would not change.
+/// An error response after which the request must not be repeated.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct StreamRefused(String);
@@ -37,6 +37,12 @@ pub(super) fn error_message(body: &[u8]) -> String {
         |_| String::from_utf8_lossy(body).into_owned(),
         |it| it.message,
     )
+}
+
+/// Whether a request may have taken effect despite the error `status`, and so must not be repeated. The masters forward
+/// a request that is meant for another cluster (a peer). After a 502, that cluster may have received it.
+fn may_have_written(client: &OperatorClient, kind: RequestKind, status: http::StatusCode) -> bool {
+    kind == RequestKind::Write && client.is_for_peer() && status == http::StatusCode::BAD_GATEWAY
 }
 
 pub(super) struct RecordStream {
@@ -99,11 +105,7 @@ impl RecordStream {
                         "{} ({status})",
                         error_message(&response.collect().await?.to_bytes())
                     );
-                    // After a 502, the peer cluster may have got the forwarded write, so it must not be repeated.
-                    let is_outcome_unknown = kind == RequestKind::Write
-                        && client.is_for_peer()
-                        && status == http::StatusCode::BAD_GATEWAY;
-                    if status.is_client_error() || is_outcome_unknown {
+                    if status.is_client_error() || may_have_written(client, kind, status) {
                         bail!(StreamRefused(reason));
                     }
                     response_error = Some(anyhow!(reason));

@@ -80,24 +80,7 @@ struct CommandOutput {
 fn recover_as_only_member(flags: &Flags) -> anyhow::Result<CommandOutput> {
     let dir = &flags.data_dir;
     let recovery = match Recovery::plan(dir) {
-        // The directory is marked with an interrupted recovery, which can only be finished.
-        Err(RecoverError::Offline(OfflineError::Identity(IdentityError::Unfinished {
-            work,
-            ..
-        }))) if work.starts_with("recover ") => {
-            if flags.drop.is_empty() {
-                bail!(
-                    "a recovery of {} was interrupted; to finish it, give --drop with the same ids",
-                    dir.display()
-                );
-            }
-            return match DataOwner::from_dir(dir)?
-                .change_then_chown(dir, || recover::finish(dir))?
-            {
-                Some(recovered) => Ok(recovery_result(dir, &recovered, json!({}))),
-                None => bail!("{} has no interrupted recovery", dir.display()),
-            };
-        }
+        Err(error) if is_interrupted_recovery(&error) => return finish_interrupted_recovery(flags),
         other => other?,
     };
     let plan = recovery.recovery_plan().clone();
@@ -121,6 +104,29 @@ fn recover_as_only_member(flags: &Flags) -> anyhow::Result<CommandOutput> {
     let recovered = DataOwner::from_dir(dir)?
         .change_then_chown(dir, || recovery.run(&RandomIds, env!("CARGO_PKG_VERSION")))?;
     Ok(recovery_result(dir, &recovered, object))
+}
+
+/// Whether the directory's identity file is marked by a recovery that did not end. The mark begins with the name of the
+/// operation, which could also be a restore.
+fn is_interrupted_recovery(error: &RecoverError) -> bool {
+    let RecoverError::Offline(OfflineError::Identity(error)) = error else {
+        return false;
+    };
+    matches!(error, IdentityError::Unfinished { work, .. } if work.starts_with("recover "))
+}
+
+fn finish_interrupted_recovery(flags: &Flags) -> anyhow::Result<CommandOutput> {
+    let dir = &flags.data_dir;
+    if flags.drop.is_empty() {
+        bail!(
+            "a recovery of {} was interrupted; to finish it, give --drop with the same ids",
+            dir.display()
+        );
+    }
+    match DataOwner::from_dir(dir)?.change_then_chown(dir, || recover::finish(dir))? {
+        Some(recovered) => Ok(recovery_result(dir, &recovered, json!({}))),
+        None => bail!("{} has no interrupted recovery", dir.display()),
+    }
 }
 
 fn recovery_result(dir: &Path, recovered: &RecoveryOutcome, mut object: Value) -> CommandOutput {

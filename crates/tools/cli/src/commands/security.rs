@@ -12,7 +12,7 @@ use regency_operator::{OperatorClient, retry_rate_limited};
 use regency_tls::{Mode, PlainPeer};
 use serde::{Deserialize, Serialize};
 
-/// Long enough for a distant master. The wait for a frozen one ends sooner.
+/// Long enough for a distant master. `cancel_if_master_silent` ends the wait for a frozen one sooner.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of plaintext peers per master in the table; `--json` has all.
 const PEERS_LISTED_MAX: usize = 8;
@@ -25,6 +25,12 @@ pub(super) struct MasterSecurity {
     /// The error, if the master's status could not be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     unknown: Option<String>,
+}
+
+impl MasterSecurity {
+    fn has_responded(&self) -> bool {
+        self.unknown.is_none()
+    }
 }
 
 /// The security status of each master, by node id.
@@ -99,24 +105,8 @@ pub(super) fn rows(all: &SecurityByMaster, now_ms: u64) -> Vec<[String; 2]> {
             ),
         );
     }
-    let digest = |master: &MasterSecurity| {
-        master
-            .status
-            .acls_digest
-            .clone()
-            .unwrap_or_else(|| "none".to_owned())
-    };
-    let digests = group_masters_by(all, |master| {
-        master.unknown.is_none().then(|| digest(master))
-    });
-    if digests.len() > 1 {
-        add(
-            "warning",
-            format!(
-                "ACLs differ: {}; give all masters the same file [runbook acls-differ]",
-                describe_setting(all, digest)
-            ),
-        );
+    if let Some(text) = differing_acls_warning(all) {
+        add("warning", text);
     }
     let warnings = [
         group_masters_by(all, |master| certificate_warning(master, now_ms)),
@@ -144,6 +134,23 @@ fn tls_summary(all: &SecurityByMaster, now_ms: u64) -> String {
     let days_left = first_expiry_ms.saturating_sub(now_ms) / DAY_MS;
     let modes = describe_setting(all, |master| master.status.tls.mode.to_string());
     format!("{modes}; certificates of masters valid for {days_left} more days")
+}
+
+fn differing_acls_warning(all: &SecurityByMaster) -> Option<String> {
+    let digest = |master: &MasterSecurity| {
+        master
+            .status
+            .acls_digest
+            .clone()
+            .unwrap_or_else(|| "none".to_owned())
+    };
+    let digests = group_masters_by(all, |master| master.has_responded().then(|| digest(master)));
+    (digests.len() > 1).then(|| {
+        format!(
+            "ACLs differ: {}; give all masters the same file [runbook acls-differ]",
+            describe_setting(all, digest)
+        )
+    })
 }
 
 fn certificate_warning(master: &MasterSecurity, now_ms: u64) -> Option<String> {
@@ -186,9 +193,7 @@ fn group_masters_by(
 
 /// The common value, or each value with its masters if they differ.
 fn describe_setting(all: &SecurityByMaster, value: impl Fn(&MasterSecurity) -> String) -> String {
-    let groups = group_masters_by(all, |master| {
-        master.unknown.is_none().then(|| value(master))
-    });
+    let groups = group_masters_by(all, |master| master.has_responded().then(|| value(master)));
     match groups.as_slice() {
         [(value, _)] => value.clone(),
         groups => {

@@ -66,7 +66,8 @@ impl TerminalMode {
 
 impl Drop for TerminalMode {
     fn drop(&mut self) {
-        // Unread input was not meant for the local shell. It fails only if the terminal is gone.
+        // `Flush` discards unread input, which was not meant for the local shell. The call fails
+        // only if the terminal is gone.
         let _ = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &self.0);
     }
 }

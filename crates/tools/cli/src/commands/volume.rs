@@ -61,6 +61,7 @@ async fn destroy(
         volume.app.is_some(),
         "{name} is a volume of another framework; destroy it there, or with the operator call DESTROY_VOLUMES"
     );
+    // A lost volume has disappeared from its agent. Only its record is deleted, which needs no confirmation.
     let is_lost = volume.state == VolumeState::Lost;
     let path = path_below(VOLUMES, name)?;
     if confirmation.is_interactive() && !is_lost {

@@ -84,7 +84,8 @@ impl Request {
     }
 }
 
-/// A name as the zone has it. A byte that no label of ours has, such as a dot, becomes `?`.
+/// A queried name in the form in which the zone stores names. A byte that none of its labels can have, such as a dot
+/// within a label, becomes `?`.
 pub(super) fn normalized_name(name: &Name) -> String {
     let mut text = String::with_capacity(name.len());
     for label in name {

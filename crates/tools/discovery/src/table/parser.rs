@@ -1,8 +1,8 @@
-//! The incremental parser of one line. A complete list is larger than the table, and so is never in memory as text.
+//! The incremental parser of the list of endpoints that a master streams to service discovery.
 //!
-//! A *line* of a master's stream is a JSON object with the complete list or with changes to it. Its *items* (endpoints,
-//! apps, stable ports and hosts) are parsed one at a time. The rest, the *envelope*, is parsed at the end. Consecutive
-//! endpoints of one task become one `Task`.
+//! Each line of the stream is a JSON object with the complete list or with changes to it. Its text can be larger than
+//! the `Table` that is built from it, so its *items* (endpoints, apps, stable ports and hosts) are parsed as they arrive.
+//! The rest, the *envelope*, is parsed at the end. Consecutive endpoints of one task become one `Task`.
 
 use std::sync::Arc;
 

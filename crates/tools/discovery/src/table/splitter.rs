@@ -1,4 +1,5 @@
-//! The separation of published items from the JSON text of a line, as its bytes arrive.
+//! The splitter of one JSON line of a master's stream into endpoints, apps, stable ports and hosts. It works as the
+//! bytes arrive, so that a line that lists the whole cluster is never in memory as text.
 //!
 //! It only follows strings and brackets. Each byte goes to an item or to the envelope, whose parsers check the syntax.
 //!

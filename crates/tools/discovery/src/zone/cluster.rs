@@ -52,7 +52,8 @@ impl<'a> Zone<'a> {
     ) {
         let index = &self.table.hosts.frameworks_by_domain;
         let frameworks = index.get(name);
-        records.exists |= name.is_empty() || !frameworks.is_empty() || index.has_names_below(name);
+        let is_domain_itself = name.is_empty();
+        records.exists |= is_domain_itself || !frameworks.is_empty() || index.has_names_below(name);
         if domain == TaskDomain::Mesos {
             self.add_host_addresses(frameworks, records);
             if let Some(framework) = name.strip_prefix("_framework._tcp.") {

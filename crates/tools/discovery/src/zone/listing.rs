@@ -1,6 +1,4 @@
 //! The list of all DNS names under `.mesos`, and of the records of each task.
-//!
-//! A task's *tag* is made from its id and its agent's.
 
 use std::collections::BTreeSet;
 
@@ -75,11 +73,7 @@ impl Zone<'_> {
         names
     }
 
-    /// The records that one task contributes. For each of its names, under `FRAMEWORK.mesos` and `FRAMEWORK.slave.mesos`:
-    ///
-    /// - its addresses at `NAME-TAG`, the name of this one instance, and also at `NAME` while it is serving;
-    /// - its serving ports at `_NAME._PROTOCOL` and, under `FRAMEWORK.mesos` with discovery info, at
-    ///   `_PORT._NAME._PROTOCOL`.
+    /// The records of one task, for each of its names under `FRAMEWORK.mesos` and `FRAMEWORK.slave.mesos`.
     pub(crate) fn task_records(&self, task: &Task, framework: &str) -> BTreeSet<ListedRecord> {
         let mut listed = BTreeSet::new();
         for name in self.effective_dns_names(task, framework).iter() {
@@ -89,37 +83,60 @@ impl Zone<'_> {
                     framework,
                     domain,
                 };
-                let suffix = [framework, domain.name()].join(".");
-                let mut addresses = Records::default();
-                self.add_task_addresses(task, domain, &mut addresses);
-                listed.extend(
-                    addresses.as_listed_records(&task_name.full_instance_name(&task.instance_tag)),
-                );
-                if task.is_serving() {
-                    listed.extend(addresses.as_listed_records(&format!("{name}.{suffix}")));
-                }
-                for PortLabels {
-                    port_name,
-                    protocol,
-                } in &port_labels(task)
-                {
-                    let filter = PortFilter {
-                        port_name: port_name.as_deref(),
-                        protocol,
-                    };
-                    let mut ports = Records::default();
-                    self.add_task_srv_records(task, task_name, filter, &mut ports);
-                    let prefix = port_name
-                        .as_ref()
-                        .map(|label| format!("_{label}."))
-                        .unwrap_or_default();
-                    listed.extend(
-                        ports.as_listed_records(&format!("{prefix}_{name}._{protocol}.{suffix}")),
-                    );
-                }
+                self.list_addresses(task, task_name, &mut listed);
+                self.list_ports(task, task_name, &mut listed);
             }
         }
         listed
+    }
+
+    /// Lists a task's addresses at the name of this one instance, such as `web-xe7ac-s1`, and also at `web` while it
+    /// is serving.
+    fn list_addresses(
+        &self,
+        task: &Task,
+        task_name: TaskName<'_>,
+        listed: &mut BTreeSet<ListedRecord>,
+    ) {
+        let TaskName {
+            name,
+            framework,
+            domain,
+        } = task_name;
+        let mut addresses = Records::default();
+        self.add_task_addresses(task, domain, &mut addresses);
+        let instance_name = task_name.full_instance_name(&task.instance_tag);
+        listed.extend(addresses.as_listed_records(&instance_name));
+        if task.is_serving() {
+            let shared_name = format!("{name}.{framework}.{}", domain.name());
+            listed.extend(addresses.as_listed_records(&shared_name));
+        }
+    }
+
+    /// Lists a task's serving ports at names such as `_web._tcp` and, for a port named `http`, `_http._web._tcp`.
+    fn list_ports(
+        &self,
+        task: &Task,
+        task_name: TaskName<'_>,
+        listed: &mut BTreeSet<ListedRecord>,
+    ) {
+        let name = task_name.name;
+        let suffix = [task_name.framework, task_name.domain.name()].join(".");
+        for labels in &port_labels(task) {
+            let port_name = labels.port_name.as_deref();
+            let protocol = labels.protocol.as_str();
+            let filter = PortFilter {
+                port_name,
+                protocol,
+            };
+            let mut ports = Records::default();
+            self.add_task_srv_records(task, task_name, filter, &mut ports);
+            let srv_name = match port_name {
+                Some(port_name) => format!("_{port_name}._{name}._{protocol}.{suffix}"),
+                None => format!("_{name}._{protocol}.{suffix}"),
+            };
+            listed.extend(ports.as_listed_records(&srv_name));
+        }
     }
 }
 

@@ -44,8 +44,7 @@ impl<'a> Zone<'a> {
             if frameworks.is_empty() {
                 continue;
             }
-            let (service, last) = name.name.rsplit_once('.').unwrap_or(("", name.name));
-            if let Some(protocol) = last.strip_prefix('_') {
+            if let Some((service, protocol)) = split_srv_name(name.name) {
                 // As in Mesos-DNS, a missing service is never NXDOMAIN.
                 records.exists = true;
                 let service = TaskName {
@@ -62,7 +61,7 @@ impl<'a> Zone<'a> {
         }
     }
 
-    /// The `NAME` parts of a task's DNS names: the names of its app, or else those of its own that no app owns.
+    /// A task's names, such as `web`: the names of its app, or else those of its own that no app owns.
     pub(super) fn effective_dns_names(&self, task: &Task, framework: &str) -> Cow<'a, [String]> {
         if let Some(app) = self.table.app_definition(task) {
             return Cow::Borrowed(&app.dns_names);
@@ -128,14 +127,15 @@ impl<'a> Zone<'a> {
         };
         let mut is_instance = false;
         for task in self.table.tasks.by_instance_tag.get(tag) {
-            let is_allowed = self.table.app_definition(task).is_some()
-                || self.app_owning_name(name.name, name.framework).is_none();
-            if !is_allowed || !belongs_to(task, frameworks) {
+            // An app may itself be called `web-TAG`. A task that belongs to no app then loses that name.
+            let is_name_taken_by_app = self.table.app_definition(task).is_none()
+                && self.app_owning_name(name.name, name.framework).is_some();
+            if is_name_taken_by_app || !belongs_to(task, frameworks) {
                 continue;
             }
             for own_name in self.effective_dns_names(task, name.framework).iter() {
                 let instance = instance_name(own_name, tag);
-                // A name also exists if the name of an instance is below it.
+                // If the instance is `api.web-TAG`, its parent `web-TAG` must not be NXDOMAIN.
                 records.exists |= strip_domain(&instance, name.name).is_some();
                 if instance == name.name {
                     is_instance = true;
@@ -173,6 +173,12 @@ impl<'a> Zone<'a> {
             }
         }
     }
+}
+
+/// Splits `_web._tcp` into the service `_web` and the protocol `tcp`. `None` if the name ends in no protocol.
+fn split_srv_name(name: &str) -> Option<(&str, &str)> {
+    let (service, last_label) = name.rsplit_once('.').unwrap_or(("", name));
+    Some((service, last_label.strip_prefix('_')?))
 }
 
 fn belongs_to(task: &Task, frameworks: &Frameworks) -> bool {

@@ -48,7 +48,8 @@ impl Drain {
 
     /// Returns the outcome of the wait for open tasks, if the wait ends now.
     pub(crate) fn ending(&self, now: Duration) -> Option<RunEnding> {
-        if self.last_fast_probe_at >= self.quiet_since + self.limit {
+        let are_open_tasks_lost = self.last_fast_probe_at >= self.quiet_since + self.limit;
+        if are_open_tasks_lost {
             return Some(RunEnding::Drained);
         }
         if now >= self.limit * TIMEOUT_FACTOR {

@@ -75,6 +75,7 @@ async fn follow(
 ) -> anyhow::Result<()> {
     let mut printed = Vec::new();
     while let Some(drain) = list.drains.into_iter().find(|it| it.agent == args.agent) {
+        // With `mark_gone`, the wait goes on until the masters have removed the drained agent.
         if drain.waits_for.is_empty() && !mark_gone {
             return args.print_result(operator, "is drained").await;
         }

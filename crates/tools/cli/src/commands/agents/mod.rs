@@ -265,7 +265,7 @@ impl AgentArgs {
             // response was lost has carried it out.
             Err(CallError::Refused {
                 may_be_done: true, ..
-            }) if name == "REACTIVATE_AGENT" && self.is_in_use(&operator).await? => {}
+            }) if name == "REACTIVATE_AGENT" && self.is_active(&operator).await? => {}
             other => other?,
         }
         self.print_result(&operator, outcome).await
@@ -316,7 +316,7 @@ impl AgentArgs {
             && !fetch_prometheus_targets(operator).await?.iter().any(has_id))
     }
 
-    async fn is_in_use(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
+    async fn is_active(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
         let agent = self.fetch_agent(operator).await?;
         Ok(agent.is_some_and(|agent| !agent.body.deactivated()))
     }

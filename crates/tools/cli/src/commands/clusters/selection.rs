@@ -1,4 +1,4 @@
-//! The check of `--cluster`, before any command runs.
+//! The check of `--cluster`, and the dispatch of a command to the clusters that it names.
 //!
 //! The *home* cluster is the one at `--masters`. Its *peers* are the other clusters, to which it forwards requests.
 
@@ -31,7 +31,7 @@ enum CommandScope {
     One,
     /// It acts on the named clusters, one after the other.
     Sequence,
-    /// It only reads and does not follow, so it can run for all clusters in parallel.
+    /// It reads once and changes nothing, so it can run for all clusters in parallel.
     All,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct ClusterSelection {
     pub(super) command: String,
     pub(super) flags: ClusterFlags,
     pub(super) is_json: bool,
-    /// Whether the command takes `--wide`, and it was not given.
+    /// Whether the command takes `--wide`, and it was not given. It can then be added for output to a terminal.
     pub(super) accepts_added_wide_flag: bool,
     /// The group of apps that `service list` is limited to.
     pub(super) app_group: Option<String>,
@@ -129,7 +129,8 @@ impl ClusterSelection {
         )
     }
 
-    /// Checks the names. Then it calls `command`, or runs the `arguments` of this process for each cluster.
+    /// Checks the names, and calls `command`. A read of several clusters instead starts this program once for each,
+    /// with its `arguments`.
     pub(crate) fn run(
         &self,
         arguments: &[OsString],
@@ -144,6 +145,7 @@ impl ClusterSelection {
             && !peer.is_home
         {
             ensure!(scope != CommandScope::Home, self.not_forwarded_message());
+            // Commands that messages suggest to the user need the same `--cluster`.
             set_suggested_cluster(&peer.name);
             return command().with_context(|| format!("--cluster {}", peer.name));
         }
@@ -160,6 +162,7 @@ impl ClusterSelection {
         if self.is_all() {
             return Ok(clusters);
         }
+        // The name is empty if the masters were started without one.
         let names: Vec<_> = clusters
             .iter()
             .map(|it| it.name.clone())

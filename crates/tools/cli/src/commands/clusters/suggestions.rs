@@ -1,4 +1,5 @@
-//! The flag `--cluster` in the commands that messages suggest. Without it they would act on the home cluster.
+//! The flag `--cluster` in the commands that messages suggest. It makes the masters (the *home* cluster) forward a
+//! command to another cluster, a *peer*. Without it, a command that a peer suggests would act on the home cluster.
 //!
 //! Messages quote such a command, as in `see 'regency pool list'`. Many come from the masters, which do not know how
 //! they were reached, so the flag is added to the finished text.

@@ -35,7 +35,7 @@ struct ManifestEntry<'a> {
     note: Option<&'a str>,
 }
 
-/// Truncates the entries to `bytes_max` in total. Other entries come first; the logs share the remaining space.
+/// Truncates the entries to `bytes_max` in total. The logs share the space that all other entries leave.
 pub(super) fn truncate_to(mut entries: Vec<BundleEntry>, bytes_max: usize) -> Vec<BundleEntry> {
     let mut bytes_left = bytes_max;
     for entry in entries.iter_mut().filter(|entry| !entry.is_log) {
@@ -54,18 +54,22 @@ pub(super) fn truncate_to(mut entries: Vec<BundleEntry>, bytes_max: usize) -> Ve
     for log in logs {
         let surplus = log.text.len().saturating_sub(bytes_left / n_logs_left);
         if surplus > 0 {
-            // From the next whole line on.
-            let from = log.text.ceil_char_boundary(surplus);
-            let line = log.text[from..]
-                .find('\n')
-                .map_or(log.text.len(), |end| from + end + 1);
-            log.text.drain(..line);
+            drop_oldest_lines(&mut log.text, surplus);
             log.note = Some("older lines left out: --max-bytes".to_owned());
         }
         bytes_left -= log.text.len();
         n_logs_left -= 1;
     }
     entries
+}
+
+/// Removes the first `n_bytes`, and the rest of the line that they end in.
+fn drop_oldest_lines(text: &mut String, n_bytes: usize) {
+    let cut = text.ceil_char_boundary(n_bytes);
+    let next_line_start = text[cut..]
+        .find('\n')
+        .map_or(text.len(), |end| cut + end + 1);
+    text.drain(..next_line_start);
 }
 
 /// The archive, compressed. `name` is the folder that everything is in.

@@ -67,15 +67,18 @@ fn without_pem_bodies(text: &str) -> Cow<'_, str> {
 }
 
 fn redact_line(line: &str) -> String {
-    let (output, removed) = match SECRET_FIELD.find(line) {
-        Some(field) => (&line[..field.end()], REMOVED),
-        None => (line, ""),
-    };
-    let mut output = output.to_owned();
+    match SECRET_FIELD.find(line) {
+        Some(field) => redact_patterns(&line[..field.end()]) + REMOVED,
+        None => redact_patterns(line),
+    }
+}
+
+fn redact_patterns(text: &str) -> String {
+    let mut output = text.to_owned();
     for (pattern, replacement) in ANYWHERE.iter() {
         output = pattern.replace_all(&output, *replacement).into_owned();
     }
-    output + removed
+    output
 }
 
 /// Redacts and pretty-prints JSON. Invalid JSON is treated as text.

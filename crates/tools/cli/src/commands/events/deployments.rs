@@ -55,30 +55,38 @@ fn app_event(app: &str, time: &str, state: &str, message: String) -> ClusterEven
     }
 }
 
-/// The versions of the apps that changed last, and the last change of the others.
+/// One event for each version of the most recently changed apps. Any other app gets one event, for its last change.
 pub(super) async fn recent_app_events(
     client: &OperatorClient,
     flags: &Flags,
 ) -> anyhow::Result<Vec<ClusterEvent>> {
     let mut apps = AppList::deserialize(client.get("/v2/apps").await?)?.apps;
     apps.retain(|it| it.id.contains(flags.filter.trim_matches('/')));
+    // A version is the time of the change, so this puts the oldest first.
     apps.sort_by(|a, b| a.version.cmp(&b.version));
     let mut events = Vec::new();
     for (n, app) in apps.into_iter().rev().enumerate() {
-        let mut history = VersionList::default();
-        if n < HISTORIES_MAX.min(flags.limit) {
-            match client.get(&format!("{VERSIONS}{}", app.id)).await {
-                // The app was removed in the meantime, or the masters are of an earlier release.
-                Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {}
-                response => history = serde_json::from_value(response?)?,
-            }
-        }
+        let history = if n < HISTORIES_MAX.min(flags.limit) {
+            read_history(client, &app.id).await?
+        } else {
+            VersionList::default()
+        };
         events.extend(history.versions.iter().map(|it| version_event(&app.id, it)));
         if history.versions.is_empty() {
             events.push(app_event(&app.id, &app.version, "changed", String::new()));
         }
     }
     Ok(events)
+}
+
+async fn read_history(client: &OperatorClient, app: &str) -> anyhow::Result<VersionList> {
+    match client.get(&format!("{VERSIONS}{app}")).await {
+        // The app was removed in the meantime, or the masters are of an earlier release.
+        Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {
+            Ok(VersionList::default())
+        }
+        response => Ok(serde_json::from_value(response?)?),
+    }
 }
 
 fn version_event(app: &str, version: &AppVersion) -> ClusterEvent {
@@ -190,7 +198,8 @@ async fn print_stream(
             if let Some(id) = line.strip_prefix(b"id: ") {
                 *last_id = Some(http::HeaderValue::from_bytes(id)?);
             } else if let Some(data) = line.strip_prefix(b"data: ") {
-                flags.print(deployment_events(serde_json::from_slice(data)?), usize::MAX)?;
+                let no_limit = usize::MAX;
+                flags.print(deployment_events(serde_json::from_slice(data)?), no_limit)?;
             }
         }
     }

@@ -1,7 +1,8 @@
 //! The `regency events` command, which reads the operator API's event stream.
 //!
 //! Each subscription begins with the whole state. That gives the recent past, and after a lost connection what was
-//! missed.
+//! missed. The [`Timeline`] remembers what is known of each task, agent and framework (its *subjects*), and turns that
+//! state and the later records of the stream into events.
 
 mod deployments;
 mod event;
@@ -27,6 +28,8 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// The timeline keeps ended tasks. Once it has grown by this many entries, the command subscribes again, which drops
 /// the tasks that the masters no longer keep.
 const TIMELINE_GROWTH_MAX: usize = 100_000;
+/// The latest time that is printed. Tasks choose their own timestamps, and RFC 3339 ends with the year 9999.
+const UNIX_SECONDS_MAX: f64 = 2.5e11;
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -68,6 +71,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     })
 }
 
+/// Prints new events, and subscribes again whenever the stream ends.
 async fn follow(
     client: &OperatorClient,
     flags: &Flags,
@@ -77,7 +81,7 @@ async fn follow(
     loop {
         let n_max = timeline.n_subjects() + TIMELINE_GROWTH_MAX;
         let source = records.master.clone();
-        let read = async {
+        let print_events = async {
             while timeline.n_subjects() < n_max
                 && let Ok(Some(record)) = records.next().await
             {
@@ -85,8 +89,10 @@ async fn follow(
             }
             anyhow::Ok(())
         };
-        let pause = match client.cancel_if_master_silent(&source, read).await {
-            Ok(printed) => printed.map(|()| RECONNECT_PAUSE)?,
+        let pause = match client.cancel_if_master_silent(&source, print_events).await {
+            Ok(Ok(())) => RECONNECT_PAUSE,
+            Ok(Err(print_error)) => return Err(print_error),
+            // Detecting the master's silence has taken time already.
             Err(_silent) => Duration::ZERO,
         };
         writeln!(
@@ -139,8 +145,7 @@ impl Flags {
         if self.common.json {
             return print(json!(event));
         }
-        // Tasks choose their own timestamps, and RFC 3339 ends with the year 9999.
-        let seconds = event.time.min(2.5e11) as u64;
+        let seconds = event.time.min(UNIX_SECONDS_MAX) as u64;
         let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds));
         let line = format!(
             "{time}  {:9}  {}  {}  {}",

@@ -19,7 +19,7 @@ use super::execute::{block_on, print};
 use super::service::is_within;
 use super::{QueryFlags, request};
 
-/// With `condition` come the fields that Marathon lacks.
+/// Embedding `condition` also makes the masters send those fields of an app's definition that only Regency has.
 const ALL_GROUPS: &str = "/v2/groups?embed=group.apps.condition";
 
 /// Flags of `regency export`.
@@ -70,7 +70,8 @@ impl ExportFlags {
 
     async fn fetch(&self, client: &OperatorClient) -> anyhow::Result<Vec<Value>> {
         let root = request::send(client, Method::GET, ALL_GROUPS, None).await?;
-        // For a caller who may not read the masters' flags, each role is written out.
+        // The role `*` is left out of a definition only if it is the masters' default. For a caller who may not read
+        // their flags, each role is written out.
         let master = client.get("/flags").await.unwrap_or_default();
         let is_unreserved = |flag: &str| master["flags"][flag] == UNRESERVED_ROLE;
         let mut definitions = Vec::new();
@@ -79,6 +80,7 @@ impl ExportFlags {
         let list: JobList = request::send(client, Method::GET, routes::JOBS, None).await?;
         for job in &list.jobs {
             // The masters create the jobs of `beforeDeploy`, and those that run here for a peer cluster.
+            // No user applies these, so they are not exported.
             if !self.selects(&job.id) || before_deploy::is_job(&job.id) || is_guest_job(&job.id) {
                 continue;
             }

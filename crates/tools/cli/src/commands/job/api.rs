@@ -34,7 +34,7 @@ impl JobClient {
         let Some(name) = &run.cluster else {
             return Ok(self.0.clone());
         };
-        // It becomes part of a path, and may come from a peer.
+        // The name becomes part of a URL path, and another cluster may have supplied it.
         validate_name(name).map_err(|error| anyhow!("the cluster of the run: {error}"))?;
         Ok(self.0.for_cluster(name))
     }
@@ -193,7 +193,10 @@ impl JobClient {
             )
             .await;
         removed.map_err(|error| {
-            if error.to_string().contains("stopCurrentJobRuns") {
+            // The masters refuse with "There are active job runs. Override with stopCurrentJobRuns=true". A user of
+            // this command needs the name of its flag instead.
+            let has_unfinished_runs = error.to_string().contains("stopCurrentJobRuns");
+            if has_unfinished_runs {
                 anyhow!("{job} has unfinished runs; wait for them, or add --stop-runs")
             } else {
                 error

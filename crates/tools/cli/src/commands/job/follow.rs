@@ -95,7 +95,7 @@ fn print_to_stderr(text: &str) -> std::io::Result<()> {
     writeln!(std::io::stderr(), "{}", printable_lines(text))
 }
 
-/// The copy of one attempt's output.
+/// The copying of one attempt's output from its sandbox to the output of this process.
 enum OutputCopy {
     Running {
         ended: watch::Sender<bool>,
@@ -179,12 +179,14 @@ impl<'a> Follower<'a> {
 
     fn show_progress(&mut self, run: &Run) -> std::io::Result<()> {
         let text = format!("{}: {}", run.job, report::progress(run));
+        // Every run waits briefly for an offer. An empty line is recorded for that, so that the wait is printed only
+        // if it lasts for `PROGRESS_INTERVAL`.
+        let waits_for_offer = run.state == RunState::Waiting && run.dependencies.is_empty();
+        if waits_for_offer && !self.last_lines.contains_key(&run.job) {
+            self.record_line(run, String::new());
+            return Ok(());
+        }
         let is_due = match self.last_lines.get(&run.job) {
-            // Every run waits briefly for an offer, so that is printed only if it lasts.
-            None if run.state == RunState::Waiting && run.dependencies.is_empty() => {
-                self.record_line(run, String::new());
-                false
-            }
             None => true,
             Some(last) if last.state != run.state => true,
             Some(last) => {
@@ -205,33 +207,19 @@ impl<'a> Follower<'a> {
         }
         if run.indexes.total == 1 {
             for attempt in &run.attempts {
-                self.start_or_finish_copy(run, attempt).await?;
+                self.start_copy(run, attempt)?;
+                if attempt.state.has_ended() {
+                    self.finish_copy(run, attempt).await?;
+                }
             }
         } else if run.state.has_ended() && run.launches > 0 {
-            // A small array is printed whole. Of a large one, only one failed index is printed.
-            let is_small = run.indexes.total - run.indexes.skipped <= ARRAY_OUTPUT_MAX;
-            let result = if is_small {
-                logs::show(self.api, run, LogSelection::default()).await
-            } else if let Some(attempt) = attempt_of_failed_index(run) {
-                let selection = LogSelection {
-                    index: Some(attempt.index),
-                    ..LogSelection::default()
-                };
-                logs::show(self.api, run, selection).await
-            } else {
-                print_to_stderr(&with_cluster_flag(format!(
-                    "{0}: 'regency job logs {0} {1}' prints the output",
-                    run.job, run.id
-                )))?;
-                Ok(())
-            };
-            result.or_else(|error| print_to_stderr(&format!("{}: {error:#}", run.job)))?;
+            show_array_output(self.api, run).await?;
         }
         Ok(())
     }
 
-    /// Begins to copy the output of an attempt, and completes that when it has ended.
-    async fn start_or_finish_copy(&mut self, run: &Run, attempt: &Attempt) -> anyhow::Result<()> {
+    /// Begins to copy the output of an attempt as soon as it has a sandbox. Later calls do nothing.
+    fn start_copy(&mut self, run: &Run, attempt: &Attempt) -> anyhow::Result<()> {
         let has_sandbox = attempt.started_ms.is_some() || attempt.exit_status.is_some();
         if let Some(agent) = &attempt.agent_id
             && has_sandbox
@@ -245,9 +233,11 @@ impl<'a> Follower<'a> {
             self.copies
                 .insert(attempt.task_id.clone(), OutputCopy::Running { ended, task });
         }
-        if !attempt.state.has_ended() {
-            return Ok(());
-        }
+        Ok(())
+    }
+
+    /// Waits until the rest of an ended attempt's output is printed. The rest of a lost attempt's output is given up.
+    async fn finish_copy(&mut self, run: &Run, attempt: &Attempt) -> anyhow::Result<()> {
         let Some(entry) = self.copies.get_mut(&attempt.task_id) else {
             return Ok(());
         };
@@ -262,6 +252,27 @@ impl<'a> Follower<'a> {
         }
         Ok(())
     }
+}
+
+/// Prints the output of an ended array: all of a small one, and one failed index of a large one. Output that cannot be
+/// read only causes a warning.
+async fn show_array_output(api: &JobClient, run: &Run) -> std::io::Result<()> {
+    let is_small = run.indexes.total - run.indexes.skipped <= ARRAY_OUTPUT_MAX;
+    let selection = if is_small {
+        LogSelection::default()
+    } else if let Some(attempt) = attempt_of_failed_index(run) {
+        LogSelection {
+            index: Some(attempt.index),
+            ..LogSelection::default()
+        }
+    } else {
+        return print_to_stderr(&with_cluster_flag(format!(
+            "{0}: 'regency job logs {0} {1}' prints the output",
+            run.job, run.id
+        )));
+    };
+    let result = logs::show(api, run, selection).await;
+    result.or_else(|error| print_to_stderr(&format!("{}: {error:#}", run.job)))
 }
 
 /// The first attempt whose index has failed for good.

@@ -12,6 +12,9 @@ use regency_api::jobs::{
 use crate::commands::clusters::with_cluster_flag;
 use crate::commands::table::{table, table_with_ids};
 
+/// The masters begin the reason of a run with this if the cluster has room for it, so that it will launch soon.
+const SHORT_WAIT_PREFIX: &str = "waits for an offer";
+
 pub(in crate::commands) fn format_time(ms: u64) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms)).to_string()
 }
@@ -39,26 +42,15 @@ fn details(run: &Run) -> Vec<String> {
         parts.push(format!("backfill of {}", format_time(due)));
     }
     if counts.total > 1 && run.launches > 0 {
-        let mut others = String::new();
-        for (n, state) in [(counts.running, "running"), (counts.failed, "failed")] {
-            if n > 0 && !run.state.has_ended() {
-                others += &format!(", {n} {state}");
-            }
-        }
-        parts.push(format!(
-            "{} of {} succeeded{others}",
-            counts.succeeded,
-            counts.total - counts.skipped
-        ));
+        parts.push(array_counts(run));
     }
     if counts.skipped > 0 {
         parts.push(format!("{} not chosen", counts.skipped));
     }
-    // While an array runs, its other indexes wait as a matter of course.
-    let reason = run.reason.as_deref();
-    let is_routine = run.state == RunState::Running
-        && reason.is_some_and(|text| text.starts_with("waits for an offer"));
-    let printed_reason = if is_routine { None } else { reason };
+    let printed_reason = run
+        .reason
+        .as_deref()
+        .filter(|reason| !is_routine_wait(run, reason));
     parts.extend(printed_reason.map(with_cluster_flag));
     // The last preemption is left out if the reason already names its cause.
     if let Some(last) = run.preemptions.last()
@@ -84,6 +76,24 @@ fn details(run: &Run) -> Vec<String> {
         }
     }));
     parts
+}
+
+/// For example, `3 of 10 succeeded, 2 running`.
+fn array_counts(run: &Run) -> String {
+    let counts = run.indexes;
+    let n_chosen = counts.total - counts.skipped;
+    let mut text = format!("{} of {n_chosen} succeeded", counts.succeeded);
+    for (n, state) in [(counts.running, "running"), (counts.failed, "failed")] {
+        if n > 0 && !run.state.has_ended() {
+            text += &format!(", {n} {state}");
+        }
+    }
+    text
+}
+
+/// Whether a running array only waits for its next indexes to be launched, which is not worth a remark.
+fn is_routine_wait(run: &Run, reason: &str) -> bool {
+    run.state == RunState::Running && reason.starts_with(SHORT_WAIT_PREFIX)
 }
 
 /// The state of a run in one line.
@@ -192,7 +202,7 @@ fn runs_table(all: &[Run]) -> String {
 }
 
 pub(super) fn history(history: &RunList) -> String {
-    match history.total - history.runs.len().min(history.total) {
+    match history.total.saturating_sub(history.runs.len()) {
         0 if history.runs.is_empty() => "no runs".to_owned(),
         0 => runs_table(&history.runs),
         n => format!(

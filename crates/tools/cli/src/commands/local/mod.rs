@@ -23,7 +23,7 @@ use crate::LogFlags;
 
 /// Log filter of this process unless the user sets one: its output is the live view.
 const OWN_LOG_FILTER: &str = "warn";
-/// Exit status when the machine is too busy to decide whether something was lost.
+/// Exit status when the machine is so overloaded that the run shows neither success nor failure.
 const TOO_BUSY: u8 = 3;
 
 /// Runs the command.
@@ -41,7 +41,7 @@ pub(crate) fn run(flags: &LocalFlags, logs: &LogFlags) -> anyhow::Result<ExitCod
 async fn run_cluster(flags: &LocalFlags, config: &Config) -> anyhow::Result<ExitCode> {
     let dir = RunDir::create()?;
     let options = flags.run_options();
-    let run = match flags.clusters {
+    let prepared_run = match flags.clusters {
         Some(count) => lay_out_peers(dir.path(), config, count)
             .map(|clusters| peers::run(clusters, &options, flags.json).boxed_local()),
         None => Cluster::new(dir.path(), config).map(|cluster| {
@@ -50,25 +50,35 @@ async fn run_cluster(flags: &LocalFlags, config: &Config) -> anyhow::Result<Exit
             regency_local::run(cluster, &options, Box::new(reporter), closed).boxed_local()
         }),
     };
-    let verdict = match run {
+    let verdict = match prepared_run {
         Ok(run) => run.await,
         Err(error) => {
             dir.remove()?;
             return Err(error);
         }
     };
+    finish(verdict, dir, flags.keep)
+}
+
+/// Returns the exit status. The directory is removed only after a clean run.
+fn finish(
+    verdict: anyhow::Result<Verdict>,
+    dir: RunDir,
+    keeps_dir: bool,
+) -> anyhow::Result<ExitCode> {
     match verdict {
-        Ok(Verdict::Clean) if !flags.keep => {
+        Ok(Verdict::Clean) if !keeps_dir => {
             dir.remove()?;
             Ok(ExitCode::SUCCESS)
         }
         Ok(Verdict::Clean) => Ok(ExitCode::SUCCESS),
-        // The logs are kept for analysis.
         Ok(Verdict::Failed) => anyhow::bail!("data and logs are kept in {}", dir.path().display()),
         Ok(Verdict::TooBusy) => Ok(too_busy("nothing is known to be lost", dir.path())),
-        Err(error) => match machine_busy().filter(|_| error.is::<Timeout>()) {
-            Some(busy) => Ok(too_busy(&format!("{error}; {busy}"), dir.path())),
-            None => Err(error.context(format!("logs are in {}", dir.path().display()))),
+        Err(error) => match machine_busy() {
+            Some(busy) if error.is::<Timeout>() => {
+                Ok(too_busy(&format!("{error}; {busy}"), dir.path()))
+            }
+            _ => Err(error.context(format!("logs are in {}", dir.path().display()))),
         },
     }
 }

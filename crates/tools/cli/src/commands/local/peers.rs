@@ -69,11 +69,11 @@ pub(super) async fn run(
             infos: infos.clone(),
             events: events.clone(),
         };
-        let closed = select_all(outputs.iter().map(|it| Box::pin(it.closed())));
+        let stdout_closed = select_all(outputs.iter().map(|it| Box::pin(it.closed())));
         let mut failures = has_failed.subscribe();
         let cancelled = async move {
             tokio::select! {
-                _ = closed => {}
+                _ = stdout_closed => {}
                 _ = failures.changed() => {}
             }
         };

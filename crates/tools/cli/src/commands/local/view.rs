@@ -92,8 +92,8 @@ fn lines(state: &RunState, elapsed: Duration) -> Vec<String> {
             "  to kill the leader: kill -9 {pid}    to stop: Ctrl-C"
         ));
     }
-    let has_peers = false;
-    let steps = next_steps(&state.cluster, has_peers);
+    let suggests_cluster_list = false;
+    let steps = next_steps(&state.cluster, suggests_cluster_list);
     if state.cluster.uses_tls() {
         lines.push("  in another terminal:".to_owned());
         lines.extend(steps.iter().map(|step| format!("    {step}")));

@@ -124,12 +124,8 @@ fn feature_level_lines(members: &Membership) -> Option<String> {
         ids.push(member.id.to_string());
     }
     for ((version, max), ids) in programs {
+        let masters = if ids.len() > 1 { "masters" } else { "master" };
         let ids = ids.join(", ");
-        let masters = if ids.contains(',') {
-            "masters"
-        } else {
-            "master"
-        };
         text.push_str(&format!(
             "\n{masters} {ids}: version {version}, feature level {max} at most"
         ));

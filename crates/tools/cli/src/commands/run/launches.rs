@@ -35,7 +35,20 @@ struct Instance {
     host_ports: Vec<u16>,
 }
 
-/// The effect of a status update that the driver must act on.
+impl Instance {
+    fn record_launch(&mut self, hostname: &str, host_ports: Vec<u16>) {
+        self.host_ports = host_ports;
+        self.launches += 1;
+        if self.launches > 1 {
+            let original_id = self.task_id.split('~').next().unwrap_or_default();
+            self.task_id = format!("{original_id}~{}", self.launches);
+        }
+        self.phase = InstancePhase::Launched;
+        hostname.clone_into(&mut self.hostname);
+    }
+}
+
+/// The effect of a status update that the caller must act on.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum InstanceEvent {
     /// The task has started on this agent: its output can be read.
@@ -119,14 +132,7 @@ impl TaskInstances {
                 break;
             };
             let (host_ports, port_resources): (Vec<_>, Vec<_>) = ports.into_iter().unzip();
-            instance.host_ports = host_ports;
-            instance.launches += 1;
-            if instance.launches > 1 {
-                let first = instance.task_id.split('~').next().unwrap_or_default();
-                instance.task_id = format!("{first}~{}", instance.launches);
-            }
-            instance.phase = InstancePhase::Launched;
-            instance.hostname.clone_from(&offer.hostname);
+            instance.record_launch(&offer.hostname, host_ports);
             tasks.push(self.spec.task(
                 &instance.task_id,
                 offer,
@@ -159,8 +165,9 @@ impl TaskInstances {
         }
         let mut changes = Vec::new();
         let exit = Exit::from_message(&message);
-        // The first update may already be the terminal one.
-        if state == TaskState::Running || exit.is_some() {
+        // An exit status proves that the command ran, even if no TASK_RUNNING was received.
+        let has_started = state == TaskState::Running || exit.is_some();
+        if has_started {
             if instance.phase != InstancePhase::Running
                 && let Some(agent_id) = &status.agent_id
             {
@@ -188,9 +195,9 @@ impl TaskInstances {
                 if code != 0 {
                     self.first_failure_status.get_or_insert(code);
                 }
-                let has_own_status =
+                let exited_on_its_own =
                     code == 0 || matches!(exit, Some(Exit::Exited(_) | Exit::Container(_)));
-                let reason = (!has_own_status)
+                let reason = (!exited_on_its_own)
                     .then(|| format!("{task_id} {}: {message}", end_phrase(state)));
                 changes.push(InstanceEvent::Ended { task_id, reason });
             }

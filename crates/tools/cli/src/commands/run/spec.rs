@@ -122,11 +122,12 @@ impl TaskSpec {
 
 /// The default task name: that of the program or image, reduced to the characters allowed in an id.
 pub(super) fn default_name(command: &[String], image: Option<&str>) -> String {
-    let image = image.and_then(|image| image.rsplit('/').next()?.split([':', '@']).next());
-    let program = command
-        .first()
-        .map_or(image, |first| first.rsplit('/').next())
-        .unwrap_or_default();
+    let program = match command.first() {
+        Some(path) => path.rsplit('/').next(),
+        // Of `registry/team/nginx:1.27`, this is `nginx`.
+        None => image.and_then(|image| image.rsplit('/').next()?.split([':', '@']).next()),
+    };
+    let program = program.unwrap_or_default();
     let plain = |c: &char| c.is_ascii_alphanumeric() || ['-', '_'].contains(c);
     let name: String = program.chars().filter(plain).take(32).collect();
     if name.is_empty() {

@@ -130,6 +130,7 @@ impl MarathonClient {
         if stops.is_empty() {
             return Ok(stops);
         }
+        // The steps only name the apps. A second dry run gets their plans, with details such as volumes.
         let response = self
             .send(change, &format!("{parameters}&plan=true"))
             .await?;
@@ -213,18 +214,19 @@ impl MarathonClient {
         let mut path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
         path.extend(change.if_version.map(|it| format!("&ifVersion={it}")));
         let body = Some(&change.body).filter(|body| !body.is_null());
-        let response = self.0.request(&change.method, &path, body).await;
-        let Some(id) = response.as_ref().err().and_then(locking_deployment) else {
-            let response = response.map_err(|failure| readable_error(failure, &change.body));
-            return match &change.source {
-                Some(source) => response.map_err(|error| source.add_file_and_line(error)),
-                None => response,
-            };
+        let failure = match self.0.request(&change.method, &path, body).await {
+            Ok(response) => return Ok(response),
+            Err(failure) => failure,
         };
-        let caveat = response.as_ref().err().map_or("", CallError::caveat);
-        Err(anyhow::Error::msg(
-            self.describe_lock(&id, change, caveat).await?,
-        ))
+        if let Some(id) = locking_deployment(&failure) {
+            let message = self.describe_lock(&id, change, failure.caveat()).await?;
+            return Err(anyhow::Error::msg(message));
+        }
+        let error = readable_error(failure, &change.body);
+        Err(match &change.source {
+            Some(source) => source.add_file_and_line(error),
+            None => error,
+        })
     }
 
     /// The message for a `change` that the deployment `id` blocks.
@@ -292,7 +294,9 @@ impl MarathonClient {
     /// Whether the id is that of a group with apps.
     pub(super) async fn is_group(&self, id: &str) -> anyhow::Result<bool> {
         let apps = self.apps_within(id).await?;
-        Ok(!apps.is_empty() && apps.iter().all(|app| !is_within(id, &app.id)))
+        // Each of these apps lies within `id`, so the reverse holds only for an app with that very id.
+        let is_app = apps.iter().any(|app| is_within(id, &app.id));
+        Ok(!apps.is_empty() && !is_app)
     }
 
     /// Whether a deployment that was just begun is stored. It is not if its request concerns no app or group.

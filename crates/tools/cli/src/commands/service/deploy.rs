@@ -54,14 +54,16 @@ impl DeployFlags {
     }
 }
 
-/// Starts the changes, and waits for them. `outcome` is the word for their success.
+/// Starts the changes, and waits for them. `success_word`, such as "deployed", is printed for each that succeeds.
 pub(super) async fn deploy(
     changes: &[DeploymentRequest],
     flags: &DeployFlags,
-    outcome: &str,
+    success_word: &str,
 ) -> anyhow::Result<()> {
     let started = start_all(changes, flags).await?;
-    await_all(&started, flags, outcome, print).await.map(drop)
+    await_all(&started, flags, success_word, print)
+        .await
+        .map(drop)
 }
 
 /// Ends the canary of an app, and waits for the rest of its deployment.
@@ -149,28 +151,30 @@ pub(crate) async fn start_all<'a>(
 pub(crate) async fn await_all(
     StartedDeployments { api, started }: &StartedDeployments<'_>,
     flags: &DeployFlags,
-    outcome: &str,
+    success_word: &str,
     mut report: impl FnMut(Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<BTreeSet<String>> {
     let mut all_paused = BTreeSet::new();
     let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
     for (change, deployment) in started {
         let mut paused = BTreeSet::new();
-        let mut outcome = outcome;
+        let mut success_word = success_word;
         if !flags.detach {
             let time_left = deadline.map_or(flags.timeout, |it| {
                 it.duration_since(tokio::time::Instant::now())
             });
             let standstill = await_one(api, change, deployment, flags, time_left).await?;
             paused = standstill.paused;
+            // These failures are of upgrades that this command did not ask for, so they do not fail it.
             for failure in &standstill.failures {
                 print_warning(failure)?;
             }
             if change.is_scaling() && !standstill.failures.is_empty() {
-                outcome = "scaled";
+                // The app has its new count, but "deployed" would suggest that its upgrade succeeded too.
+                success_word = "scaled";
             }
-            if outcome == "deployed"
-                && paused.is_empty()
+            let will_report_deployed = success_word == "deployed" && paused.is_empty();
+            if will_report_deployed
                 && let Some(remark) = api
                     .remark_if_nothing_deployed(&deployment.deployment_id)
                     .await
@@ -178,7 +182,7 @@ pub(crate) async fn await_all(
                 writeln!(std::io::stderr(), "{remark}")?;
             }
         }
-        print_outcome(api, deployment, flags, outcome, &paused, &mut report).await?;
+        print_outcome(api, deployment, flags, success_word, &paused, &mut report).await?;
         all_paused.extend(paused);
     }
     Ok(all_paused)
@@ -188,7 +192,7 @@ async fn print_outcome(
     api: &MarathonClient,
     deployment: &DeploymentResult<'_>,
     flags: &DeployFlags,
-    outcome: &str,
+    success_word: &str,
     paused: &BTreeSet<String>,
     report: &mut impl FnMut(Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
@@ -212,7 +216,7 @@ async fn print_outcome(
     } else if flags.detach {
         print(format!("deployment {id} started{version_suffix}"))?;
     } else {
-        print(format!("{outcome}{version_suffix}"))?;
+        print(format!("{success_word}{version_suffix}"))?;
     }
     Ok(())
 }

@@ -14,6 +14,9 @@ use crate::commands::table::{table, unwrapped_table};
 use crate::commands::terminal::task_name;
 use crate::commands::{QueryFlags, request};
 
+/// Marks a route that the masters put in place of an invalid or refused one. It answers all requests with 503.
+const CLOSED_ROUTE_SUFFIX: &str = "~closed";
+
 pub(super) async fn show(common: &QueryFlags, app: &str) -> anyhow::Result<()> {
     let path = format!(
         "{ENDPOINTS}?app={}",
@@ -35,7 +38,7 @@ fn report(list: &EndpointList) -> String {
     let names = names.map(|name| ["name".to_owned(), format!("{name}.marathon.mesos")]);
     let routes = list.apps.iter().flat_map(|app| &app.routes);
     let rules = routes.filter_map(|route| {
-        let is_closed = route.name.ends_with("~closed");
+        let is_closed = route.name.ends_with(CLOSED_ROUTE_SUFFIX);
         Some([
             if is_closed { "closed route" } else { "route" }.to_owned(),
             route.settings["rule"].as_str()?.to_owned(),

@@ -107,6 +107,7 @@ fn wide_status(app: &App, wait_reason: Option<&String>, awaited_app: Option<&str
 fn reported_status(app: &App, wait_reason: Option<&String>) -> String {
     let status = &app.condition.status;
     match cause(app, wait_reason) {
+        // The status is not repeated if the text of the cause begins with it.
         Some(cause) if cause.starts_with(&**status) => cause,
         Some(cause) => format!("{status}: {cause}"),
         None if app.every_agent => format!("{status} on every agent"),
@@ -124,6 +125,7 @@ fn status_for_scripts(app: &App, wait_reason: Option<&String>) -> String {
         Some(cause) => format!("waiting: {cause}"),
         None if !app.deployments.is_empty() => "deploying".to_owned(),
         None if app.instances == 0 => "suspended".to_owned(),
+        // The status is empty with masters of earlier releases.
         None if !matches!(status, "" | "running") => status.to_owned(),
         None if app.every_agent => "deployed on every agent".to_owned(),
         None => "deployed".to_owned(),
@@ -147,9 +149,11 @@ fn cause(app: &App, wait_reason: Option<&String>) -> Option<String> {
             condition.failure_count
         ));
     }
-    let is_at_gate = app.has_failed_gate() || wait_reason == condition.obstacle.as_ref();
+    // At a gate, `obstacle` is the long description of that gate. A different reason comes from the launch queue, such
+    // as a lack of room, and is shown unless the gate has failed.
+    let waits_only_for_gate = wait_reason == condition.obstacle.as_ref();
     match app.gate_name() {
-        Some(gate) if is_at_gate => Some(gate.to_owned()),
+        Some(gate) if app.has_failed_gate() || waits_only_for_gate => Some(gate.to_owned()),
         _ => wait_reason.cloned(),
     }
 }

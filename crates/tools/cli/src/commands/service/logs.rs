@@ -172,6 +172,7 @@ impl InstanceLogs<'_> {
         for (id, task) in &instances {
             let (end_signal, has_ended) = watch::channel(task.has_ended());
             if self.is_printed_at_start(task) {
+                // All output of a task that is still staging is new, so `--tail` must not cut it.
                 let tail = self.flags.tail.filter(|_| !task.is_staging());
                 copies.spawn(self.output(task, tail).copy(has_ended));
             }
@@ -193,7 +194,8 @@ impl InstanceLogs<'_> {
             while let Some(is_complete) = copies.try_join_next() {
                 n_unreadable += usize::from(!is_complete??);
             }
-            // No running instance can be read, for example because access is denied.
+            // If all copies have ended while instances still run, none can be read, for example because access is
+            // denied. The command then fails instead of waiting without output.
             if copies.is_empty() && instances.values().any(|it| !it.has_ended()) {
                 ensure_all_readable(n_unreadable)?;
             }

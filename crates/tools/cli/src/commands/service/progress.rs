@@ -23,6 +23,8 @@ use crate::commands::execute::print_to_stderr;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// In a step with more apps than this, one line counts them.
 const APPS_LISTED_MAX: usize = 20;
+/// The masters report what holds up an app as a sentence. For an unhealthy instance it begins with these words.
+const HEALTH_CHECK_FAILURE_PREFIX: &str = "its health check fails";
 
 /// The error for a new version whose instances keep failing.
 #[derive(Debug, thiserror::Error)]
@@ -31,42 +33,55 @@ pub(super) struct FailingVersion {
     text: String,
     /// The failed task whose output shows the cause.
     pub(super) task: String,
+    /// The init step or sidecar of that task, if it was one of those that failed.
     pub(super) member: Option<String>,
 }
 
-/// Waits for the deployment of a change, and then for earlier deployments of its apps: an app that the change leaves
-/// as it is may still be in one. Returns the gates at which any of them has stopped.
+/// Waits for `own_deployment`, which `change` has started, and then for earlier deployments of the apps that it names.
+/// If a user applies a file again while its `/web` is still being upgraded, `/web` does not change, but the command
+/// waits for that upgrade too. Returns the gates at which any of these deployments has stopped.
 pub(super) async fn wait_for_completion(
     api: &MarathonClient,
     change: &DeploymentRequest,
     own_deployment: &DeploymentResult<'_>,
 ) -> anyhow::Result<Standstill> {
     let mut standstill = Standstill::default();
-    let awaited_ids = deployments_of_unchanged_apps(api, change, own_deployment).await?;
+    // These are noted now, because one that ends during the wait below is no longer listed afterwards.
+    let earlier_ids = deployments_of_unchanged_apps(api, change, own_deployment).await?;
     if api.has_deployment(&own_deployment.deployment_id).await? {
         standstill = follow(api, &own_deployment.deployment_id, change, own_deployment).await?;
     }
     let mut followed = vec![own_deployment.deployment_id.to_string()];
-    loop {
-        let earlier = api.deployments().await?.into_iter().find(|deployment| {
-            deployment.version < own_deployment.version
-                && !followed.contains(&deployment.id.to_string())
-                && deployment
-                    .affected_apps
-                    .iter()
-                    .any(|app| change.covers_app(app))
-        });
-        let Some(earlier) = earlier else {
-            for id in awaited_ids.iter().filter(|id| !followed.contains(id)) {
-                ensure_not_abandoned(api, id, own_deployment).await?;
-            }
-            return Ok(standstill);
-        };
+    while let Some(earlier) =
+        next_earlier_deployment(api, change, own_deployment, &followed).await?
+    {
         let further = follow(api, &earlier.id, change, own_deployment).await?;
         standstill.paused.extend(further.paused);
         standstill.failures.extend(further.failures);
         followed.push(earlier.id.into_owned());
     }
+    for ended_id in earlier_ids.iter().filter(|id| !followed.contains(id)) {
+        ensure_not_abandoned(api, ended_id, own_deployment).await?;
+    }
+    Ok(standstill)
+}
+
+/// A running deployment that began before `own_deployment`, has an app that `change` names, and was not followed yet.
+async fn next_earlier_deployment(
+    api: &MarathonClient,
+    change: &DeploymentRequest,
+    own_deployment: &DeploymentResult<'_>,
+    followed: &[String],
+) -> anyhow::Result<Option<DeploymentStatus<'static>>> {
+    let running = api.deployments().await?;
+    Ok(running.into_iter().find(|deployment| {
+        deployment.version < own_deployment.version
+            && !followed.contains(&deployment.id.to_string())
+            && deployment
+                .affected_apps
+                .iter()
+                .any(|app| change.covers_app(app))
+    }))
 }
 
 /// The ids of the earlier deployments with an app that a change names, but leaves as it is.
@@ -92,7 +107,7 @@ async fn deployments_of_unchanged_apps(
         .collect())
 }
 
-/// Fails if an earlier deployment was abandoned while `own_deployment` ran, unless that one has replaced it.
+/// Fails if an earlier deployment was abandoned while `own_deployment` ran, unless `own_deployment` replaced it.
 async fn ensure_not_abandoned(
     api: &MarathonClient,
     id: &str,
@@ -115,7 +130,8 @@ async fn ensure_not_abandoned(
     }
 }
 
-/// Reads the app of a single action, and the dependency that it waits for. Otherwise it reads all apps in one request.
+/// Reads the apps of a deployment's current step. For a step with one app, only that app and the dependency that it
+/// waits for are requested; for any other step, all apps.
 async fn read_states(
     api: &MarathonClient,
     actions: &[DeploymentAction<'_>],
@@ -165,8 +181,7 @@ async fn follow(
         let states = read_states(api, &deployment.current_actions, with_tasks).await?;
 
         let is_scaled = |app: &App| change.scales_app(&app.id);
-        // A change with the method GET was never sent: it only selects existing deployments to wait for.
-        let is_own = id == own_deployment.deployment_id && change.method != http::Method::GET;
+        let is_own = id == own_deployment.deployment_id && !only_waits(change);
         check_requested_gates(&deployment, &states, change, is_own)?;
         // A standstill must hold in two polls, since an app that has just finished may have unblocked another.
         match states.standstill(&deployment.current_actions, is_scaled) {
@@ -176,6 +191,12 @@ async fn follow(
         printer.print_step(deployment, &states, own_deployment)?;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether the command changes nothing and only waits for running deployments. It then names its app by a GET request,
+/// which is never sent.
+fn only_waits(change: &DeploymentRequest) -> bool {
+    change.method == http::Method::GET
 }
 
 /// Fails if a failed gate holds up an app that the user asked to change. `is_own` says whether `change` started
@@ -190,9 +211,9 @@ fn check_requested_gates(
         let Some(app) = states.apps.get(&*action.app) else {
             continue;
         };
-        // A failed gate holds up neither a suspension (scaling to zero), nor the scaling of a version that already serves.
-        let is_suspension = app.instances == 0 && action.action == Action::Scale.to_string();
-        let skips_gate = is_suspension || (change.scales_app(&app.id) && app.condition.serving > 0);
+        let scales_to_zero = app.instances == 0 && action.action == Action::Scale.to_string();
+        let scales_serving_version = change.scales_app(&app.id) && app.condition.serving > 0;
+        let skips_gate = scales_to_zero || scales_serving_version;
         let is_requested = is_own || change.covers_app(&app.id);
         if is_requested && !skips_gate {
             states.blocking_app(app).check_gate()?;
@@ -233,11 +254,9 @@ impl ProgressPrinter {
             let wait_reason = states.wait_reasons.get(&id);
             let obstacle = app.and_then(|it| it.condition.obstacle.as_ref());
             let mut line = app.map_or_else(|| "stopping".to_owned(), upgrade_progress);
-            line.extend(
-                wait_reason
-                    .or(obstacle)
-                    .map(|reason| reason_suffix(&id, reason)),
-            );
+            if let Some(reason) = wait_reason.or(obstacle) {
+                line.push_str(&reason_suffix(&id, reason));
+            }
             // With many apps, only some of the waiting ones are printed.
             let is_listed = n_apps <= APPS_LISTED_MAX
                 || (wait_reason.is_some() && self.last_lines.len() < APPS_LISTED_MAX);
@@ -256,9 +275,10 @@ impl ProgressPrinter {
     }
 }
 
-/// The end of the line of an app that waits. A command check writes to the `stderr` of its task.
+/// The end of the line of an app that waits. For a failing health check it points to the task's logs, because the
+/// command of a check writes its output there.
 fn reason_suffix(id: &str, reason: &str) -> String {
-    if reason.starts_with("its health check fails") {
+    if reason.starts_with(HEALTH_CHECK_FAILURE_PREFIX) {
         let name = id.trim_start_matches('/');
         format!("; {reason}; 'regency logs {name}' shows the output")
     } else {
@@ -280,20 +300,24 @@ fn check_not_failing(app: &App, own_deployment: &DeploymentResult<'_>) -> anyhow
     {
         bail!("{} is stored, but cannot run: {reason}", app.id);
     }
-    let Some(last) = condition.failures.first() else {
+    let Some(newest_failure) = condition.failures.first() else {
         return Ok(());
     };
-    // The version of a deployment is a timestamp.
-    let is_since_deployment = last.timestamp >= Some(own_deployment.version.to_string());
+    // The version of a deployment is a timestamp, and timestamps sort as text.
+    let is_since_deployment = newest_failure.timestamp >= Some(own_deployment.version.to_string());
     let cannot_start = is_since_deployment && app.is_failing() && condition.up_to_date == 0;
     if !cannot_start {
         return Ok(());
     }
     let advice = advice_on_failure(app);
     let failure = FailingVersion {
-        text: format!("{} keeps failing: {}; {advice}", app.id, last.cause()),
-        task: last.task_id.to_string(),
-        member: last.member().map(str::to_owned),
+        text: format!(
+            "{} keeps failing: {}; {advice}",
+            app.id,
+            newest_failure.cause()
+        ),
+        task: newest_failure.task_id.to_string(),
+        member: newest_failure.member().map(str::to_owned),
     };
     Err(failure.into())
 }

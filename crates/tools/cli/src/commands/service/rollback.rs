@@ -23,7 +23,7 @@ use super::deployment_request::DeploymentRequest;
 pub(super) async fn rollback_request(
     api: &MarathonClient,
     app: &str,
-    mut to: Option<String>,
+    to: Option<String>,
 ) -> anyhow::Result<DeploymentRequest> {
     // The id is not read from the app, which is gone while its removal is in progress.
     let id = format!("/{}", app.trim_matches('/'));
@@ -34,26 +34,10 @@ pub(super) async fn rollback_request(
         .find(|it| it.affected_apps.contains(&id.as_str().into()));
     let is_target_guessed = to.is_none() && running.is_none();
     let replaces_deployment = to.is_none() && running.is_some();
-    if let Some(running) = &running
-        && replaces_deployment
-        && !stops_app(running, &id)
-    {
-        // At a gate only this app returns, and the rest of its deployment goes on.
-        let condition = api.app(app).await?.condition;
-        if condition.gate.is_some() {
-            to = condition.rollback_version.map(String::from);
-            ensure!(
-                to.is_some(),
-                "{app} has no earlier version; apply it again, or remove it"
-            );
-        }
-    }
     let version = match (to, running) {
         (Some(version), _) => version,
         (None, Some(running)) => {
-            // A version that still serves is preferred. Undoing the deployment, by DELETE, returns to the version just
-            // before it, which may be broken too.
-            let Some(version) = version_still_serving(api, app, &running).await? else {
+            let Some(version) = version_during_deployment(api, app, &id, &running).await? else {
                 return Ok(DeploymentRequest::new(
                     Method::DELETE,
                     format!("/v2/deployments/{}", running.id),
@@ -77,6 +61,29 @@ pub(super) async fn rollback_request(
         DeploymentRequest::new(Method::PUT, app_path(app), json!({"version": timestamp}));
     change.replaces_deployment = replaces_deployment;
     Ok(change)
+}
+
+/// The version that an app returns to while its deployment runs; `None` if the whole deployment must be undone.
+async fn version_during_deployment(
+    api: &MarathonClient,
+    app: &str,
+    id: &str,
+    running: &DeploymentStatus<'_>,
+) -> anyhow::Result<Option<String>> {
+    if !stops_app(running, id) {
+        let condition = api.app(app).await?.condition;
+        // At a gate only this app returns, and the rest of its deployment goes on.
+        if condition.gate.is_some() {
+            let version = condition.rollback_version.map(String::from);
+            ensure!(
+                version.is_some(),
+                "{app} has no earlier version; apply it again, or remove it"
+            );
+            return Ok(version);
+        }
+    }
+    // Undoing the deployment returns to the version just before it, which may be broken too.
+    version_still_serving(api, app, running).await
 }
 
 /// Returns the timestamp of `version`, which is a timestamp or a number such as `v3`. A version that has failed is

@@ -14,15 +14,16 @@ use super::app::App;
 pub(super) struct Standstill {
     /// The apps that wait for a promotion.
     pub(super) paused: BTreeSet<String>,
-    /// The failures of upgrades that the command did not ask for, in words.
+    /// The messages of failed gates. They concern only upgrades that the command did not ask for, since the failure of
+    /// its own ends the command earlier.
     pub(super) failures: BTreeSet<String>,
 }
 
 /// One reading of the apps of a deployment.
 pub(super) struct AppStates {
-    /// By id, with the dependencies that they wait for.
+    /// The apps of the deployment and the dependencies that they wait for, by id.
     pub(super) apps: BTreeMap<String, App>,
-    /// The reasons of the launch queue.
+    /// For each app with instances that wait to be launched, the reason.
     pub(super) wait_reasons: BTreeMap<String, String>,
 }
 
@@ -38,7 +39,7 @@ impl AppStates {
 
     /// The gates that block these actions, or `None` if there is none or any app still advances.
     ///
-    /// An app that the command scales (`is_scaled`) advances even at a gate, until its old version has the new count.
+    /// `is_scaled` says whether the command changes the number of instances of an app.
     pub(super) fn standstill(
         &self,
         actions: &[DeploymentAction<'_>],
@@ -47,16 +48,13 @@ impl AppStates {
         let mut standstill = Standstill::default();
         for action in actions {
             let app = self.apps.get(&*action.app)?;
-            let owner = self.blocking_app(app);
-            let n_old = app.condition.serving - app.condition.up_to_date;
-            let is_suspended = app.instances == 0;
-            let old_count_differs = n_old > 0 && n_old != app.instances;
-            if is_scaled(app) && (is_suspended || old_count_differs) {
+            let blocking_app = self.blocking_app(app);
+            if is_scaled(app) && is_still_scaling(app) {
                 return None;
             }
-            if owner.awaits_promotion() {
-                standstill.paused.insert(owner.id.clone());
-            } else if let Err(failure) = owner.check_gate() {
+            if blocking_app.awaits_promotion() {
+                standstill.paused.insert(blocking_app.id.clone());
+            } else if let Err(failure) = blocking_app.check_gate() {
                 standstill.failures.insert(failure.to_string());
             } else if !self.is_done(app) {
                 return None;
@@ -73,9 +71,14 @@ impl AppStates {
         let is_complete = n_serving >= app.instances
             || (app.every_agent && self.wait_reasons.contains_key(&app.id));
         let is_stopping = app.tasks.iter().any(|it| it.state == "TASK_KILLING");
-        is_complete
-            && !is_stopping
-            && app.condition.gate.is_none()
-            && (app.tasks_running + app.tasks_staged) as usize <= n_serving
+        let has_other_instances = (app.tasks_running + app.tasks_staged) as usize > n_serving;
+        is_complete && !is_stopping && app.condition.gate.is_none() && !has_other_instances
     }
+}
+
+/// A gate does not hold up scaling. If an app is scaled from 2 to 5 while its new version waits, the old version grows
+/// to 5 instances, and the command waits for that. It always waits for an app that is scaled to 0.
+fn is_still_scaling(app: &App) -> bool {
+    let n_old_serving = app.condition.serving - app.condition.up_to_date;
+    app.instances == 0 || (n_old_serving > 0 && n_old_serving != app.instances)
 }

@@ -21,6 +21,10 @@ use crate::commands::terminal::{agent_name, deployment_name, shows_short_ids};
 /// Maximum number of versions that are printed; `regency service versions` lists all.
 const VERSIONS_MAX: usize = 5;
 
+/// JSON pointers to the wanted part of a response.
+const WHOLE_BODY: &str = "";
+const APP_FIELD: &str = "/app";
+
 /// The part of an app's definition that the history shows.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -45,41 +49,50 @@ struct DockerSummary {
 /// Prints the status of the app `id`, or else of the group or deployment with that id.
 pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&common.masters).await?;
-    // The second argument of `get` is a JSON pointer into the response; "" selects all of it.
-    let json: Value = match api
-        .get(&(app_path(id) + "?embed=app.condition"), "/app")
-        .await
-    {
-        Ok(json) => json,
+    let path = app_path(id) + "?embed=app.condition";
+    match api.get::<Value>(&path, APP_FIELD).await {
+        Ok(json) => show_app(common, &api, id, json).await,
         Err(error) if ApiRefusal::unknown_app(&error).is_some() && api.is_group(id).await? => {
             let is_wide = true;
-            return super::list::show(common, Some(id), is_wide).await;
+            super::list::show(common, Some(id), is_wide).await
         }
-        Err(error) => {
-            // The id may be that of a deployment. If not, the error about the app is reported.
-            let body: Value = api
-                .get(&v2_path("deployments", id), "")
-                .await
-                .ok()
-                .filter(Value::is_object)
-                .ok_or(error)?;
-            return print(if common.json {
-                json!({"deployment": body}).to_string()
-            } else {
-                deployment_table(&DeploymentStatus::deserialize(body)?)
-            });
-        }
-    };
+        Err(app_error) => match api
+            .get::<Value>(&v2_path("deployments", id), WHOLE_BODY)
+            .await
+        {
+            Ok(deployment) if deployment.is_object() => show_deployment(common, deployment),
+            _ => Err(app_error),
+        },
+    }
+}
+
+fn show_deployment(common: &QueryFlags, deployment: Value) -> anyhow::Result<()> {
+    print(if common.json {
+        json!({"deployment": deployment}).to_string()
+    } else {
+        deployment_table(&DeploymentStatus::deserialize(deployment)?)
+    })
+}
+
+async fn show_app(
+    common: &QueryFlags,
+    api: &MarathonClient,
+    id: &str,
+    json: Value,
+) -> anyhow::Result<()> {
     let mut reasons = api.wait_reasons().await?;
     let app = App::deserialize(&json)?;
     let waiting = reasons.remove(&app.id).or(app.condition.obstacle.clone());
     let mut versions = Vec::new();
     for version in api.versions(id).await?.iter().take(VERSIONS_MAX) {
         let path = format!("{}/versions/{version}", app_path(id));
-        versions.push(api.get::<Value>(&path, "").await?);
+        versions.push(api.get::<Value>(&path, WHOLE_BODY).await?);
     }
     let autoscale: Option<AutoscaleStatus> = match app.autoscale {
-        Some(_) => Some(api.get(&format!("{AUTOSCALE}{}", app.id), "").await?),
+        Some(_) => Some(
+            api.get(&format!("{AUTOSCALE}{}", app.id), WHOLE_BODY)
+                .await?,
+        ),
         None => None,
     };
     if common.json {
@@ -197,12 +210,15 @@ fn instances_table(app: &App, numbered: &[AppVersion]) -> String {
                 .map_or(version, |it| format!("v{}", it.number)),
         ]
     });
-    let version = if numbered.is_empty() {
+    let version_heading = if numbered.is_empty() {
         "version"
     } else {
         "started as"
     };
-    unwrapped_table(["instance", "state", "host", "ports", version], rows)
+    unwrapped_table(
+        ["instance", "state", "host", "ports", version_heading],
+        rows,
+    )
 }
 
 fn failures_table(app: &App) -> Option<String> {

@@ -76,7 +76,7 @@ pub(super) fn run(flags: &Flags, file: &Path) -> anyhow::Result<String> {
             "node_id": flags.member.id,
             "incarnation": restored.incarnation.to_string(),
             "log_engine": flags.log_engine.name(),
-        "reminders": reminders,
+            "reminders": reminders,
         });
         object["snapshot"] = backup.json();
         object.to_string()

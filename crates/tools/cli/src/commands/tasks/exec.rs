@@ -112,6 +112,7 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
     .await;
     let selects_no_task = match &tasks {
         Ok(tasks) => tasks.is_empty(),
+        // Unless a request failed, the error says that the name has no task, as in "did you mean ...?".
         Err(error) => !error.is::<CallError>(),
     };
     if selects_no_task
@@ -121,16 +122,16 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
         anyhow::bail!(no_instance_message(&flags.target));
     }
     let tasks = tasks?;
-    let is_instance = |it: &Task| {
+    let is_instance_of_named_app = |it: &Task| {
         it.is_instance() && match_task(&flags.target, &it.task_id.value) == Some(NameMatch::Name)
     };
-    if !tasks.iter().any(is_instance) {
+    if !tasks.iter().any(is_instance_of_named_app) {
         return select_one_task(tasks, &flags.target);
     }
     let instance = |state: &str| {
         tasks
             .iter()
-            .find(|it| is_instance(it) && it.state == state)
+            .find(|it| is_instance_of_named_app(it) && it.state == state)
             .cloned()
     };
     instance("TASK_RUNNING")

@@ -58,12 +58,13 @@ async fn kill(flags: Flags) -> anyhow::Result<()> {
         if task.has_ended() {
             report("has ended already", &task.state)?;
         } else {
-            let mut part = json!({"framework_id": {"value": framework}, "task_id": {"value": id}});
+            let mut kill_task =
+                json!({"framework_id": {"value": framework}, "task_id": {"value": id}});
             if let Some(grace) = flags.grace {
                 let nanoseconds = u64::try_from(grace.as_nanos()).unwrap_or(u64::MAX);
-                part["kill_policy"] = json!({"grace_period": {"nanoseconds": nanoseconds}});
+                kill_task["kill_policy"] = json!({"grace_period": {"nanoseconds": nanoseconds}});
             }
-            let call = json!({"type": "KILL_TASK", "kill_task": part});
+            let call = json!({"type": "KILL_TASK", "kill_task": kill_task});
             match operator.write_call(&call).await {
                 // The task has already ended on its own, or through an attempt whose response was lost.
                 Err(CallError::Refused { .. })
@@ -100,7 +101,7 @@ async fn wait_for_end(
     }
 }
 
-/// Tears down the framework of a detached run once all its tasks have ended; it has no scheduler that would.
+/// Tears down the framework of a detached `regency run` once all its tasks have ended; it has no scheduler that would.
 async fn end_detached_run(operator: &OperatorClient, framework: &str) -> anyhow::Result<()> {
     let frameworks = get_frameworks(operator).await?.frameworks;
     let mut labels = frameworks
@@ -118,6 +119,7 @@ async fn end_detached_run(operator: &OperatorClient, framework: &str) -> anyhow:
     if !has_active_task {
         let call = json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": framework}}});
         match operator.write_call(&call).await {
+            // An earlier attempt, whose response was lost, may have torn it down.
             Err(CallError::Refused {
                 may_be_done: true, ..
             }) => {}

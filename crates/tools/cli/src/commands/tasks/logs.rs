@@ -91,21 +91,23 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
     )
     .await;
     let task = tasks.and_then(|tasks| select_one_task(tasks, name));
-    let may_mean_all = flags.framework.is_none()
-        && match &task {
-            Ok(task) => task.is_instance() && output.selects_all_instances(),
-            // The name selects no task or several, unless the request has failed.
-            Err(error) => !error.is::<CallError>(),
-        };
-    // A failure to count is ignored, because masters of the first release have no apps.
-    if may_mean_all
-        && service::logs::count_apps(name, output)
-            .await
-            .is_ok_and(|n| n > 0)
-    {
+    let may_mean_app = match &task {
+        Ok(task) => task.is_instance() && output.selects_all_instances(),
+        Err(error) if error.is::<CallError>() => false,
+        // The name matches no task or several, as that of a group or of an app with many instances does.
+        Err(_) => true,
+    };
+    if flags.framework.is_none() && may_mean_app && names_any_app(name, output).await {
         return service::logs::show_all(name, output).await;
     }
     show_task(&operator, &task?, output).await
+}
+
+/// A failed request counts as no app, because masters of the first release have no apps.
+async fn names_any_app(name: &str, output: &OutputFlags) -> bool {
+    service::logs::count_apps(name, output)
+        .await
+        .is_ok_and(|n_apps| n_apps > 0)
 }
 
 /// Prints the unchanged output of the task with this id.
@@ -137,7 +139,7 @@ async fn show_task(
                 "--- the instance has ended; 'regency logs --all -f {app}' follows its successors"
             )))?)
         }
-        // `Closed`: the reader needs no more.
+        // `Closed`: the program that reads this output, such as `head`, needs no more.
         (Ok(()) | Err(CopyError::Closed(_)), _) => Ok(()),
         (Err(error), Some(name)) => Err(error).context(format!(
             "no output of '{name}'; is it an init step or sidecar that has started?"

@@ -58,22 +58,26 @@ pub(super) async fn tasks_matching_name(
             task.framework_id.value == framework || ids.contains(&task.framework_id.value)
         });
     }
-    let longer_name = all
+    let suggestion = all
         .iter()
         .map(|it| names::task_owner(&it.task_id.value))
         .find(|it| it.starts_with(name));
     let tasks = matching(all, name, matcher);
-    match (tasks.first().map(|it| &it.task_id.value), longer_name) {
-        (None, Some(other)) => bail!(
+    if let Some(task) = tasks.first() {
+        let id = &task.task_id.value;
+        // `NameMatch` is ordered from the closest match to the loosest.
+        let matches_only_beginning = matcher(name, id) >= Some(NameMatch::Abbreviation);
+        if matches_only_beginning {
+            // The name of a suspended app, such as `db01`, must not select a task whose UUID begins with it.
+            ensure!(
+                !is_app_or_job(operator, name).await?,
+                "'{name}' is an app or job that has no task; for the task {id}, give more of its id"
+            );
+        }
+    } else if let Some(other) = suggestion {
+        bail!(
             "no task '{name}' is known, and no app or job of that name has one; did you mean '{other}'?"
-        ),
-        // The name of a suspended app, such as `db01`, must not select a task whose UUID begins with it.
-        // Matches are ordered from the closest, so `>=` means that only a beginning has matched.
-        (Some(id), _) if matcher(name, id) >= Some(NameMatch::Abbreviation) => ensure!(
-            !is_app_or_job(operator, name).await?,
-            "'{name}' is an app or job that has no task; for the task {id}, give more of its id"
-        ),
-        _ => {}
+        );
     }
     Ok(tasks)
 }

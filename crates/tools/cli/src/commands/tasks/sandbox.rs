@@ -130,7 +130,7 @@ impl SandboxReader {
         mut sink: impl AsyncWrite + Unpin,
     ) -> Result<(), CopyError> {
         let mut pause = PAUSE_FIRST;
-        let mut failing_since = None;
+        let mut failing_since: Option<Instant> = None;
         loop {
             // Checked before the request, so that the response includes everything written before the end.
             let had_ended = *ended.borrow_and_update();
@@ -147,27 +147,18 @@ impl SandboxReader {
                 }
                 ReadOutcome::NothingNew if had_ended => return Ok(()),
                 ReadOutcome::NothingNew => failing_since = None,
-                ReadOutcome::Denied(denied) => {
-                    let file = self.file;
-                    let reason = denied.to_string();
-                    return Err(CopyError::Unreadable { file, reason });
-                }
+                ReadOutcome::Denied(denied) => return Err(self.unreadable(denied.to_string())),
+                // While the task runs, failed reads are retried without a limit.
                 ReadOutcome::Missing(reason)
-                    if had_ended
-                        && failing_since
-                            .is_some_and(|it: Instant| it.elapsed() > MISSING_TIMEOUT) =>
+                    if had_ended && has_lasted(failing_since, MISSING_TIMEOUT) =>
                 {
-                    return Err(CopyError::Unreadable {
-                        file: self.file,
-                        reason,
-                    });
+                    return Err(self.unreadable(reason));
                 }
                 ReadOutcome::Failed(reason) | ReadOutcome::Missing(reason) => {
                     tracing::debug!(file = self.file, why = reason, "cannot read output yet");
-                    let since = *failing_since.get_or_insert_with(Instant::now);
-                    if had_ended && since.elapsed() > RETRY_TIMEOUT {
-                        let file = self.file;
-                        return Err(CopyError::Unreadable { file, reason });
+                    failing_since.get_or_insert_with(Instant::now);
+                    if had_ended && has_lasted(failing_since, RETRY_TIMEOUT) {
+                        return Err(self.unreadable(reason));
                     }
                 }
             }
@@ -178,6 +169,11 @@ impl SandboxReader {
             }
             pause = (pause * 2).min(PAUSE_MAX);
         }
+    }
+
+    fn unreadable(&self, reason: String) -> CopyError {
+        let file = self.file.clone();
+        CopyError::Unreadable { file, reason }
     }
 
     /// The last bytes of a file that no longer grows.
@@ -208,10 +204,7 @@ impl SandboxReader {
                 ReadOutcome::Failed(reason) | ReadOutcome::Missing(reason) => reason,
                 ReadOutcome::Denied(denied) => denied.to_string(),
             };
-            return Err(CopyError::Unreadable {
-                file: self.file,
-                reason,
-            });
+            return Err(self.unreadable(reason));
         }
         let last_lines = end
             .split_inclusive(|byte| *byte == b'\n')
@@ -263,6 +256,7 @@ impl SandboxReader {
                 .await;
             match hedged.result {
                 Ok(response) => return Ok((hedged.master, response)),
+                // A later `Missing` must not replace a `Failed`.
                 Err(_) if matches!(failure, Some(ReadOutcome::Failed(_))) => {}
                 Err(outcome) => failure = Some(outcome),
             }
@@ -318,6 +312,10 @@ impl SandboxReader {
         self.offset = first;
         ReadOutcome::Data(note.into())
     }
+}
+
+fn has_lasted(since: Option<Instant>, duration: Duration) -> bool {
+    since.is_some_and(|since| since.elapsed() > duration)
 }
 
 async fn sleep_unless_task_ends(pause: Duration, ended: &mut watch::Receiver<bool>) {

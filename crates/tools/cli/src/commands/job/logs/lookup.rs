@@ -53,31 +53,10 @@ pub(super) async fn sandboxes(
             tasks.insert(attempt.task_id.clone(), sandbox);
         }
     }
-    // A run lists only some of its attempts. The others of an array are searched at the masters, and then on the
-    // agents.
     let is_array = run.indexes.total > 1;
-    let lacks_launches = (tasks.len() as u64) < run.launches;
-    if is_array && selection.attempt.is_none() && lacks_launches {
-        let index = selection.index.map(|it| format!("{it}_"));
-        let prefix = task_prefix(run) + &index.unwrap_or_default();
-        let known_tasks = last_launches(sandboxes_with_prefix(client, &prefix).await?);
-        // The masters forget the oldest tasks first, so if they know any attempt of an index, they know its last. The
-        // agents are searched only if a whole index is missing.
-        let n_started = run.indexes.total - run.indexes.waiting - run.indexes.skipped;
-        let n_indexes = if selection.index.is_some() {
-            1
-        } else {
-            n_started
-        };
-        let is_complete = known_tasks.len() >= n_indexes as usize;
-        tasks.extend(
-            known_tasks
-                .into_values()
-                .map(|task| (task.id, task.sandbox)),
-        );
-        if !is_complete && let Some(attempt) = run.attempts.first() {
-            tasks.extend(search_agents(client, &attempt.framework_id, &prefix).await?);
-        }
+    let has_unlisted_attempts = (tasks.len() as u64) < run.launches;
+    if is_array && selection.attempt.is_none() && has_unlisted_attempts {
+        tasks.extend(search_masters_and_agents(client, run, selection.index).await?);
     }
     let mut sandboxes: Vec<_> = match selection.attempt {
         Some(_) => in_launch_order(tasks).collect(),
@@ -87,7 +66,33 @@ pub(super) async fn sandboxes(
     Ok(sandboxes)
 }
 
-/// The beginning of the ids of a run's tasks. In a peer cluster a run has another job and id, which only its attempts show.
+/// Finds the tasks of one index of an array, or of all. The run itself lists only some of its attempts.
+async fn search_masters_and_agents(
+    client: &OperatorClient,
+    run: &Run,
+    index: Option<u32>,
+) -> anyhow::Result<TaskSandboxes> {
+    let n_started = run.indexes.total - run.indexes.waiting - run.indexes.skipped;
+    let (prefix, n_wanted_indexes) = match index {
+        Some(index) => (format!("{}{index}_", task_prefix(run)), 1),
+        None => (task_prefix(run), n_started),
+    };
+    let known_to_masters = last_launches(sandboxes_with_prefix(client, &prefix).await?);
+    // The masters forget the oldest tasks first, so if they know any attempt of an index, they know its last. The
+    // agents are searched only if a whole index is missing.
+    let is_index_missing = known_to_masters.len() < n_wanted_indexes as usize;
+    let mut tasks: TaskSandboxes = known_to_masters
+        .into_values()
+        .map(|task| (task.id, task.sandbox))
+        .collect();
+    if is_index_missing && let Some(attempt) = run.attempts.first() {
+        tasks.extend(search_agents(client, &attempt.framework_id, &prefix).await?);
+    }
+    Ok(tasks)
+}
+
+/// The `JOB_RUN_` with which the ids of a run's tasks begin. It is taken from an attempt if possible, because a run that
+/// was placed in another cluster has a different job id and run id there.
 fn task_prefix(run: &Run) -> String {
     let last_attempt = run.attempts.last();
     match last_attempt.and_then(|attempt| RunKey::from_task_id(&attempt.task_id)) {
