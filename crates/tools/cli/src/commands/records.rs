@@ -25,6 +25,7 @@ pub(super) const JSON_HEADERS: [(&str, &str); 2] = [
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 /// The first record of events has the whole state.
 const RECORD_BYTES_MAX: usize = 1 << 30;
+const UNKNOWN_OUTCOME: &str = "outcome unknown; check whether the command ran before you repeat it";
 
 /// An error response after which the request must not be repeated.
 #[derive(Debug, thiserror::Error)]
@@ -86,11 +87,12 @@ impl RecordStream {
                 RequestKind::Write => client
                     .cancel_if_leader_replaced(send(master.clone()))
                     .await
-                    .context(
-                        "outcome unknown; check whether the command ran before you repeat it",
-                    )?,
+                    .context(UNKNOWN_OUTCOME)?,
             };
             match result {
+                Err(error) if kind == RequestKind::Write && !error.was_not_sent() => {
+                    return Err(error).context(UNKNOWN_OUTCOME);
+                }
                 Err(error) => connection_error = Some(error.into()),
                 Ok(response) if response.status().is_success() => {
                     return Ok(Self {
@@ -132,5 +134,43 @@ impl RecordStream {
                 None => return Ok(None),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    /// Starts a master that counts each POST, and closes the connection without a response.
+    async fn dying_master(n_posts: Arc<AtomicUsize>) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            while let Ok((mut connection, _)) = listener.accept().await {
+                let mut start = [0; 10];
+                if connection.read_exact(&mut start).await.is_ok() && &start == b"POST /exec" {
+                    n_posts.fetch_add(1, Ordering::SeqCst);
+                }
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn a_write_whose_connection_is_lost_is_not_sent_again() {
+        let n_posts = Arc::new(AtomicUsize::new(0));
+        let masters = vec![
+            dying_master(Arc::clone(&n_posts)).await,
+            dying_master(Arc::clone(&n_posts)).await,
+        ];
+        let client = OperatorClient::new(masters, Default::default());
+        let opened = RecordStream::open(&client, RequestKind::Write, "/exec", &Value::Null).await;
+        assert_eq!(opened.err().unwrap().to_string(), UNKNOWN_OUTCOME);
+        assert_eq!(n_posts.load(Ordering::SeqCst), 1);
     }
 }
