@@ -279,8 +279,12 @@ impl Log {
         encode(&mut bytes, &[snapshot], PREFACE_BYTES as u64)?;
         if let Err(error) = files::write_temporary(&self.path, &bytes) {
             // The partial file would only waste space.
-            let removal = std::fs::remove_file(files::temporary_path(&self.path));
-            return Err(if files::is_disk_full(&error) && removal.is_ok() {
+            let is_removed = match std::fs::remove_file(files::temporary_path(&self.path)) {
+                Ok(()) => true,
+                // A disk without free inodes refuses even to create the file.
+                Err(removal_error) => removal_error.kind() == io::ErrorKind::NotFound,
+            };
+            return Err(if files::is_disk_full(&error) && is_removed {
                 self.disk_full_error(error)
             } else {
                 self.io_error(error)
