@@ -111,7 +111,8 @@ pub async fn run_until(
         durable,
         context,
     } = Startup::open(&flags).await?;
-    let (recovered_processes, alive) = recover_tasks(&flags, &context, &durable).await?;
+    let (recovered_processes, alive) =
+        recover_tasks(&flags, &context, &durable, description.resources.clone()).await?;
     // The masters mark the tasks of an earlier agent as gone as soon as this one registers. So a new agent attaches
     // only after their Docker containers are removed.
     let is_new_agent = durable.agent_id.is_none();
@@ -317,6 +318,7 @@ async fn recover_tasks(
     flags: &AgentFlags,
     context: &Arc<LaunchContext>,
     durable: &DurableState,
+    resources: regency_resources::Resources,
 ) -> anyhow::Result<(BTreeMap<LaunchId, RecoveredProcess>, Vec<(LaunchId, Shim)>)> {
     let found = tokio::task::spawn_blocking({
         let context = Arc::clone(context);
@@ -339,7 +341,7 @@ async fn recover_tasks(
             if let Err(error) = dropped_file::create(&context.paths.dropped_output()) {
                 tracing::warn!(%error, "cannot count dropped output");
             }
-            volumes::remove(&volumes::trash_directory(context.paths.root()));
+            volumes::empty_trash(context.paths.root(), &resources);
             anyhow::Ok((processes, alive))
         }
     });

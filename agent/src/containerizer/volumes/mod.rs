@@ -22,7 +22,7 @@ pub(crate) use parse::{
     Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
     redirect_into_persistent_volume,
 };
-pub(crate) use persistent::{VolumeError, destroy, persistent_volumes, remove, trash_directory};
+pub(crate) use persistent::{VolumeError, destroy, empty_trash, persistent_volumes, remove};
 pub(crate) use plan::{MountMethod, VolumePlan};
 pub(crate) use record::ReservationRecord;
 pub(crate) use rules::VolumeRules;

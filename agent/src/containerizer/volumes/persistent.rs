@@ -240,7 +240,7 @@ pub(crate) fn destroy(
             if !data.exists() {
                 return Ok(None);
             }
-            let trash = root.join("volumes").join(DESTROYED);
+            let trash = trash_directory(&root);
             std::fs::create_dir_all(&trash).map_err(io_error("make", &trash))?;
             let target = trash.join(name);
             std::fs::rename(&data, &target).map_err(io_error("destroy the volume", &data))?;
@@ -279,9 +279,24 @@ pub(crate) fn remove(path: &Path) {
     }
 }
 
-/// Returns the directory where an earlier run of the agent may have left data of destroyed volumes.
-pub(crate) fn trash_directory(work_dir: &Path) -> PathBuf {
-    work_dir.join("volumes").join(DESTROYED)
+/// Removes the data of destroyed volumes that an earlier run of the agent left in the work directory or on a PATH
+/// disk. MOUNT disks are left alone, since a task can create any name on them.
+pub(crate) fn empty_trash(work_dir: &Path, agent_resources: &Resources) {
+    remove(&trash_directory(work_dir));
+    for (key, _) in agent_resources.iter() {
+        if let Some(disk) = &key.disk
+            && let Some(source) = &disk.source
+            && source.kind == DiskSourceKind::Path
+            && let Some(root) = &source.root
+            && Path::new(root).is_absolute()
+        {
+            remove(&trash_directory(Path::new(root)));
+        }
+    }
+}
+
+fn trash_directory(root: &Path) -> PathBuf {
+    root.join("volumes").join(DESTROYED)
 }
 
 #[cfg(test)]
@@ -355,6 +370,21 @@ mod tests {
                 assert_eq!(left.count(), 0);
             }
         }
+    }
+
+    #[test]
+    fn an_interrupted_removal_on_a_path_disk_is_finished() {
+        let work_dir = tempfile::tempdir().expect("a folder");
+        let disk = tempfile::tempdir().expect("a folder");
+        let volume = volume("v", Some(("PATH", disk.path())));
+        let role = disk.path().join("volumes/roles/eng web");
+        for id in ["v", "other"] {
+            std::fs::create_dir_all(role.join(id)).expect("created");
+        }
+        let trash = destroy(work_dir.path(), &bytes(&volume), 7).expect("destroyed");
+        empty_trash(work_dir.path(), &resources(&volume));
+        assert!(!trash.expect("there was data").exists());
+        assert!(role.join("other").exists());
     }
 
     #[test]
