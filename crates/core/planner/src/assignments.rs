@@ -115,20 +115,12 @@ impl Assignments {
         let claimants: BTreeMap<OfferId, &str> = claims
             .flat_map(|claim| claim.offers().map(|id| (id, claim.owner.as_str())))
             .collect();
-        // Offers of equal resources on one agent are interchangeable. The offer of a claim,
-        // however, can only match a plan for the app that owns the claim.
-        let matches = |(plan, assignment): &(OfferPlan, Assignment), offer: &Offer| {
-            let is_same_app = |owner: &&str| {
-                assignment.owner.as_app().is_some() && Owner::from_text(owner) == assignment.owner
-            };
-            claimants.get(&offer.id).is_none_or(is_same_app)
-                && plan.framework == offer.framework
-                && plan.role == offer.role
-                && plan.resources == offer.resources
-        };
         for offer in new_ids.filter_map(|id| state.offer(*id)) {
+            let claimant = claimants.get(&offer.id).copied();
             if let Some(entries) = by_agent.get_mut(&offer.agent)
-                && let Some(index) = entries.iter().position(|entry| matches(entry, offer))
+                && let Some(index) = entries.iter().position(|(plan, assignment)| {
+                    may_take_offer(&assignment.owner, claimant) && is_as_planned(offer, plan)
+                })
             {
                 let (_, assignment) = entries.remove(index);
                 self.offers.insert(offer.id, assignment);
@@ -152,4 +144,20 @@ impl Assignments {
             }
         }
     }
+}
+
+/// Whether an offer may be assigned to `owner`. `claimant` is the owner of the claim that lists the offer, if any.
+fn may_take_offer(owner: &Owner, claimant: Option<&str>) -> bool {
+    let Some(claimant) = claimant else {
+        return true;
+    };
+    // The job engine finds the offers of a run's claim in the state, so only apps get an assignment for theirs.
+    owner.as_app().is_some() && Owner::from_text(claimant) == *owner
+}
+
+/// Compares an offer with a plan for the same agent. Offers that agree in these fields are interchangeable.
+fn is_as_planned(offer: &Offer, plan: &OfferPlan) -> bool {
+    plan.framework == offer.framework
+        && plan.role == offer.role
+        && plan.resources == offer.resources
 }

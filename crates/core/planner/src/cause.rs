@@ -36,21 +36,21 @@ pub enum Cause {
         used: Milli,
         /// Its limit.
         limit: Milli,
-        /// The amount that the demand needs. Set only if the limit would deny it even after all jobs ended.
+        /// `Some(amount needed)` if the demand would exceed the limit even after all jobs ended; `None` if waiting helps.
         never_fits: Option<Milli>,
     },
     /// Its room is kept for other pools.
     Guarantees {
         /// The resource.
         resource: String,
-        /// The pools, each with whether it is set to lend.
+        /// The pools, each with whether it lends its unused guarantee to preemptible runs.
         holders: Vec<(String, bool)>,
         /// Whether a preemptible run would have room.
         could_borrow: bool,
     },
     /// Too few agents have room.
     Agents {
-        /// What the best agents lack for one task.
+        /// The whole message, which says what the agents that come nearest to fitting lack for one task.
         nearest: String,
         /// How many of the required tasks would fit if they did not have to start together.
         n_fitting: usize,

@@ -112,7 +112,7 @@ pub enum BidStatus {
 /// A bid in a pool with a price.
 #[derive(Debug, Clone, Copy)]
 pub struct EffectiveBid {
-    /// The effective bid. A run with `aged_since` bids the pool's minimum price.
+    /// The price that it offers for one cpu and hour. A run with `aged_since` bids the pool's minimum price.
     pub rate: Milli,
     /// The start of its wait, if the run has waited long enough to go before all bids.
     pub aged_since: Option<ClusterTime>,
@@ -169,19 +169,20 @@ impl<'a> AppDemands<'a> {
             || self.unseen_ends(state).next().is_some()
     }
 
-    /// The instances that have ended since `state_seen_by_engine`, except those that were being killed by
-    /// then.
+    /// The instances that have ended since `state_seen_by_engine`, so that no demand asks for their successors yet.
+    /// Those that were already being killed in that state are left out: the engine expected their end.
     pub(crate) fn unseen_ends(&self, state: &'a State) -> impl Iterator<Item = &'a Task> + use<'a> {
         let changes = self
             .state_seen_by_engine
             .into_iter()
             .flat_map(|it| state.tasks_since(it));
         let ended = changes.filter(|change| {
-            // A task is *charged* while it counts against quota, which an unreachable one does not.
+            // `is_charged` excludes tasks that had ended or were unreachable.
             let was_new_or_running = change
                 .before
                 .is_none_or(|task| task.is_charged() && task.kill.is_none());
-            was_new_or_running && change.after.is_none_or(|task| task.is_terminal())
+            let is_removed_or_terminal = change.after.is_none_or(|task| task.is_terminal());
+            was_new_or_running && is_removed_or_terminal
         });
         ended
             .filter_map(|change| change.after.or(change.before).map(AsRef::as_ref))

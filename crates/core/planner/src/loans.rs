@@ -66,7 +66,8 @@ pub struct Loans {
     state: State,
     /// The resources of preemptible tasks on agents that take work, by pool.
     preemptible: BTreeMap<String, Tally>,
-    /// For each lender, the last time at which an outside framework wanted offers in it, or may have.
+    /// For each lender, the last time at which an outside framework wanted offers in it. A new leader starts with the
+    /// time at which it first sees such a framework in the pool.
     last_wanted: BTreeMap<String, ClusterTime>,
     /// The lenders that do not lend now, because `lend_after` has not passed since `last_wanted`.
     paused: BTreeSet<String>,
@@ -75,29 +76,36 @@ pub struct Loans {
 impl Loans {
     /// Catches up with a newer state.
     pub fn follow(&mut self, state: &State, now: ClusterTime) {
-        let lends = |pool: &str| state.policy_of(pool).lend;
-        if !state.role_configs().any(|it| lends(&it.role)) {
+        let has_lenders = state
+            .role_configs()
+            .any(|it| state.policy_of(&it.role).lend);
+        if !has_lenders {
             *self = Self::default();
             return;
         }
-        // `self.state` is still the previous state. The pools that were wanted in it count as wanted until now.
-        for pool in pools_wanted_by_frameworks(&self.state) {
-            self.last_wanted.insert(pool.to_owned(), now);
-        }
-        // A lender without an entry counts as wanted even if its frameworks suppress offers: they may have wanted some
-        // under the last leader.
-        for member in memberships(state).filter(|it| lends(it.pool)) {
-            if member.wants_offers || !self.last_wanted.contains_key(member.pool) {
-                self.last_wanted.insert(member.pool.to_owned(), now);
-            }
-        }
-        self.last_wanted.retain(|pool, _| lends(pool));
+        self.update_last_wanted(state, now);
         let wanted = pools_wanted_by_frameworks(state);
         let recent = self.last_wanted.iter().filter(|(pool, time)| {
             wanted.contains(pool.as_str()) || now.since(**time) < state.policy_of(pool).lend_after
         });
         self.paused = recent.map(|(pool, _)| pool.clone()).collect();
         self.follow_tasks(state);
+    }
+
+    fn update_last_wanted(&mut self, state: &State, now: ClusterTime) {
+        let lends = |pool: &str| state.policy_of(pool).lend;
+        // `self.state` is still the previous state. The pools that were wanted in it count as wanted until now.
+        for pool in pools_wanted_by_frameworks(&self.state) {
+            self.last_wanted.insert(pool.to_owned(), now);
+        }
+        for member in memberships(state).filter(|it| lends(it.pool)) {
+            // A new leader cannot know whether a framework that suppresses offers wanted some a moment ago.
+            let is_history_unknown = !self.last_wanted.contains_key(member.pool);
+            if member.wants_offers || is_history_unknown {
+                self.last_wanted.insert(member.pool.to_owned(), now);
+            }
+        }
+        self.last_wanted.retain(|pool, _| lends(pool));
     }
 
     /// Updates `preemptible` from the tasks and agents that have changed.
@@ -139,6 +147,8 @@ impl Loans {
     /// Lowers the lenders' guarantees in the allocator's view by what preempting borrowers would give back. The
     /// allocator keeps unused guarantees free. Without this, it would keep a lent amount free a second time, out of
     /// resources that outside frameworks could use.
+    ///
+    /// For example, a lender has 6 unused cpus, and preemption would recover 4. The allocator then keeps only 2 free.
     pub fn reduce_guarantees(&self, view: &mut ClusterView) {
         let state = &self.state;
         let mut recoverable = Quantities::new();

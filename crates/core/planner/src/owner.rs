@@ -59,9 +59,10 @@ impl Owner {
         )
     }
 
-    /// The key of a second claim of an app. The first keeps room for its restarting instances, and this
-    /// one has the part of that room that is being offered. An ordinary offer would not do: the state
-    /// rescinds those that overlap a claim.
+    /// The key of an app's second claim, such as `app /web (starting)`.
+    ///
+    /// Say three instances restart, and the claim `app /web` keeps the room of all three. One can start now, and
+    /// needs an offer. An ordinary offer that overlaps a claim would be rescinded, so this one gets its own claim.
     pub(crate) fn starting_key(&self) -> String {
         format!("{self}{STARTING_SUFFIX}")
     }

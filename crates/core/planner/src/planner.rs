@@ -1,6 +1,7 @@
 //! The planner at the leader: its memory, and whether a round of offers needs a pass of the planner.
 //!
-//! A round needs a pass if an app or run waits, a claim exists, or tasks may have to be preempted for
+//! A *pass* places waiting apps and runs of jobs on agents, keeps room for them (*claims*), and preempts
+//! tasks. A round needs one if an app or run waits, a claim exists, or tasks may have to be preempted for
 //! a quota. Any other round is left to the allocator alone.
 //!
 //! The *engines* are the built-in frameworks of apps and jobs; all others are *outside* frameworks.
@@ -46,8 +47,8 @@ impl Inputs<'_> {
 /// The leader's memory between rounds. A failover may safely lose it: claims and kills are in the replicated state.
 #[derive(Debug, Default)]
 pub struct Planner {
-    /// The state of the last round, if that had a pass.
-    state: Option<State>,
+    /// `None` if the last round had no pass.
+    state_of_last_pass: Option<State>,
     /// Which pools lend their unused guarantees, and how much preemption could take back.
     loans: Loans,
     memory: PassMemory,
@@ -72,13 +73,12 @@ impl Planner {
     ) -> Plan {
         let state = inputs.state;
         self.assign_offers_to_owners(state);
-        self.planned_offers.clear();
-        self.assignments.stops.clear();
-        self.awaited_agents.clear();
+        self.forget_last_plan();
+        // The allocator keeps unused guarantees free, and must not do so for amounts that are lent.
         self.loans.follow(state, cycle.now);
         self.loans.reduce_guarantees(&mut view);
-        // The demands of an engine that cannot launch now are treated as unknown: it is offered
-        // nothing, and its claims stay.
+        // An engine with waiting work that it cannot launch now must get no offers, yet keep its claims. A pass does
+        // just that for an engine whose demands are `None`.
         let apps = inputs
             .apps
             .filter(|apps| apps.lanes.is_empty() || can_launch(&view, SERVICES));
@@ -88,19 +88,18 @@ impl Planner {
         deactivate_engines(&mut view);
 
         let uses_pools = are_pools_in_use(state, runs.as_ref());
-        let do_apps_wait = || apps.as_ref().is_some_and(|apps| apps.needs_pass(state));
-        let do_runs_wait = runs.as_ref().is_some_and(|runs| !runs.lanes.is_empty());
-        let has_demands = state.claims().len() > 0 || do_apps_wait() || do_runs_wait;
+        let has_demands = has_demands(state, apps.as_ref(), runs.as_ref());
+        // Only the tasks of jobs are preempted.
         let may_preempt_for_quotas =
             uses_pools && JOBS.current(state).is_some_and(|it| !it.tasks.is_empty());
-        let is_quota_check_due = self
-            .last_pass
-            .is_none_or(|it| cycle.now.since(it) >= IDLE_INTERVAL);
+        let needs_pass =
+            has_demands || (may_preempt_for_quotas && self.is_quota_check_due(cycle.now));
+        if !needs_pass {
+            return self.plan_without_pass(&view, options, &cycle, may_preempt_for_quotas);
+        }
         // Hosts are the properties of agents that constraints test. A pass needs them, and either engine has them all.
         let hosts = apps.as_ref().and_then(|it| it.hosts);
-        let hosts = hosts.or_else(|| runs.as_ref()?.hosts);
-        let needs_pass = has_demands || (may_preempt_for_quotas && is_quota_check_due);
-        let Some(hosts) = hosts.filter(|_| needs_pass) else {
+        let Some(hosts) = hosts.or_else(|| runs.as_ref()?.hosts) else {
             return self.plan_without_pass(&view, options, &cycle, may_preempt_for_quotas);
         };
 
@@ -108,6 +107,7 @@ impl Planner {
         self.last_pass = Some(cycle.now);
         let knowledge = LeaderKnowledge {
             is_attached: inputs.is_attached,
+            // A pool is idle unless outside frameworks have wanted offers in it lately, which pauses its lending.
             is_idle: &|pool| !self.loans.paused().contains(pool),
         };
         let result = pass::run(PassInput {
@@ -127,6 +127,17 @@ impl Planner {
         result.plan
     }
 
+    fn forget_last_plan(&mut self) {
+        self.planned_offers.clear();
+        self.assignments.stops.clear();
+        self.awaited_agents.clear();
+    }
+
+    fn is_quota_check_due(&self, now: ClusterTime) -> bool {
+        self.last_pass
+            .is_none_or(|it| now.since(it) >= IDLE_INTERVAL)
+    }
+
     /// Leaves a round to the allocator. If tasks may have to be preempted, asks for a later round.
     fn plan_without_pass(
         &mut self,
@@ -136,7 +147,7 @@ impl Planner {
         may_preempt_for_quotas: bool,
     ) -> Plan {
         self.memory.forget_demands();
-        self.state = None;
+        self.state_of_last_pass = None;
         Plan {
             offers: if view.frameworks.iter().any(|it| it.active) {
                 allocate(view, options, cycle)
@@ -150,7 +161,7 @@ impl Planner {
 
     /// Notes the agents that have changed since the last pass: tasks that fitted nowhere may now fit there.
     fn record_changed_agents(&mut self, state: &State) {
-        if let Some(before) = self.state.replace(state.clone()) {
+        if let Some(before) = self.state_of_last_pass.replace(state.clone()) {
             let changed = state.agents_since(&before).filter_map(|it| it.after);
             self.memory
                 .changed_agents
@@ -182,6 +193,16 @@ impl Planner {
     pub fn paused_lenders(&self) -> &BTreeSet<String> {
         self.loans.paused()
     }
+}
+
+fn has_demands<'a>(
+    state: &'a State,
+    apps: Option<&AppDemands<'a>>,
+    runs: Option<&RunDemands<'a>>,
+) -> bool {
+    state.claims().len() > 0
+        || apps.is_some_and(|apps| apps.needs_pass(state))
+        || runs.is_some_and(|runs| !runs.lanes.is_empty())
 }
 
 fn can_launch(view: &ClusterView, engine: BuiltinFramework) -> bool {

@@ -27,9 +27,16 @@ pub(crate) struct NodeRank {
     pub(crate) n_app_instances: usize,
     /// The same app or run has just failed on the node.
     has_just_failed_here: bool,
-    /// Puts permanent agents first, from the emptiest. The nodes of agent groups follow, from the
-    /// fullest, so that the rest of a group becomes empty and can be removed.
-    crowding: usize,
+    crowding: Crowding,
+}
+
+/// The number of tasks on a node. All permanent agents rank before those of agent groups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Crowding {
+    /// The emptiest is best.
+    Permanent(usize),
+    /// The fullest is best, so that the rest of the group becomes empty and can be removed.
+    InAgentGroup(Reverse<usize>),
 }
 
 impl NodeRank {
@@ -38,7 +45,7 @@ impl NodeRank {
         Self::with_unbooked_tasks(node, shape, failed_on, 0)
     }
 
-    /// Ranks a node that has `n_unbooked` more tasks than the model counts.
+    /// Ranks a node on which the placement in progress has put `n_unbooked` tasks, which `node` does not count yet.
     pub(crate) fn with_unbooked_tasks(
         node: &Node<'_>,
         shape: &Shape<'_>,
@@ -61,9 +68,8 @@ impl NodeRank {
             n_app_instances,
             has_just_failed_here: failed_on == Some(node.agent.id.as_str()),
             crowding: match node.group {
-                None => n_tasks,
-                // After all permanent agents, and the fullest first.
-                Some(_) => usize::MAX - n_tasks,
+                None => Crowding::Permanent(n_tasks),
+                Some(_) => Crowding::InAgentGroup(Reverse(n_tasks)),
             },
         }
     }

@@ -52,7 +52,8 @@ impl RemainingQuota {
         }
         let account = cluster.account(pool);
         let mut usage = usage_at(account, rules.horizon);
-        // The resources that the pool has claimed for waiting work count as used, unless `rules` ignore that claim.
+        // A waiting claim collects room for a waiting app or run of this pool. If that work goes first, its claim
+        // counts as used, or later tasks would take the quota that it needs.
         let claim_pool = pool;
         if let Some(claim) = cluster.waiting_claims.get(&pool)
             && rules.avoids_waiting_claim(cluster, pool, claim_pool, claim)
@@ -116,9 +117,10 @@ impl RemainingQuota {
         surplus.is_some_and(|surplus| amount > *surplus)
     }
 
-    /// Whether the amounts use the pool's guarantee, and fit into its unused part. Only the
-    /// `scarce` resources are compared, which are those that the waiting work lacks. If the
-    /// guarantee names none of them, all resources of the guarantee are compared.
+    /// Whether the amounts use the pool's guarantee, and fit into its unused part.
+    ///
+    /// With a guarantee of cpus and mem, work that lacks only cpus (`scarce`) may exceed the guarantee
+    /// of mem. Work that lacks only gpus, which that guarantee does not name, must stay within both.
     fn is_within_guarantee(&self, scarce: &[String], amounts: &Quantities) -> bool {
         let is_any_scarce_guaranteed = scarce
             .iter()
@@ -151,7 +153,7 @@ impl RemainingQuota {
     }
 }
 
-/// The amounts that count against a pool's quota at a horizon.
+/// The amounts that count against a pool's quota now, once pending kills have ended, or once all runs have ended.
 fn usage_at(account: &PoolAccount, horizon: Horizon) -> Quantities {
     let mut used = account.used_soon.clone();
     match horizon {

@@ -21,7 +21,8 @@ pub(crate) struct RoomRules<'r> {
     pub(crate) includes_detached_agents: bool,
     /// Whether room counts that the waiting claims of other pools have given up in this pass.
     pub(crate) includes_released_claims: bool,
-    /// If set, the pool must stay within its own guarantee of these resources, which the request lacks.
+    /// Set if the pool preempts to get its guarantee back: the names of the resources that it lacks, such as `cpus`. It
+    /// may take no more of them than its guarantee.
     pub(crate) within_own_guarantee_of: Option<&'r [String]>,
 }
 
@@ -92,6 +93,14 @@ impl RoomRules<'_> {
         }
     }
 
+    /// Whether a placement in `pool` may count on the room that the waiting claim of `claim_pool` has just released.
+    fn may_use_released_claim(self, pool: PoolName<'_>, claim_pool: PoolName<'_>) -> bool {
+        // A launch needs an offer now. But the released claim may still be stored, and the state then refuses offers
+        // of its room, even to its own pool.
+        let is_launch = self.claims == AvoidedClaims::All;
+        !is_launch && (claim_pool == pool || self.includes_released_claims)
+    }
+
     /// Whether a placement in `pool` leaves the waiting claim of the pool `claim_pool` alone.
     pub(crate) fn avoids_waiting_claim(
         self,
@@ -124,17 +133,11 @@ impl Cluster<'_> {
             AvoidedClaims::None => node.room_with_claims(rules.horizon),
             _ => node.unclaimed_room(rules.horizon),
         };
-        // A claim that was released in this pass may still be stored. The state then refuses offers
-        // of its room, even to its own pool, so a launch avoids all released claims.
-        let is_launch = rules.claims == AvoidedClaims::All;
         let released_claims = self
             .released_claims
             .iter()
             .map(|(claim_pool, claim)| (claim_pool, claim))
-            .filter(|(claim_pool, _)| {
-                let may_count_on_room = **claim_pool == pool || rules.includes_released_claims;
-                is_launch || !may_count_on_room
-            });
+            .filter(|(claim_pool, _)| !rules.may_use_released_claim(pool, **claim_pool));
         for (claim_pool, claim) in self.waiting_claims.iter().chain(released_claims) {
             if let Some(part) = claim.parts.get(&node_index)
                 && rules.avoids_waiting_claim(self, pool, *claim_pool, claim)

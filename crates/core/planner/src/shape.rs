@@ -158,8 +158,8 @@ impl<'a> Shape<'a> {
         free: &Resources,
         seed: u64,
     ) -> Result<Fit, Mismatch> {
-        // An app on every agent wants no further instance where it has no slot. An occupied slot passes
-        // here; `has_free_slot` tests for that.
+        // An app that runs on every agent lacks instances only on the agents in `slots`. An `Occupied` slot fits too, so
+        // that room can be planned for the successor of the instance that is still there.
         if let Some(slots) = &self.slots
             && !slots.contains_key(&agent.id)
         {
@@ -169,9 +169,11 @@ impl<'a> Shape<'a> {
             let mut idle = volumes.idle.iter();
             idle.find(|it| it.agent == agent.id && free.contains(&it.resources))
         });
-        // An instance that returns to its volumes is admitted to their agent without a new check.
+        // An instance that returns to its volumes can run nowhere else, so role, region and constraints are checked
+        // only for the others.
         if own_volumes.is_none() {
-            if self.volumes.as_ref().is_some_and(|it| it.n_new == 0) {
+            let must_reuse_volumes = self.volumes.as_ref().is_some_and(|it| it.n_new == 0);
+            if must_reuse_volumes {
                 return Err(Mismatch::Volumes);
             }
             self.needs.admits(agent, host)?;
@@ -224,9 +226,13 @@ impl<'a> Shape<'a> {
         self.needs.record_placement(host);
     }
 
-    /// Whether an agent that `mismatch` excludes may be admitted once other tasks are placed.
+    /// Whether an agent that `mismatch` excludes may be admitted once other tasks are placed. With
+    /// `rack:GROUP_BY`, for example, the fullest rack is admitted again when the others have caught up.
     pub(crate) fn may_admit_later(&self, mismatch: &Mismatch) -> bool {
-        matches!(mismatch, Mismatch::Constraint(index) if self.needs.demand.constraints[*index].is_group_by())
+        match mismatch {
+            Mismatch::Constraint(index) => self.needs.demand.constraints[*index].is_group_by(),
+            _ => false,
+        }
     }
 
     /// Whether it has the constraint `hostname:GROUP_BY`, which only the ranking of agents enforces.

@@ -51,6 +51,7 @@ pub(crate) struct Victim<'a> {
     pub(crate) tasks: Vec<&'a Task>,
     /// The sum of its tasks, as far as it counts against quotas.
     pub(crate) amounts: Quantities,
+    /// Whether the model treats its room as freed by a planned kill, which can still be undone.
     pub(crate) counts_as_killed: bool,
 }
 
@@ -73,12 +74,8 @@ impl<'a> Cluster<'a> {
             let mut killable = Vec::new();
             for task in &run.tasks {
                 self.add_attempt(run, task);
-                let min_run_time = self
-                    .account(PoolName::from_role(&task.role))
-                    .policy
-                    .min_run_time;
                 if !is_ending_soon(run, task)
-                    && now.since(task.launched) >= min_run_time
+                    && self.has_had_min_run_time(task, now)
                     && self.can_be_killed_now(task)
                 {
                     killable.push(*task);
@@ -118,6 +115,12 @@ impl<'a> Cluster<'a> {
         });
     }
 
+    /// Whether the time has passed for which its pool protects a new task from preemption.
+    fn has_had_min_run_time(&self, task: &Task, now: ClusterTime) -> bool {
+        let account = self.account(PoolName::from_role(&task.role));
+        now.since(task.launched) >= account.policy.min_run_time
+    }
+
     /// Whether a kill would reach a task now, because its agent is in contact.
     fn can_be_killed_now(&self, task: &Task) -> bool {
         match self.node_index_of(&task.agent) {
@@ -133,6 +136,8 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Counts the resources of an attempt as used, and records how they may become free: by a pending kill, by
+    /// preemption, or by its timeout.
     fn add_attempt(&mut self, run: &ActiveRun<'a>, task: &'a Task) {
         let pool = PoolName::from_role(&task.role);
         let node_index = self.usable_node_index_of(&task.agent);
@@ -147,13 +152,15 @@ impl<'a> Cluster<'a> {
             self.count_as_ending(task);
             return;
         }
-        if run.is_preemptible && node_index.is_some() {
+        let Some(node_index) = node_index else {
+            // The agent takes no tasks, so neither a preemption nor a timeout would make room there.
+            return;
+        };
+        if run.is_preemptible {
             let account = self.account_mut(pool);
             account.preemptible.add_all(&quota_amounts(&task.resources));
         }
-        if let Some(node_index) = node_index
-            && let Some(timeout) = run.timeout
-        {
+        if let Some(timeout) = run.timeout {
             let timeouts = self.attempts.timeouts.entry(node_index).or_default();
             timeouts.push((task.launched + timeout, &task.resources));
         }

@@ -1,7 +1,11 @@
 //! The bookings of planned launches, offers, claims and kills in the model.
 //!
 //! Each booking updates the node, the account of the pool, and the *headroom* (the unused resources
-//! of the whole cluster). Most have an inverse, so that a search can try a change and take it back.
+//! of the whole cluster, as far as they count against quotas).
+//! Most have an inverse, so that a search can try a change and take it back.
+//!
+//! Room is booked for two times. A node's `idle` and `headroom.now` can be offered immediately. Its `free_soon` and
+//! `headroom.soon` also include what tasks that are being killed, and offers to other frameworks, may give back.
 
 use regency_resources::{Milli, Quantities, Resources, Sign, role};
 use regency_state::model::{Claim, Offer, Task};
@@ -92,6 +96,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Takes resources from a node's `free_soon` and charges them to the consumer. `idle` stays as it is.
     pub(crate) fn count_as_used(
         &mut self,
         consumer: QuotaConsumer<'a>,
@@ -164,6 +169,7 @@ impl<'a> Cluster<'a> {
     ) {
         let node = &mut self.nodes[node_index];
         change_resources(&mut node.availability_mut().claimed, sign, resources);
+        // `headroom.now` includes only the agents that are connected to the leader.
         if node.is_attached
             && let Some(headroom) = &mut self.headroom
         {
@@ -172,6 +178,8 @@ impl<'a> Cluster<'a> {
         self.change_use(sign, consumer, Some(node_index), resources);
     }
 
+    /// With `Sign::Plus`, moves a task's resources from its pool's `used_soon` to `ending`, and adds them to its
+    /// node's `free_soon`.
     fn change_ending(&mut self, sign: Sign, task: &'a Task) {
         let consumer = QuotaConsumer {
             pool: PoolName::from_role(&task.role),
@@ -185,7 +193,7 @@ impl<'a> Cluster<'a> {
                 sign,
                 &task.resources,
             );
-            change_scalars(&mut node.free_soon_max, sign, &task.resources);
+            change_upper_bounds(&mut node.free_soon_max, sign, &task.resources);
         }
         self.change_use(opposite(sign), consumer, node_index, &task.resources);
         let ending = &mut self.account_mut(consumer.pool).ending;
@@ -224,10 +232,11 @@ impl<'a> Cluster<'a> {
         let amounts = quota_amounts(resources);
         change_amounts(&mut self.account_mut(pool).used_by_runs, sign, &amounts);
         let Some(node_index) = node_index else { return };
-        change_amounts(&mut self.attempts.on_nodes, sign, &amounts);
+        let used_by_runs_on_all_nodes = &mut self.attempts.on_nodes;
+        change_amounts(used_by_runs_on_all_nodes, sign, &amounts);
         let node = &mut self.nodes[node_index];
         change_resources(&mut node.availability_mut().used_by_runs, sign, resources);
-        change_scalars(&mut node.used_by_runs_max, sign, resources);
+        change_upper_bounds(&mut node.used_by_runs_max, sign, resources);
     }
 }
 
@@ -252,7 +261,8 @@ pub(super) fn change_amounts(sum: &mut Quantities, sign: Sign, amounts: &Quantit
     }
 }
 
-fn change_scalars(scalars: &mut [Milli; 4], sign: Sign, resources: &Resources) {
+/// Updates a node's upper bounds on cpus, mem, disk and gpus, by which a search skips nodes that are too small.
+fn change_upper_bounds(scalars: &mut [Milli; 4], sign: Sign, resources: &Resources) {
     for (scalar, name) in scalars.iter_mut().zip(SCALARS) {
         let amount = resources.scalar(name);
         *scalar = match sign {

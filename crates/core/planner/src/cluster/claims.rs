@@ -148,16 +148,17 @@ impl<'a> Cluster<'a> {
     ) -> bool {
         // Limits are checked only for runs: an app's claim may rely on the quota of the instance
         // that it replaces, which still runs.
-        let mut is_allowed = true;
-        if consumer.is_run {
+        let fits_limits = if consumer.is_run {
             self.load_account(consumer.pool);
-            is_allowed = self.account(consumer.pool).limits_allow(&claim.charged());
-        }
+            self.account(consumer.pool).limits_allow(&claim.charged())
+        } else {
+            true
+        };
         let fits_agents = parts.iter().all(|(node_index, part)| {
             let free_soon = self.nodes[*node_index].unclaimed_room(Horizon::Soon);
             free_soon.contains(part)
         });
-        let is_valid = is_allowed && fits_agents;
+        let is_valid = fits_limits && fits_agents;
         if is_valid {
             self.set_aside_all(consumer, &parts);
             self.assured_claims.insert(&claim.owner, (consumer, parts));

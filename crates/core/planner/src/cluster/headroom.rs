@@ -1,6 +1,7 @@
 //! The *headroom*: the unused resources of the whole cluster, from which guarantees are met.
 //!
-//! It covers only the nodes that are in use, and the resources that are charged to quotas.
+//! It covers only the resources that are charged to quotas, and the nodes (agents) that are *in use*. A what-if
+//! trial takes nodes into use or out of it, to see whether tasks would fit on more or fewer agents.
 
 use regency_resources::{Quantities, Resource, Resources, Sign, Tally};
 use regency_state::is_charged;
@@ -11,7 +12,9 @@ use super::{Cluster, Horizon, NodeIndex};
 /// The headroom at [`Horizon::Now`] and at [`Horizon::Soon`].
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
+    /// What can be offered immediately: it is on a connected agent, and neither allocated nor offered.
     pub(super) now: Tally,
+    /// What is free once offers have returned and pending kills have taken effect, on disconnected agents too.
     pub(super) soon: Tally,
 }
 
@@ -33,14 +36,16 @@ impl Cluster<'_> {
         let Some(headroom) = &self.headroom else {
             return Quantities::new();
         };
-        if horizon == Horizon::Now {
-            return headroom.now.quantities();
+        match horizon {
+            Horizon::Now => headroom.now.quantities(),
+            Horizon::Soon => headroom.soon.quantities(),
+            Horizon::AfterJobs => {
+                let used_by_jobs = &self.attempts.on_nodes;
+                let mut sum = headroom.soon.quantities();
+                sum.add_all(used_by_jobs);
+                sum
+            }
         }
-        let mut sum = headroom.soon.quantities();
-        if horizon == Horizon::AfterJobs {
-            sum.add_all(&self.attempts.on_nodes);
-        }
-        sum
     }
 
     /// Takes a node into use or out of it, for a trial. The headroom for `Horizon::Now` is not updated.

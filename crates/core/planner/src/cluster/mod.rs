@@ -1,4 +1,4 @@
-//! The model that everything is planned on.
+//! The planner's model of agents and quotas, in which it finds room (unused resources) for apps and runs of jobs.
 //!
 //! A [`Cluster`] is built from the replicated state for one pass or query. It has a [`Node`] for each
 //! agent, and a [`PoolAccount`] for each pool (top-level role). Each decision is booked on both, so
@@ -111,8 +111,8 @@ impl<'a> Cluster<'a> {
         let nodes = agents.filter_map(|agent| {
             let host = hosts.get(&agent.id)?;
             let mut node = Node::new(NodeKind::Active, agent, host, host.group());
-            // An agent is out of use while it is silent, or has yet to report what it runs since a restore
-            // changed the cluster id.
+            // Nothing is placed on an agent that has stopped responding. Nor, after a restore from a backup, on one
+            // that has yet to report which tasks it really runs.
             node.is_in_use = agent.suspect_since.is_none() && !agent.awaits_inventory;
             node.is_attached = (knowledge.is_attached)(&agent.id);
             Some(node)
@@ -162,8 +162,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// A model for status queries. It has no claims yet, and ignores the minimum run time of
-    /// attempts.
+    /// A model for status queries. It has no claims yet, and treats every attempt as old enough to be preempted.
     #[must_use]
     pub fn for_status_queries(
         state: &'a State,

@@ -13,7 +13,7 @@ use crate::owner::Owner;
 use crate::placement::{Placement, PlacementRequest};
 use crate::room_rules::{AvoidedOffers, EnforcedQuotas, RoomRules};
 
-/// A claim of either kind, assured or waiting.
+/// A claim of either kind: assured, whose room is free or being freed, or waiting for tasks to end.
 struct AnyClaim<'c> {
     owner: &'c str,
     pool: PoolName<'c>,
@@ -123,16 +123,15 @@ impl<'a> Cluster<'a> {
                 .iter()
                 .any(|(node_index, _)| parts.contains_key(node_index))
         };
-        let has_any_on_agents = others.clone().any(|claim| is_on_agents(claim.parts));
-        let claims = others.filter(|claim| {
-            if has_any_on_agents {
-                is_on_agents(claim.parts)
-            } else {
-                claim.pool == pool
-            }
-        });
+        let (on_agents, elsewhere): (Vec<_>, Vec<_>) =
+            others.partition(|claim| is_on_agents(claim.parts));
+        let mut claims = on_agents;
+        if claims.is_empty() {
+            claims.extend(elsewhere.into_iter().filter(|claim| claim.pool == pool));
+        }
         Cause::Claims(
             claims
+                .into_iter()
                 .map(|claim| (Owner::from_text(claim.owner), claim.pool.to_string()))
                 .collect(),
         )

@@ -48,7 +48,8 @@ impl<'a> Cluster<'a> {
             ..RoomRules::default()
         };
         if own_claim.is_some() {
-            // An assured claim goes before waiting claims and the guarantees of other pools.
+            // The demand's room is assured: it is free once pending kills and offers have ended. So the demand need not
+            // yield to claims that still wait for room, nor to the guarantees of other pools.
             rules.claims = AvoidedClaims::Assured;
             rules.quota = EnforcedQuotas::Limits;
         }
@@ -65,8 +66,8 @@ impl<'a> Cluster<'a> {
         diagnosis
     }
 
-    /// Sets `is_first_in_pool` on the waiting claims that `owner` must respect if they are in its pool.
-    /// An owner ignores its own claim, and an app ignores those of runs.
+    /// Records for each waiting claim whether it goes before `owner`, should the two be in the same pool. All do,
+    /// except for the owner's own claim, and for the claim of a run if the owner is an app.
     pub(crate) fn mark_claims_ahead_of(&mut self, owner: &Owner) {
         for claim in self.waiting_claims.values_mut() {
             let is_overtaken = owner.as_app().is_some() && claim.owner.as_app().is_none();

@@ -2,6 +2,9 @@
 //!
 //! Work comes in *lanes*: queues of apps or runs whose tasks have equal needs. A lane is left out
 //! if its tasks are known to fit no agent, or if its built-in framework (its *engine*) is overloaded.
+//!
+//! The `NoFitCache` holds the tasks that fitted no agent. Each pass starts an empty one, and carries an
+//! entry over from the previous pass if the task also fits none of the agents (nodes) that have changed.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +62,8 @@ impl<'a> Pass<'_, 'a> {
             .iter()
             .map(|index| &self.cluster.nodes[*index])
             .collect();
-        // With a waiting claim, a run can count on all the room that other runs will give back.
+        // A run that may claim can reserve the room of running jobs and wait for their end. It is then
+        // too large only if it would not fit without those jobs either.
         let horizon = if self.may_claim {
             Horizon::AfterJobs
         } else {
@@ -74,16 +78,19 @@ impl<'a> Pass<'_, 'a> {
         lanes
     }
 
-    /// Adds the lanes of an engine in the roles that it has subscribed to.
+    /// Adds the lanes of an engine. Their *open roles*, in which they compete for room, are limited to
+    /// those that the engine has subscribed to.
     pub(super) fn add_lanes(&mut self, lanes: Vec<Lane<'a>>, engine: BuiltinFramework) {
         let framework = engine.current(self.cluster.state);
         self.queue.lanes.reserve(lanes.len());
         let is_subscribed = |role: &str| framework.is_some_and(|it| it.spec.roles.contains(role));
         for lane in lanes {
-            let is_app = lane.priority.is_none();
-            self.queue.lanes.push(LaneState::new(lane, is_subscribed));
+            let lane = LaneState::new(lane, is_subscribed);
+            let is_app = lane.is_app();
+            self.queue.lanes.push(lane);
             if is_app {
-                // What an app lacks is read now, because its kept room is decided before the turns.
+                // Some apps are served before the first turn, such as those that run on every agent. So the
+                // missing instances of an app are loaded now.
                 self.queue
                     .advance_to_next_demand(self.queue.lanes.len() - 1);
             }
@@ -102,9 +109,10 @@ impl<'a> Pass<'_, 'a> {
         // An instance that replaces another may fit in its place, which the cache does not cover.
         if lane.predecessor().is_none() {
             let no_fit_cache = &mut self.memory.no_fit_cache;
+            // This also sets `fits_nowhere_at` in each open role in which the task still fits no node.
             no_fit_cache.carry_over_by_shape(previous_cache, lane, &self.cluster, changed_nodes);
         }
-        // A lane that fits nowhere cannot launch, so it needs a turn only to claim or preempt.
+        // A lane that fits nowhere can only reserve (claim) the room of running jobs, or preempt them.
         if !self.may_claim {
             lane.open_roles
                 .retain(|open_role| open_role.fits_nowhere_at.is_none());
@@ -117,6 +125,7 @@ impl<'a> Pass<'_, 'a> {
         if lane.open_roles.is_empty() || is_engine_overloaded {
             return;
         }
+        // The account of a pool has its quota and policy, and must be loaded before it is read.
         for open_role in &lane.open_roles {
             self.cluster
                 .load_account(PoolName::from_role(open_role.role));

@@ -1,7 +1,7 @@
 //! Assured claims: stored records that keep room (resources on agents) for an app or run that can start soon.
 //!
-//! Say a run needs 4 cpus, of which a task that is being killed still holds 2, and an overdue offer the other 2. The run
-//! cannot launch yet, so it claims all 4, and no other work takes them as they become free.
+//! Say a run needs 4 cpus, of which a task that is being killed still holds 2, and an offer that will be rescinded the
+//! other 2. The run cannot launch yet, so it claims all 4, and no other work takes them as they become free.
 //!
 //! A *lane* is a queue of apps or runs with equal tasks. Its `current_demand` is the one that gets the claim.
 
@@ -95,8 +95,8 @@ impl<'a> Pass<'_, 'a> {
             bidder.pay(role, bid.rate, n_claimed);
         }
 
-        // Only `claimed_room` is stored. But `whole_room` is set aside for the rest of this pass, so that lower pools
-        // cannot take the room of the deferred tasks. Neither includes what a replaced instance will free.
+        // If 8 tasks fit and 4 are claimed, the stored claim has the room of 4. The room of all 8 is set aside for the
+        // rest of this pass, so that pools of lower precedence cannot take that of the deferred tasks.
         let claimed_room = self.room_needed_beyond_predecessor(lane_index, claimed_tasks);
         let whole_room = self.room_needed_beyond_predecessor(lane_index, placement);
         self.cluster.set_aside_all(consumer, &whole_room);

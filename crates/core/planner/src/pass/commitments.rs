@@ -1,5 +1,7 @@
 //! The commitments that a pass starts from: outstanding offers, running tasks of jobs, and the
 //! stored claims of runs. They are added to the model before any new room is given out.
+//!
+//! Offers go to the engines, which are the built-in frameworks of apps and jobs, or to outside frameworks.
 
 use regency_state::model::Claim;
 use regency_workload::framework::JOBS;
@@ -115,7 +117,8 @@ impl<'a> Pass<'_, 'a> {
             let pool = PoolName::from_role(member.pool);
             self.cluster.load_account(pool);
             // A framework that has declined nothing may take whatever becomes free.
-            if member.wants_offers && member.framework.filters.is_empty() {
+            let has_declined_nothing = member.framework.filters.is_empty();
+            if member.wants_offers && has_declined_nothing {
                 self.pools.entry(pool).or_default().unserved = Some(UnservedDemand::Framework);
             }
         }

@@ -1,4 +1,4 @@
-//! The state of one lane during a pass.
+//! The state of one lane during a pass, one run of the planner over all waiting work.
 //!
 //! A *demand* is the tasks that one app or run lacks. A *lane* is a queue of demands whose tasks
 //! have the same *shape*: they need the same of an agent. A lane serves one demand at a time.
@@ -151,10 +151,14 @@ impl<'a> LaneState<'a> {
     pub(super) fn build_shapes(&mut self, cluster: &Cluster<'a>) {
         for open_role in self.open_roles.iter_mut().filter(|it| it.shape.is_none()) {
             open_role.shape = (self.build_shape)(open_role.role);
-            // The shape of an app also counts the instances that it has offers for.
-            let Some(shape) = open_role.shape.as_mut().filter(|it| it.instances.is_some()) else {
+            let Some(shape) = &mut open_role.shape else {
                 continue;
             };
+            let is_shape_of_app = shape.instances.is_some();
+            if !is_shape_of_app {
+                continue;
+            }
+            // An instance will launch on each outstanding offer, so constraints and spreading count it already.
             for (node_index, resources) in &self.promised.offered {
                 if let Some(node) = node_index.map(|node_index| &cluster.nodes[node_index]) {
                     shape.record_placed_task(node.agent, node.host, resources);
@@ -226,8 +230,8 @@ impl<'a> LaneState<'a> {
         cluster.place(self.placement_request(role)?, rules).ok()
     }
 
-    /// Whether a direct launch, which places one task in the free room of one role, is not enough for the demand: it
-    /// chooses among pools, needs room for a whole gang, bids a price, or replaces a serving instance.
+    /// Whether the demand needs a claim. A direct launch places one task in the free room of one role. That is not
+    /// enough to choose among roles, start a gang (tasks that must start together), bid, or replace a serving instance.
     pub(super) fn must_claim_before_launch(&self) -> bool {
         let demand = self.current_demand.as_ref();
         self.roles.len() > 1

@@ -86,7 +86,7 @@ impl<'a> Pass<'_, 'a> {
             return None;
         }
         let remaining_quota = RemainingQuota::new(&self.cluster, PoolName::from_role(role), rules);
-        // A pool without quota can still use reserved resources.
+        // A pool that has used up its quota can still use reserved resources.
         let is_reserved_only = remaining_quota.check(&quantities(lane.amounts)).is_err();
         if is_reserved_only && self.cluster.nodes_with_reservations().is_empty() {
             return None;
@@ -103,7 +103,7 @@ impl<'a> Pass<'_, 'a> {
                 .wrapping_mul(SEED_MULTIPLIER)
                 .wrapping_add(self.decisions.n_launches as u64 * PORT_STRIDE),
         };
-        // A lane with several roles must claim before it launches, so `role` is the only one.
+        // `must_claim_before_launch` has excluded lanes with several roles, so the first open role is `role`.
         search.find_best(lane.open_roles.first_mut()?)
     }
 
@@ -161,8 +161,9 @@ struct NodeSearch<'s, 'a> {
 }
 
 impl<'a> NodeSearch<'_, 'a> {
-    /// The best node, and the resources that the task takes there. On the way, it updates
-    /// `open_role.fewest_instances_on_offered_node`.
+    /// The best node, and the resources that the task takes there. Some nodes may lack room only because it is
+    /// offered to outside frameworks. The fewest instances that the app has on such a node are noted in `open_role`,
+    /// so that the launch can wait for that node.
     fn find_best(&self, open_role: &mut OpenRole<'a>) -> Option<(NodeIndex, Resources)> {
         let cluster = self.cluster;
         let shape = open_role.shape.as_ref()?;

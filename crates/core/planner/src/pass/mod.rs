@@ -1,6 +1,7 @@
 //! The working state of one pass of the planner over all waiting apps and runs.
 //!
 //! A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal tasks.
+//! A *claim* is a stored record that keeps resources of agents for a demand that cannot launch yet.
 //!
 //! | order | module | step |
 //! |---|---|---|
@@ -81,7 +82,7 @@ struct Pass<'p, 'a> {
 #[derive(Debug, Default)]
 struct PoolProgress<'a> {
     n_failed_searches: usize,
-    /// Whether this pass has decided who gets the pool's one waiting claim.
+    /// Whether this pass has decided who gets the pool's one claim on the room of running jobs (step 4e).
     is_waiting_claim_decided: bool,
     /// Whether a demand got no search, because the pool had used up `failed_searches_max`.
     has_skipped_search: bool,
@@ -128,7 +129,8 @@ impl Pass<'_, '_> {
         parts
     }
 
-    /// Keeps newly claimed room out of the allocator's offers. The allocator knows only `stored_room`.
+    /// Keeps `claimed_room` out of the allocator's offers. `stored_room` is what an earlier pass has stored
+    /// for this claim; the allocator already withholds that, so only the excess is added.
     fn withhold_unstored_room(
         &mut self,
         role: &str,

@@ -39,8 +39,10 @@ impl<'a> Pass<'_, 'a> {
     ) {
         let lane = &self.queue.lanes[lane_index];
         let consumer = lane.consumer(role);
-        // The quota suffices once offers have returned. If it does not now, those offers are in the way too.
-        let rules_now = self.room_rules(lane_index).for_waiting().for_launch();
+        // Offers count against quotas, so even those on other nodes can be in the way. `placement` assumes that they have
+        // returned; `for_launch` shows the quota as it is while they are out.
+        let rules_of_placement = self.room_rules(lane_index).for_waiting();
+        let rules_now = rules_of_placement.for_launch();
         let quota_now = RemainingQuota::new(&self.cluster, consumer.pool, rules_now);
         if let Err(shortage) = quota_now.check(&quantities(lane.amounts)) {
             let quota = match shortage {

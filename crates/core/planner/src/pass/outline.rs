@@ -131,16 +131,15 @@ fn activate_roles(
     let Some(framework) = view.frameworks.iter_mut().find(|it| it.id == *id) else {
         return;
     };
-    let mut roles = BTreeSet::new();
+    let mut roles_to_activate = BTreeSet::new();
     for role in lanes.iter().flat_map(|it| it.roles) {
-        roles.insert(role.as_str());
+        roles_to_activate.insert(role.as_str());
     }
     framework.active = true;
-    // The roles that the allocator knows are taken out of the set, and the rest are added.
-    for role in &mut framework.roles {
-        role.active = roles.remove(role.role.as_str());
+    for known_role in &mut framework.roles {
+        let has_lane = roles_to_activate.remove(known_role.role.as_str());
+        known_role.active = has_lane;
     }
-    framework
-        .roles
-        .extend(roles.into_iter().map(FrameworkRole::new));
+    let new_roles = roles_to_activate.into_iter().map(FrameworkRole::new);
+    framework.roles.extend(new_roles);
 }

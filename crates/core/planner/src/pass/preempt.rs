@@ -1,6 +1,6 @@
-//! The step of a turn that kills tasks of jobs to make room for an app or run.
+//! Preemption: the planner kills tasks of jobs to make room for an app, or for a run of another job.
 //!
-//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+//! Apps and runs with equal tasks wait in one queue, a *lane*. Its *current demand* is the one that is being served.
 
 use super::Pass;
 use super::queue::LaneIndex;
@@ -16,11 +16,13 @@ impl<'a> Pass<'_, 'a> {
     ) -> Option<(&'a str, Placement)> {
         let lane = &self.queue.lanes[lane_index];
         let demand = lane.current_demand.as_ref()?;
-        if !demand.may_preempt
-            || !self.may_claim
-            || self.decisions.is_log_entry_full()
-            || self.fits_in_another_role(lane_index, roles)
-        {
+        // The freed room is held for the demand by a claim, so a pass that makes no claims must not kill.
+        let is_allowed = demand.may_preempt && self.may_claim;
+        // The kills must also fit into the log entry that records the decisions of this pass.
+        if !is_allowed || self.decisions.is_log_entry_full() {
+            return None;
+        }
+        if self.fits_in_another_role(lane_index, roles) {
             return None;
         }
         let rules = self.room_rules(lane_index);
@@ -38,6 +40,7 @@ impl<'a> Pass<'_, 'a> {
                 continue;
             };
             if lane.is_app() {
+                // If its instances fail, the app now keeps their room even through a long restart delay.
                 self.memory
                     .apps_that_preempted
                     .insert(demand.owner.clone(), self.now);
@@ -49,7 +52,8 @@ impl<'a> Pass<'_, 'a> {
         None
     }
 
-    /// Whether the demand would get room without kills in a role that is not among `roles`.
+    /// Whether kills are needless, because the demand may also use a role outside `roles`, and would get room there
+    /// by waiting.
     fn fits_in_another_role(&self, lane_index: LaneIndex, roles: &[&'a str]) -> bool {
         let lane = &self.queue.lanes[lane_index];
         let rules = self.room_rules(lane_index).for_waiting();

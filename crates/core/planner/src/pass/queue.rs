@@ -1,5 +1,6 @@
 //! The order in which the waiting work of a pool is served: apps first, then runs by bid, by
-//! priority, by whose submitter has least running, and by the time of submission.
+//! priority, by whose submitter has least running, and by the time of submission. Runs bid only
+//! in pools that have a price. A pool may have several roles.
 //!
 //! A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal
 //! tasks. Each role has a heap of lanes. A lane's rank falls as it is served, so the top of a heap
@@ -23,10 +24,11 @@ pub(super) type LaneIndex = usize;
 #[derive(Default)]
 pub(super) struct LaneQueue<'a> {
     pub(super) lanes: Vec<LaneState<'a>>,
+    /// The offers and claims that each app or run already holds, and has not launched on yet.
     pub(super) promised_by_owner: BTreeMap<Owner, PromisedRoom>,
     /// The tasks of each submitter, with those that were planned.
     pub(super) n_running: BTreeMap<Option<&'a str>, usize>,
-    /// For each pool with a price, the highest bid of a run that can go nowhere else.
+    /// For each pool with a price, the highest bid of a run that can go nowhere else. It sets the pool's price.
     pub(super) highest_single_pool_bids: BTreeMap<PoolName<'a>, Milli>,
     pools: BTreeMap<PoolName<'a>, BTreeMap<&'a str, RoleQueue>>,
 }
@@ -39,7 +41,9 @@ type RoleQueue = BinaryHeap<(LaneRank, Reverse<LaneIndex>)>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct LaneRank {
     urgency: Urgency,
+    /// The tasks of the run's submitter; 0 for an app.
     n_running: Reverse<usize>,
+    /// The place of its current demand in the order of submission.
     sequence: Reverse<u64>,
 }
 
@@ -53,14 +57,21 @@ struct Urgency {
     priority: Option<u8>,
 }
 
+/// The number of tasks that fit into the offers and the claim of an app or run.
+fn n_promised_tasks(promised: &PromisedRoom, cpus_per_task: Milli) -> usize {
+    // Offers are listed once for each task, but a claim is only an amount of resources.
+    let n_claimed = promised.claimed_cpus.0 / cpus_per_task.0.max(1);
+    promised.offered.len() + n_claimed as usize
+}
+
 impl<'a> LaneQueue<'a> {
     /// Lets a lane compete in its roles. `is_priced` is whether a role has a price.
     pub(super) fn enqueue(&mut self, lane_index: LaneIndex, is_priced: impl Fn(&str) -> bool) {
         let roles = self.lanes[lane_index].open_role_names();
         for role in roles.iter().copied() {
             // With a price, the rank depends on the bid of the first demand, which is therefore read now.
-            if is_priced(role) && !self.lanes[lane_index].has_read_first_demand {
-                self.advance_to_next_demand(lane_index);
+            if is_priced(role) {
+                self.read_first_demand_once(lane_index);
             }
             let Some(rank) = self.rank(lane_index, role) else {
                 continue;
@@ -75,9 +86,9 @@ impl<'a> LaneQueue<'a> {
         }
     }
 
-    /// The lane that gets the turn of a role, and the role in which it runs. It is the most urgent
-    /// lane of the whole pool; on a tie, a lane of `role` wins. Lanes that `is_hopeless` selects
-    /// are dropped.
+    /// The lane to serve when it is the turn of `role`, and the role in which that lane runs. A more
+    /// urgent lane in another role of the same pool takes the turn; an equally urgent one does not.
+    /// Lanes that `is_hopeless` selects are dropped.
     pub(super) fn first_in_pool(
         &mut self,
         role: &str,
@@ -109,9 +120,7 @@ impl<'a> LaneQueue<'a> {
                 continue;
             }
             // A lane's demands are read only now, because many lanes never get a turn.
-            if !self.lanes[lane_index].has_read_first_demand {
-                self.advance_to_next_demand(lane_index);
-            }
+            self.read_first_demand_once(lane_index);
             let rank = self.rank(lane_index, role);
             if rank == Some(queued_rank) {
                 return Some((queued_rank, lane_index));
@@ -159,6 +168,12 @@ impl<'a> LaneQueue<'a> {
         })
     }
 
+    fn read_first_demand_once(&mut self, lane_index: LaneIndex) {
+        if !self.lanes[lane_index].has_read_first_demand {
+            self.advance_to_next_demand(lane_index);
+        }
+    }
+
     /// Passes on to the next demand of a lane that lacks more than it was promised. If there is no such
     /// demand, the lane is left without a current demand.
     pub(super) fn advance_to_next_demand(&mut self, lane_index: LaneIndex) {
@@ -175,10 +190,9 @@ impl<'a> LaneQueue<'a> {
                 .promised_by_owner
                 .remove(&demand.owner)
                 .unwrap_or_default();
-            // A claim has resources and no tasks, so their number is derived from its cpus.
-            let n_claimed = promised.claimed_cpus.0 / cpus_per_task.0.max(1);
-            let n_promised = promised.offered.len() + n_claimed as usize;
+            let n_promised = n_promised_tasks(&promised, cpus_per_task);
             if !is_app {
+                // The offered tasks are about to launch, so they already count against their submitter.
                 *self.n_running.entry(lane.submitter).or_default() += promised.offered.len();
             }
             demand.count = demand.count.saturating_sub(n_promised);

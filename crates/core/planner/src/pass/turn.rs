@@ -1,7 +1,9 @@
 //! The main loop of a pass. The allocator gives turns to roles, and each turn serves one demand.
 //!
 //! A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal
-//! tasks. A demand launches a task if it can. Otherwise a search looks for room that comes later.
+//! tasks. A demand launches a task if it can. Otherwise a search looks for room that comes later,
+//! and reserves it with a claim: an *assured* claim if only pending kills and offers are in the way,
+//! or the pool's one *waiting* claim if running jobs must end first.
 
 use regency_allocator::{Stage, Turn};
 
@@ -9,7 +11,7 @@ use super::decisions::RoomSource;
 use super::lane::LaneState;
 use super::launch::LaunchResult;
 use super::queue::LaneIndex;
-use super::{LAUNCHES_MAX, Pass};
+use super::{LAUNCHES_MAX, Pass, PoolProgress};
 use crate::cluster::{Horizon, PoolName};
 
 /// The work budget of one pass, in visits of an agent. The pools share it equally, so that a long
@@ -34,6 +36,20 @@ enum SearchOutcome {
     WaitsForOffers,
     Preempted,
     NoRoom,
+}
+
+impl PoolProgress<'_> {
+    /// Whether the pool has used up its searches, and its remaining lanes can be passed over. One more lane must get a
+    /// turn first, which sets `has_skipped_search`. Otherwise the pass would assume that it has seen all of the pool's
+    /// work, and drop the waiting claim of a demand that it never reached.
+    fn is_skipping_searches(&self, failed_searches_max: usize) -> bool {
+        self.has_skipped_search && self.n_failed_searches >= failed_searches_max
+    }
+
+    /// Whether the pool's waiting claim is decided, and it is recorded that more work waits behind it.
+    fn is_waiting_settled(&self) -> bool {
+        self.is_waiting_claim_decided && self.unserved.is_some()
+    }
 }
 
 impl<'a> Pass<'_, 'a> {
@@ -88,34 +104,35 @@ impl<'a> Pass<'_, 'a> {
     /// The lane that gets the turn of a role, and the role in which it runs. That may be another
     /// role of the same pool.
     fn select_lane(&mut self, role: &str) -> Option<(LaneIndex, &'a str)> {
-        // A lane that fits no agent until jobs have ended is still worth a turn if it could get a
-        // waiting claim, preempt, or raise the pool's price with its bid.
+        // A lane is passed over if its turn could change nothing.
         let is_hopeless = |lane: &LaneState<'a>, role: &'a str| {
             let pool = PoolName::from_role(role);
             let Some(no_fit_horizon) = lane.no_fit_horizon(role) else {
+                // It may fit now.
                 return false;
             };
-            if no_fit_horizon == Horizon::AfterJobs || !self.may_claim {
+            let fits_not_even_after_jobs = no_fit_horizon == Horizon::AfterJobs;
+            if fits_not_even_after_jobs || !self.may_claim {
                 return true;
             }
+            // The lane may fit once jobs have ended. Its turn can still get it the waiting claim, preempt
+            // those jobs, or raise the pool's price with its bid.
             let Some(progress) = self.pools.get(&pool) else {
+                // No lane of this pool has searched yet.
                 return false;
             };
-            let is_budget_spent = progress.has_skipped_search
-                && progress.n_failed_searches >= self.failed_searches_max;
-            if is_budget_spent {
+            if progress.is_skipping_searches(self.failed_searches_max) {
                 return true;
             }
-            // The pool's waiting claim is decided, and it is already noted that more work waits.
-            let is_claim_settled = progress.is_waiting_claim_decided && progress.unserved.is_some();
             let may_raise_price = || self.cluster.account(pool).policy.pricing.is_some();
             let may_preempt = || self.cluster.has_victims_for(pool, lane.run_priority);
-            is_claim_settled && !may_raise_price() && !may_preempt()
+            progress.is_waiting_settled() && !may_raise_price() && !may_preempt()
         };
         self.queue.first_in_pool(role, &is_hopeless)
     }
 
-    /// Lets an app wait for the offers of the agents on which it has fewest instances.
+    /// Lets an app wait instead of launching on a worse agent: the agents on which it has fewest
+    /// instances are on offer to a framework, which may decline them.
     fn wait_for_better_agent(&mut self, lane_index: LaneIndex, role: &'a str) {
         match self.place_for_offer_wait(lane_index, &[role]) {
             Some((_, placement)) => self.wait_for_offers(lane_index, role, &placement),
@@ -153,8 +170,11 @@ impl<'a> Pass<'_, 'a> {
             self.cluster.count_as_running(task);
         }
 
-        // Once the log entry is full, new claims are dropped, so those searches count as failed too.
-        if outcome != SearchOutcome::ClaimedFreeRoom || self.decisions.is_log_entry_full() {
+        // A search counts against the pool's limit unless it has claimed free room. Even that counts once the one log
+        // entry for the claims of this pass is full, because further claims are dropped.
+        let has_succeeded =
+            outcome == SearchOutcome::ClaimedFreeRoom && !self.decisions.is_log_entry_full();
+        if !has_succeeded {
             self.pools.entry(pool).or_default().n_failed_searches += 1;
         }
         if outcome == SearchOutcome::NoRoom {

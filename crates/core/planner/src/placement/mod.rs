@@ -78,8 +78,8 @@ impl<'a> Cluster<'a> {
         let Err(shortage) = check(request.shape.needs.amounts()) else {
             return self.place_on(0..self.nodes.len(), request, rules);
         };
-        // A pool that preempts to get its guarantee back may place only tasks that use that guarantee. If only disk is
-        // guaranteed, a task may use none of it until its new volumes are counted, so check again with them.
+        // Larger amounts can pass where smaller ones failed: a pool that preempts to get its guarantee back may place
+        // only tasks that use a guaranteed resource. If that is disk, a task may qualify only by its new volumes.
         if check(request.shape.amounts_with_new_volumes()).is_ok() {
             return self.place_on(0..self.nodes.len(), request, rules);
         }

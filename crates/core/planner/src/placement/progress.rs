@@ -56,7 +56,7 @@ impl<'r, 'a> PlacementProgress<'r, 'a> {
         }
     }
 
-    /// The first member of a gang needs a port for the others to connect to.
+    /// A gang is a group of tasks that start together. Its first needs a port for the others to connect to.
     pub(super) fn needs_gang_port(&self) -> bool {
         self.request.is_gang && self.tasks.is_empty()
     }
@@ -79,6 +79,7 @@ impl<'r, 'a> PlacementProgress<'r, 'a> {
         if let Some(placed) = self.tasks_by_node.get(&node_index) {
             room = room.saturating_sub(&placed.resources);
         }
+        // The seed selects the ports. Each task gets another, because agents on one machine may offer the same ports.
         let seed_offset = self.tasks.len() as u64 * PORT_STRIDE;
         let port_seed = self.request.seed.wrapping_add(seed_offset);
         let mut resources = cluster.fit(node_index, &self.next_shape, &room, port_seed)?;

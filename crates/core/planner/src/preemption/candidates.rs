@@ -52,6 +52,7 @@ impl Cluster<'_> {
             // In a pool with a price, work never preempts other work of that pool.
             goes_first && policy().pricing.is_none()
         } else {
+            // A demand within its pool's guarantee may preempt in pools of any priority.
             justification == Justification::Guarantee
                 || self.account(victim.pool).policy.priority < policy().priority
         }
@@ -72,14 +73,17 @@ impl Cluster<'_> {
             return true;
         }
         self.contested_resources(victim.pool, scarce).any(|name| {
-            victim.amounts.has(name) && account.used_soon.get(name) > guarantee.get(name)
+            let used_after_pending_kills = account.used_soon.get(name);
+            victim.amounts.has(name) && used_after_pending_kills > guarantee.get(name)
         })
     }
 
-    /// The resources in which the use of `pool` is compared with its guarantee: the scarce ones that some pool is
-    /// guaranteed. If no scarce resource is guaranteed, they are all that the guarantee of `pool` names. So a pool
-    /// within its guarantee of cpus is safe from a demand for memory that nobody is guaranteed, but not from a demand
-    /// for GPUs that another pool is guaranteed.
+    /// The resources in which the use of `pool` is compared with its guarantee: the scarce ones that any pool is
+    /// guaranteed, or if there are none, those that `pool` is guaranteed.
+    ///
+    /// Example: `pool` is guaranteed only cpus, and stays within that. If a demand lacks GPUs that another pool is
+    /// guaranteed, GPUs are compared, and `pool` may lose tasks. If it lacks memory that nobody is guaranteed, cpus are
+    /// compared, and `pool` is safe.
     fn contested_resources<'s>(
         &'s self,
         pool: PoolName<'_>,

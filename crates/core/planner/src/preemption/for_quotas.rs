@@ -20,8 +20,9 @@ impl Cluster<'_> {
         let mut kills = Kills::new();
         for pool in pools {
             let is_own = |victim: VictimIndex| self.attempts.victims[victim].pool == pool;
-            // Scarce resources matter only for the guarantees of other pools, and these victims are the pool's own.
-            let candidates = self.victims_in_order(pool, &[], is_own);
+            // These kills serve no guarantee, so no resource needs to be compared with one.
+            let no_scarce_resources = &[];
+            let candidates = self.victims_in_order(pool, no_scarce_resources, is_own);
             let limits = self.account(pool).quota.limits_text();
             let rule = format!("because pool '{pool}' is above its limit {limits}");
             let excess_over_limits = |cluster: &Self| cluster.account(pool).excess_over_limits();
@@ -37,6 +38,7 @@ impl Cluster<'_> {
     pub(crate) fn preempt_for_frameworks(&mut self) -> Kills {
         let wanted = pools_wanted_by_frameworks(self.state);
         let missing = |cluster: &Self| cluster.missing_for_guarantees(&wanted);
+        // The names of the resources that must be freed, such as `cpus`.
         let scarce: Vec<String> = missing(self)
             .iter()
             .map(|(name, _)| name.to_owned())
@@ -110,8 +112,9 @@ impl Cluster<'_> {
         // again only if the excess has grown as a result.
         for victim in victims.iter().rev() {
             self.undo_kills(&[*victim]);
-            let is_needed = !remaining_excess.contains(&excess(self));
-            if is_needed {
+            let excess_if_spared = excess(self);
+            let has_excess_grown = !remaining_excess.contains(&excess_if_spared);
+            if has_excess_grown {
                 self.count_as_killed(&[*victim]);
             }
         }

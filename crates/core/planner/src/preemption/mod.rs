@@ -1,7 +1,7 @@
 //! The choice of the tasks of jobs to preempt for a waiting app or run.
 //!
-//! A *victim* is one task, or a whole gang, that may be killed. Guarantees are compared only in the
-//! *scarce* resources: those that the waiting work lacks.
+//! A *victim* is one task, or a whole gang (tasks that only run together), that may be killed.
+//! Guarantees are compared only in the *scarce* resources: those that the waiting work lacks.
 //!
 //! | module | job |
 //! |---|---|
@@ -49,6 +49,7 @@ pub(crate) type Kills = Vec<(VictimIndex, String)>;
 enum Justification {
     /// The work stays within its pool's guarantee, and so may preempt in pools of any priority.
     Guarantee,
+    /// The work has a higher priority than its victims.
     Priority,
 }
 
@@ -75,30 +76,38 @@ impl<'a> Cluster<'a> {
         }
         let scarce = self.scarce_resources(request, rules);
         let has_guarantee = !self.account(pool).quota.guarantees.is_empty();
-        let mut options = Vec::new();
-        for justification in [Justification::Guarantee, Justification::Priority] {
-            if justification == Justification::Guarantee && !has_guarantee {
-                continue;
-            }
-            let Some(option) =
-                self.find_victim_set(request, run_priority, rules, &scarce, justification)
-            else {
-                continue;
-            };
-            // Victims in the request's own pool may serve only to get back within the guarantee.
-            // Preemption by priority may then need fewer, so it is tried too.
-            let has_own_victims = option
-                .victims
-                .iter()
-                .any(|victim| self.attempts.victims[*victim].pool == pool);
-            options.push(option);
-            if !has_own_victims {
-                break;
-            }
-        }
+        let by_guarantee = if has_guarantee {
+            self.find_victim_set(
+                request,
+                run_priority,
+                rules,
+                &scarce,
+                Justification::Guarantee,
+            )
+        } else {
+            None
+        };
+        // Victims in the request's own pool may have been chosen only to bring that pool back within its
+        // guarantee. Preemption by priority has no such condition, and may then need fewer.
+        let tries_priority = by_guarantee.as_ref().is_none_or(|option| {
+            let mut victims = option.victims.iter();
+            victims.any(|victim| self.attempts.victims[*victim].pool == pool)
+        });
+        let by_priority = if tries_priority {
+            self.find_victim_set(
+                request,
+                run_priority,
+                rules,
+                &scarce,
+                Justification::Priority,
+            )
+        } else {
+            None
+        };
         // The option that places the most tasks wins, and then the one with the fewest victims.
-        let best = options
+        let best = by_guarantee
             .into_iter()
+            .chain(by_priority)
             .min_by_key(|option| (Reverse(option.placement.len()), option.victims.len()))?;
         self.count_as_killed(&best.victims);
         let mut kills = Kills::with_capacity(best.victims.len());
@@ -132,6 +141,7 @@ impl<'a> Cluster<'a> {
         };
         let (victims, placement) =
             self.choose_sparing_guarantees(&candidates, scarce, request, justified_rules)?;
+        // Choosing has counted the victims as killed, but the caller may prefer another set.
         self.undo_kills(&victims);
         if !self.kills_fit_one_log_entry(&victims) {
             return None;

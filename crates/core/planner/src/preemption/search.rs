@@ -24,6 +24,7 @@ impl<'a> Cluster<'a> {
         rules: RoomRules<'_>,
     ) -> Option<(Vec<VictimIndex>, Placement)> {
         let (victims, placement) = self.choose_victims(candidates, request, rules)?;
+        // The check of guarantees replays the kills one by one, so it must begin without them.
         self.undo_kills(&victims);
         let dispensable = self.victims_that_pools_can_lose(&victims, request.pool(), scarce);
         if dispensable == victims {
@@ -68,8 +69,7 @@ impl<'a> Cluster<'a> {
             return None;
         }
         let mut place_after_killing = |n: usize, request: PlacementRequest<'_, 'a>| {
-            self.count_as_killed(&candidates[..n]);
-            self.undo_kills(&candidates[n..]);
+            self.count_only_prefix_as_killed(candidates, n);
             self.place(request, rules).ok()
         };
         let Some(mut placement) = place_after_killing(candidates.len(), request) else {
@@ -93,9 +93,14 @@ impl<'a> Cluster<'a> {
                 too_few = middle;
             }
         }
-        self.count_as_killed(&candidates[..enough]);
-        self.undo_kills(&candidates[enough..]);
+        self.count_only_prefix_as_killed(candidates, enough);
         Some(self.spare_unneeded(&candidates[..enough], placement, request, rules))
+    }
+
+    /// Counts the first `n` candidates as killed and the others as running, whatever an earlier try has left.
+    fn count_only_prefix_as_killed(&mut self, candidates: &[VictimIndex], n: usize) {
+        self.count_as_killed(&candidates[..n]);
+        self.undo_kills(&candidates[n..]);
     }
 
     /// Spares each `chosen` victim without which the tasks still fit on the nodes of `placement`,

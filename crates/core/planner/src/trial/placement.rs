@@ -62,6 +62,7 @@ impl<'a> Trial<'a> {
         self.cluster.mark_claims_ahead_of(&tasks.owner);
         for claim in self.cluster.waiting_claims.values_mut() {
             // The pending tasks of a job are those of all its runs, so they may use what any of these runs has claimed.
+            // Within a pool, only a claim that is marked as first is respected.
             if claim.owner.app_or_job() == tasks.owner {
                 claim.is_first_in_pool = false;
             }
@@ -77,7 +78,7 @@ impl<'a> Trial<'a> {
         is_usable: &dyn Fn(&Node<'_>) -> bool,
     ) -> PlacementOutcome {
         let mut n_placed = 0;
-        // Each role may meet another obstacle. `Budget` is reported before `NoRoom`, and that before `PoolLimit`.
+        // Each role may meet another obstacle. The greatest is reported: `PoolLimit` < `NoRoom` < `Budget`.
         let mut obstacle = Obstacle::PoolLimit;
         for shape in shapes {
             let nodes = &self.cluster.nodes;
@@ -191,7 +192,8 @@ impl<'a> Trial<'a> {
             |node_index| trial_rank(&cluster.nodes[node_index], shape),
             try_node,
         );
-        self.spend_visits(FIT_VISITS + cluster.accounts.len() + n_nodes_tried * visits_per_node)?;
+        let setup_visits = FIT_VISITS + cluster.accounts.len();
+        self.spend_visits(setup_visits + n_nodes_tried * visits_per_node)?;
         let obstacle = if is_at_limit {
             Obstacle::PoolLimit
         } else {

@@ -2,6 +2,9 @@
 //!
 //! An *assured* claim keeps room that is about to be free, and is offered once it is. A *waiting*
 //! claim keeps room that tasks of jobs still use. A claim's *parts* are its resources on each agent.
+//!
+//! `self` has the decisions of the pass, and `cluster.state` the stored claims. `cluster.waiting_claims` is the
+//! pass's working copy of the waiting claims, to which it has added some and from which it has dropped others.
 
 use std::collections::BTreeSet;
 
@@ -26,23 +29,33 @@ impl Decisions<'_> {
         now: ClusterTime,
     ) -> Vec<ClaimChange> {
         let state = cluster.state;
-        let (unchanged_rooms, changed_rooms): (Vec<_>, Vec<_>) = self
+        // An app claims the room of its ending instances, to keep it for their successors.
+        let (unchanged_app_claims, changed_app_claims): (Vec<_>, Vec<_>) = self
             .kept_rooms
             .iter()
             .map(|(owner, room)| room.assured_claim(cluster, owner))
             .partition(|request| is_up_to_date(state, request, now));
-        let mut changes = self.releases(cluster, &unchanged_rooms);
+        let mut changes = self.releases(cluster, &unchanged_app_claims);
 
-        let mut offered = OfferedClaims::default();
-        for claim in state
-            .claims()
-            .filter(|claim| self.untouched_claims.contains(claim.owner.as_str()))
-        {
-            if claim.offers().next().is_some() {
-                offered.add(&claim.role, &to_request(claim).resources);
-            }
-        }
-        // Each restart gets a second claim of its app, which is offered in the same transaction.
+        // `offered` sums up the claimed room that is in offers, so that `offers_of_run_claims` offers none of it twice.
+        let mut offered = self.offered_untouched_claims(state);
+        changes.extend(self.offers_for_successors(cluster, &mut offered));
+        changes.extend(changed_app_claims.into_iter().map(ClaimChange::Put));
+
+        let unoffered = self.put_run_claims(cluster, now, &mut changes, &mut offered);
+        changes.extend(self.waiting_claim_changes(cluster, now));
+        changes.extend(self.offers_of_run_claims(cluster, &unoffered, offered));
+        changes
+    }
+
+    /// Offers apps the part of their kept room in which a successor can start now, and adds it to `offered`. That part
+    /// becomes a second claim, under the app's `starting_key`, so that the rest stays kept without an offer.
+    fn offers_for_successors(
+        &self,
+        cluster: &Cluster<'_>,
+        offered: &mut OfferedClaims,
+    ) -> Vec<ClaimChange> {
+        let mut changes = Vec::new();
         for (owner, room) in &self.restarts {
             let request = ClaimRequest {
                 owner: owner.starting_key(),
@@ -52,23 +65,32 @@ impl Decisions<'_> {
             changes.push(ClaimChange::Put(request));
             changes.push(ClaimChange::Offer(owner.starting_key()));
         }
-        changes.extend(changed_rooms.into_iter().map(ClaimChange::Put));
-
-        let unoffered = self.put_run_claims(cluster, now, &mut changes, &mut offered);
-        changes.extend(self.waiting_claim_changes(cluster, now));
-        changes.extend(self.offers_of_run_claims(cluster, &unoffered, offered));
         changes
+    }
+
+    /// Sums up the stored claims that have an offer, and that this pass neither renews nor releases.
+    fn offered_untouched_claims(&self, state: &State) -> OfferedClaims {
+        let mut offered = OfferedClaims::default();
+        for claim in state
+            .claims()
+            .filter(|claim| self.untouched_claims.contains(claim.owner.as_str()))
+        {
+            if claim.offers().next().is_some() {
+                offered.add(&claim.role, &to_request(claim).resources);
+            }
+        }
+        offered
     }
 
     /// Releases the stored claims that do not stay as they are.
     fn releases(
         &self,
         cluster: &Cluster<'_>,
-        unchanged_rooms: &[ClaimRequest],
+        unchanged_app_claims: &[ClaimRequest],
     ) -> Vec<ClaimChange> {
         let mut staying: BTreeSet<&str> = self.untouched_claims.clone();
-        // A stored waiting claim stays only if the model has kept it (`is_stored`). One that was
-        // dropped is released, even if its owner now gets a new one.
+        // If the pass dropped a stored waiting claim and made a new one for the same owner, the new one has
+        // `is_stored` unset, and the old one is released.
         let continued = cluster
             .waiting_claims
             .values()
@@ -79,7 +101,11 @@ impl Decisions<'_> {
                 .iter()
                 .map(|claim| claim.owner.as_str()),
         );
-        staying.extend(unchanged_rooms.iter().map(|claim| claim.owner.as_str()));
+        staying.extend(
+            unchanged_app_claims
+                .iter()
+                .map(|claim| claim.owner.as_str()),
+        );
         cluster
             .state
             .claims()
@@ -127,7 +153,6 @@ impl Decisions<'_> {
     /// Stores the waiting claims that are new, have moved or are about to expire.
     fn waiting_claim_changes(&self, cluster: &Cluster<'_>, now: ClusterTime) -> Vec<ClaimChange> {
         let state = cluster.state;
-        // A recorded claim is left out if the model has dropped it since.
         let waiting_owners: BTreeSet<&str> = cluster
             .waiting_claims
             .values()
@@ -136,7 +161,8 @@ impl Decisions<'_> {
         let mut changes = Vec::new();
         let mut additions = Vec::new();
         for (owner, room) in &self.waiting_claims {
-            if !waiting_owners.contains(owner.as_str()) {
+            let was_dropped_later_in_pass = !waiting_owners.contains(owner.as_str());
+            if was_dropped_later_in_pass {
                 continue;
             }
             let request = room.waiting_claim(cluster, owner);

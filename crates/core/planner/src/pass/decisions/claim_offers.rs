@@ -1,4 +1,6 @@
 //! The choice of the claims of runs that can be offered now, because all their room has become free.
+//!
+//! A *claim* keeps resources for a run of a job while the tasks that use them end or are preempted.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,7 @@ use super::Decisions;
 use crate::cluster::{Cluster, PoolName};
 
 impl Decisions<'_> {
-    /// Offers the claims of runs whose resources are free beside those that are `offered` already.
+    /// Offers each of the `unoffered` claims that fits beside the claims that are `offered` already.
     pub(super) fn offers_of_run_claims(
         &self,
         cluster: &Cluster<'_>,
@@ -18,10 +20,12 @@ impl Decisions<'_> {
         mut offered: OfferedClaims,
     ) -> Vec<ClaimChange> {
         let state = cluster.state;
-        // The room of restarting instances counts as taken. Otherwise a run would start in it, and
-        // the app would have to wait for the run's victims to end.
-        let kept = self.kept_rooms.values().flat_map(|room| &room.parts);
-        for (node_index, resources) in kept.chain(&self.unseen_ends) {
+        // Room that is kept for restarting app instances counts as if it were offered. Otherwise a run whose preempted
+        // tasks are still ending would start in that room, and the app would have to wait for those tasks instead.
+        let kept_for_restarts = self.kept_rooms.values().flat_map(|room| &room.parts);
+        // The same holds for app instances that ended so recently that their restart is not requested yet.
+        let not_requested_yet = &self.unseen_ends;
+        for (node_index, resources) in kept_for_restarts.chain(not_requested_yet) {
             let agent = cluster.nodes[*node_index].agent.id.clone();
             *offered.by_agent.entry(agent).or_default() += resources;
         }
@@ -32,13 +36,22 @@ impl Decisions<'_> {
                     .node_index_of(agent)
                     .is_some_and(|node_index| cluster.nodes[node_index].is_attached)
             };
-            if offered.has_room_for(state, request) && request.resources.keys().all(is_attached) {
+            if offered.fits_on_agents(state, request)
+                && offered.fits_in_pool_limits(state, request)
+                && is_framework_subscribed_to_role(state, request)
+                && request.resources.keys().all(is_attached)
+            {
                 offered.add(&request.role, &request.resources);
                 changes.push(ClaimChange::Offer(request.owner.clone()));
             }
         }
         changes
     }
+}
+
+fn is_framework_subscribed_to_role(state: &State, claim: &ClaimRequest) -> bool {
+    let framework = state.framework(&claim.framework);
+    framework.is_some_and(|it| it.is_subscribed() && it.spec.roles.contains(&claim.role))
 }
 
 /// The sums of the claims that are offered, or will be by this transaction.
@@ -58,20 +71,22 @@ impl OfferedClaims {
         }
     }
 
-    /// Whether a claim fits now, on its agents and within the limits of its pool. It does not while
-    /// its victims are still ending.
-    fn has_room_for(&self, state: &State, claim: &ClaimRequest) -> bool {
-        let pool = PoolName::from_role(&claim.role).as_str();
-        let mut amounts = Quantities::new();
-        for (agent_id, resources) in &claim.resources {
+    /// A claim does not fit while the tasks that were preempted for it are still ending.
+    fn fits_on_agents(&self, state: &State, claim: &ClaimRequest) -> bool {
+        claim.resources.iter().all(|(agent_id, resources)| {
             let unused = state
                 .agent(agent_id)
                 .map(|agent| agent.total.saturating_sub(&agent.allocated));
             let offered = self.by_agent.get(agent_id).cloned().unwrap_or_default();
             let free = unused.unwrap_or_default().saturating_sub(&offered);
-            if !free.contains(resources) {
-                return false;
-            }
+            free.contains(resources)
+        })
+    }
+
+    fn fits_in_pool_limits(&self, state: &State, claim: &ClaimRequest) -> bool {
+        let pool = PoolName::from_role(&claim.role).as_str();
+        let mut amounts = Quantities::new();
+        for resources in claim.resources.values() {
             amounts.add_all(&quota_amounts(resources));
         }
         let mut used = state.consumed_quota(pool).without_offers();
@@ -84,8 +99,6 @@ impl OfferedClaims {
                 .get(name)
                 .is_none_or(|limit| used.get(name) + amount <= *limit)
         };
-        let framework = state.framework(&claim.framework);
         amounts.iter().all(is_allowed)
-            && framework.is_some_and(|it| it.is_subscribed() && it.spec.roles.contains(&claim.role))
     }
 }

@@ -100,7 +100,7 @@ struct NewRunClaim<'a> {
 pub(super) enum RoomSource {
     /// It is free soon without further kills.
     FreeSoon,
-    /// Attempts are killed for it.
+    /// Tasks of jobs are killed for it.
     Preemption,
 }
 
@@ -113,7 +113,7 @@ pub(super) enum ExhaustedQuota<'a> {
 }
 
 impl<'a> Decisions<'a> {
-    /// Records an offer of these resources to an owner, for `n_tasks` tasks.
+    /// Records a launch: these resources will be offered to the owner, which starts `n_tasks` tasks on them.
     pub(super) fn add_offer(
         &mut self,
         owner: &Owner,
@@ -173,9 +173,9 @@ impl<'a> Decisions<'a> {
     /// Whether an app has an assured claim. It then cannot have a waiting one, because the state
     /// stores one claim per owner.
     pub(super) fn has_kept_room(&self, owner: &Owner) -> bool {
-        self.kept_rooms.contains_key(owner)
-            || self.stops.contains_key(owner)
-            || self.untouched_claims.contains(owner.as_str())
+        let has_claim_for_successor = self.stops.contains_key(owner);
+        let keeps_stored_claim = self.untouched_claims.contains(owner.as_str());
+        self.kept_rooms.contains_key(owner) || has_claim_for_successor || keeps_stored_claim
     }
 
     pub(super) fn allow_instance_stop(&mut self, owner: &Owner, stop: StopPermission) {
@@ -187,7 +187,7 @@ impl<'a> Decisions<'a> {
         self.retained_run_claims.push(claim);
     }
 
-    /// Keeps a stored claim without renewing it.
+    /// Keeps a stored claim without renewing it, as when it is not known yet whether its owner still waits.
     pub(super) fn leave_untouched(&mut self, claim: &'a Claim) {
         self.untouched_claims.insert(&claim.owner);
     }

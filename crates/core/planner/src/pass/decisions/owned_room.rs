@@ -1,4 +1,5 @@
-//! The room that a pass gives to one app or run (its *owner*), as a claim or as offers.
+//! The resources on agents (*room*) that a pass of the planner gives to one app or job run, its *owner*. They become
+//! offers to launch tasks now, or a claim that keeps them for a later launch.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +33,7 @@ impl<'a> OwnedRoom<'a> {
         *self.n_tasks.entry(node_index).or_default() += n_tasks;
     }
 
+    /// A claim that waits for the tasks that use the room to end on their own.
     pub(super) fn waiting_claim(&self, cluster: &Cluster<'_>, owner: &Owner) -> ClaimRequest {
         ClaimRequest {
             is_assured: false,
@@ -39,6 +41,7 @@ impl<'a> OwnedRoom<'a> {
         }
     }
 
+    /// A claim on room that is free, or whose tasks are being killed.
     pub(crate) fn assured_claim(&self, cluster: &Cluster<'_>, owner: &Owner) -> ClaimRequest {
         let parts = self.parts.iter();
         ClaimRequest {

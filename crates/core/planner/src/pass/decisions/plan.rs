@@ -1,6 +1,7 @@
-//! The plan that a pass returns: offers, changes of claims, kills and prices.
+//! The plan that a pass of the planner returns: offers, changes of claims, kills and prices.
 //!
-//! The *engines* are the built-in frameworks of apps and jobs; all others are *outside* frameworks.
+//! The *engines* are the built-in frameworks of apps and jobs; all others are *outside* frameworks. A *claim* keeps
+//! resources for one app or job run, its *owner*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,6 +64,15 @@ pub(crate) struct PassResult {
     pub(crate) awaited_agents: BTreeSet<AgentId>,
 }
 
+/// Whether another pass should soon follow this change. The resources of an assured claim are free or being freed,
+/// so it can soon be offered. Any other claim only waits for tasks to end, and following it up could be a busy loop.
+fn needs_follow_up(change: &ClaimChange) -> bool {
+    match change {
+        ClaimChange::Put(claim) => claim.is_assured,
+        ClaimChange::Offer(_) | ClaimChange::Release(_) => true,
+    }
+}
+
 impl Decisions<'_> {
     pub(crate) fn into_result(
         self,
@@ -70,7 +80,8 @@ impl Decisions<'_> {
         now: ClusterTime,
         outside_offers: Vec<OfferPlan>,
     ) -> PassResult {
-        // Restarts are offered through their claims, so they are in `planned_offers` but not in `plan.offers`.
+        // A restart launches an instance in resources that its app has claimed. The state makes that offer when it applies
+        // `plan.claims`, so it is in `planned_offers` but not in `plan.offers`.
         let restarts = self.restarts.iter();
         let mut planned_offers: Vec<_> = restarts
             .flat_map(|(owner, room)| room.offers(cluster, owner))
@@ -87,8 +98,7 @@ impl Decisions<'_> {
             ..Plan::default()
         };
         for (owner, room) in &self.launches {
-            // A role whose offers are still suppressed gets its offer in a pass after it was
-            // revived.
+            // If the engine has suppressed offers for this role, the launch waits until it has revived them.
             let framework = owner.framework().current(cluster.state);
             if framework.is_some_and(|engine| !engine.suppressed.contains(room.role)) {
                 let offers = room.offers(cluster, owner);
@@ -98,12 +108,8 @@ impl Decisions<'_> {
             }
         }
         plan.offers.extend(outside_offers);
-        // Another pass follows soon if an offered claim of an app has yet to be released, or claims
-        // have changed. Storing a waiting claim does not count: it frees nothing, and making and
-        // releasing one could become a busy loop.
-        let is_waiting =
-            |it: &ClaimChange| matches!(it, ClaimChange::Put(claim) if !claim.is_assured);
-        if self.has_offered_claims || !plan.claims.iter().all(is_waiting) {
+        // The claim of an app that has been offered must be released by a later pass, once the offers are answered.
+        if self.has_offered_claims || plan.claims.iter().any(needs_follow_up) {
             plan.shorten_pause(FOLLOW_UP_PAUSE);
         }
         PassResult {
@@ -114,6 +120,7 @@ impl Decisions<'_> {
         }
     }
 
+    /// In a pool with a price, runs bid for resources.
     /// A winner pays the highest bid that is left waiting, at least the pool's minimum price (`floor`),
     /// and never more than its own bid. `None` in a pool without a price.
     fn award(&self, cluster: &Cluster<'_>, claim: &NewRunClaim<'_>) -> Option<Award> {

@@ -14,14 +14,16 @@ use crate::pass::Pass;
 use crate::pass::memory::continue_timer;
 
 impl<'a> Pass<'_, 'a> {
-    /// Counts the room of instances that are being killed as free soon, on the agents that have an
-    /// assured claim or a vacated task.
+    /// Counts the room (the resources) of instances that are being killed as free soon. This is done only on agents
+    /// where work is to start in that room:
     ///
-    /// An agent with only a waiting claim is left out, or that claim would change the room that it
-    /// was computed from.
+    /// - agents with a vacated task;
+    /// - agents with an *assured* claim: room kept for an app or run, all of which is free or being freed by kills.
     ///
-    /// `seen_by_engine` is the state from which the engine made its demands. A task that was killed
-    /// later counts only if it is listed as vacated, since otherwise its app has not requested the room yet.
+    /// The agents of other claims are left out. Each pass computes those claims again from the free room, so they must
+    /// not change what counts as free.
+    ///
+    /// `seen_by_engine` is the state from which the service engine made its demands.
     pub(crate) fn count_killed_instances_as_ending(&mut self, seen_by_engine: Option<&State>) {
         let assured = self.cluster.state.claims().filter(|claim| claim.is_assured);
         let claimed_agents = assured.flat_map(|claim| claim.parts.keys());
@@ -35,9 +37,12 @@ impl<'a> Pass<'_, 'a> {
         let vacated_generations: BTreeSet<_> =
             vacated.clone().map(|task| task.generation).collect();
         let may_count_as_free = |task: &Task| {
+            if vacated_generations.contains(&task.generation) {
+                return true;
+            }
+            // If the engine has seen the task but not its kill, it may yet request the room for a successor.
             let task_as_seen = seen_by_engine.and_then(|state| state.task(&task.key));
             task_as_seen.is_none_or(|seen| seen.kill.is_some())
-                || vacated_generations.contains(&task.generation)
         };
         self.cluster.count_killed_instances_as_ending(
             claimed_agents.chain(vacated.map(|task| &task.agent)),
@@ -45,7 +50,8 @@ impl<'a> Pass<'_, 'a> {
         );
     }
 
-    /// Withholds the room of an instance whose end the service engine has not seen yet.
+    /// Withholds the room of an instance whose end the service engine has not seen yet, for at most
+    /// [`UNSEEN_END_MAX`].
     pub(super) fn withhold_unseen_end(&mut self, task: &'a Task) {
         let Some(node_index) = self.cluster.usable_node_index_of(&task.agent) else {
             return;
@@ -57,6 +63,8 @@ impl<'a> Pass<'_, 'a> {
             self.now,
         );
         if unseen_for < UNSEEN_END_MAX {
+            // The room could be taken in three ways: by a placement of this pass, by the offer of a run's
+            // claim, or by an offer of the allocator.
             let consumer = QuotaConsumer::app(&task.role);
             self.cluster
                 .set_aside(consumer, node_index, &task.resources);

@@ -45,6 +45,7 @@ impl<'a> Pass<'_, 'a> {
     /// while the service engine's demands are unknown.
     pub(super) fn serve_apps_before_turns(&mut self, apps: Option<&AppDemands<'a>>) {
         let mut lanes = self.add_app_claims(apps.is_some());
+        self.refresh_waiting_preemptors();
         // Apps with a newly vacated task go first. An app whose older room is gone must not take
         // what another app has just vacated.
         lanes.sort_by_cached_key(|lane_index| !self.has_newly_vacated_task(*lane_index));
@@ -71,6 +72,18 @@ impl<'a> Pass<'_, 'a> {
         self.launch_on_every_agent();
         self.use_kept_rooms(movable);
         self.forget_old_preemptors();
+    }
+
+    /// Starts `PREEMPTOR_MEMORY` again for each app that has preempted jobs and still waits for an instance.
+    fn refresh_waiting_preemptors(&mut self) {
+        for lane in &self.queue.lanes {
+            if let Some(demand) = &lane.current_demand
+                && !lane.open_roles.is_empty()
+                && let Some(time) = self.memory.apps_that_preempted.get_mut(&demand.owner)
+            {
+                *time = self.now;
+            }
+        }
     }
 
     fn forget_old_preemptors(&mut self) {
@@ -106,10 +119,6 @@ impl<'a> Pass<'_, 'a> {
             let has_vacated_tasks = !demand.restart.vacated.is_empty();
             if claim.is_some() || replaces_running_instance || has_vacated_tasks {
                 lanes.push(lane_index);
-            }
-            // The app still has a demand, so `PREEMPTOR_MEMORY` starts again.
-            if let Some(time) = self.memory.apps_that_preempted.get_mut(&demand.owner) {
-                *time = self.now;
             }
         }
         for claim in claims {

@@ -51,7 +51,7 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// If the successor fits in the place of `task` or in the app's claim, allows the stop and sets the
+    /// If the successor fits in place of the predecessor `task` or in the app's claim, allows the stop and sets the
     /// successor's room aside.
     fn try_allow_stop(
         &mut self,
@@ -71,13 +71,14 @@ impl<'a> Pass<'_, 'a> {
             return StopDecision::SuccessorLacksRoom;
         };
         let owner = &demand.owner;
+        // The successor need not queue for the nodes and the quota that its app already has.
         let mut entitlement = Entitlement::default();
         if let Some(node_index) = self.cluster.usable_node_index_of(&task.agent) {
             entitlement.add_task(node_index, task, request.pool());
         }
         entitlement.add_claimed_room(stored_room);
         if !self.supports_claims {
-            // No room can be claimed beforehand, so room on any node is enough for the stop.
+            // The cluster's feature level is too low to claim room beforehand, so room on any node allows the stop.
             entitlement.nodes.extend(0..self.cluster.nodes.len());
         }
         // Tries one successor as if the predecessor were gone.

@@ -54,7 +54,8 @@ impl<'a> Pass<'_, 'a> {
             .placement_request(role)?
             .only_required();
         let free_now = RoomRules::default().for_launch();
-        let in_place = self.place_entitled(entitlement, request, 1, free_now);
+        let n_tasks = 1;
+        let in_place = self.place_entitled(entitlement, request, n_tasks, free_now);
         let is_for_every_agent = request.shape.slots.is_some();
         let anywhere = if is_for_every_agent {
             None
@@ -81,6 +82,7 @@ impl<'a> Pass<'_, 'a> {
     ) {
         let lane = &mut self.queue.lanes[lane_index];
         let kept = std::mem::take(&mut lane.kept_room);
+        // Each future successor counts as placed, so that the app's constraints and spreading take it into account.
         for (node_index, resources) in &kept {
             lane.add_task_to_shapes(&self.cluster, *node_index, resources);
         }
@@ -94,6 +96,7 @@ impl<'a> Pass<'_, 'a> {
         let parts = sum_by_node(&kept);
         self.decisions
             .add_kept_room(&demand.owner, role, parts.clone());
+        // The allocator already keeps `stored_room` out of its offers, but does not know the rest of the claim yet.
         self.withhold_unstored_room(role, &parts, stored_room);
     }
 }

@@ -47,7 +47,7 @@ impl<'a> Pass<'_, 'a> {
         if !self.may_claim {
             return;
         }
-        // A demand that would not fit even if all jobs ended claims nothing, and raises no price.
+        // A demand that would not fit even if all jobs ended has nothing to wait for.
         let Ok(required_tasks) = self
             .cluster
             .place(request.only_required(), rules.after_jobs())
@@ -68,19 +68,28 @@ impl<'a> Pass<'_, 'a> {
         for (_, resources) in &required_tasks {
             required_amounts.add_resources(resources);
         }
+        let is_at_limit = self.would_exceed_pool_limit(pool, rules, &required_amounts);
+
+        let outcome = self.take_waiting_claim(lane_index, role, &required_amounts);
+        let has_unclaimed_work = wants_more || outcome == ClaimOutcome::NoClaim;
+        // Lower pools leave nodes free for unserved work. That is useless if its own pool's limit holds it back.
+        if has_unclaimed_work && !is_at_limit {
+            self.record_unserved(lane_index, role, required_amounts);
+        }
+    }
+
+    fn would_exceed_pool_limit(
+        &self,
+        pool: PoolName<'a>,
+        rules: RoomRules<'static>,
+        amounts: &Quantities,
+    ) -> bool {
         let ignoring_waiting_claims = RoomRules {
             claims: AvoidedClaims::Assured,
             ..rules
         };
         let quota = RemainingQuota::new(&self.cluster, pool, ignoring_waiting_claims);
-        let is_at_limit = matches!(quota.check(&required_amounts), Err(Shortage::Limit(_)));
-
-        let outcome = self.take_waiting_claim(lane_index, role, &required_amounts);
-        let has_unclaimed_work = wants_more || outcome == ClaimOutcome::NoClaim;
-        // Work that its own pool's limit holds back could not use nodes that are left to it.
-        if has_unclaimed_work && !is_at_limit {
-            self.record_unserved(lane_index, role, required_amounts);
-        }
+        matches!(quota.check(amounts), Err(Shortage::Limit(_)))
     }
 
     /// If the demand is the first of its pool to wait, keeps, moves or makes its waiting claim.

@@ -17,6 +17,10 @@ impl<'a> Pass<'_, 'a> {
     /// offers. Unlike runs and apps, outside frameworks can never use room that a claim keeps.
     pub(super) fn spares_guarantees(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
         let cluster = &self.cluster;
+        // A claim within the guarantee of its own pool need not spare those of others.
+        if cluster.precedence_of_claim(pool, claim).is_below_guarantee {
+            return true;
+        }
         let mut owed = Quantities::new();
         let wanted = pools_wanted_by_frameworks(cluster.state)
             .into_iter()
@@ -25,16 +29,13 @@ impl<'a> Pass<'_, 'a> {
             owed.add_all(&cluster.account(other).unused_guarantee());
         }
         let mut free = cluster.headroom(Horizon::Soon);
+        // A claim keeps room from other work only once its owner is known to be first in its pool's queue.
         for other_claim in cluster
             .waiting_claims
             .values()
             .filter(|other| other.is_first_in_pool)
         {
             free = free.less(&self.idle_amounts(other_claim));
-        }
-        // A claim within the guarantee of its own pool need not spare those of others.
-        if cluster.precedence_of_claim(pool, claim).is_below_guarantee {
-            return true;
         }
         // If the guarantees already exceed what is free, the claim only must not make that worse.
         let owed_and_free = owed.least(&free);
@@ -52,7 +53,8 @@ impl<'a> Pass<'_, 'a> {
         sum
     }
 
-    /// The unserved work of pools that rank before this one. A new claim avoids the nodes that such
+    /// The work that waits without a claim in pools that rank before this one. Pools rank by precedence (an unmet
+    /// guarantee, then priority), and then by the smaller share of the cluster. A new claim avoids the nodes that such
     /// work could use; otherwise pools would alternate regardless of their weights and priorities.
     ///
     /// There is one exception, so that a stream of small tasks cannot block a large one forever. A claimant that has
@@ -70,6 +72,7 @@ impl<'a> Pass<'_, 'a> {
                 continue;
             };
             let is_larger_than_rival = match rival {
+                // Its needs are unknown, and it may take any amount, however small.
                 UnservedDemand::Framework => true,
                 UnservedDemand::Tasks {
                     amounts: rival_amounts,

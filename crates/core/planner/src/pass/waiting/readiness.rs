@@ -51,11 +51,9 @@ impl<'a> Pass<'_, 'a> {
             .placement_request(role)?
             .only_required();
         let rules = self.room_rules(lane_index);
-        let nodes = cluster.candidate_nodes(
-            0..cluster.nodes.len(),
-            request.shape,
-            rules.for_waiting_claim(),
-        );
+        let rules_after_jobs = rules.for_waiting_claim();
+        let nodes =
+            cluster.candidate_nodes(0..cluster.nodes.len(), request.shape, rules_after_jobs);
         let mut order: Vec<_> = nodes
             .filter(|node_index| may_claim_node(*node_index))
             .filter_map(|node_index| self.readiness(node_index, request, rules))
@@ -64,17 +62,15 @@ impl<'a> Pass<'_, 'a> {
         if node_order == NodeOrder::ReadiestLast {
             order.reverse();
         }
+        // The position in `order` serves as the rank of a node. Nodes that are not in `order` are never looked up.
         let mut positions = vec![0; cluster.nodes.len()];
         for (position, entry) in order.iter().enumerate() {
             positions[entry.node_index] = position;
         }
         let nodes = order.iter().map(|entry| entry.node_index);
-        let placement = cluster.place_ranked(
-            nodes,
-            request,
-            rules.for_waiting_claim(),
-            |node_index, _| positions[node_index],
-        );
+        let placement = cluster.place_ranked(nodes, request, rules_after_jobs, |node_index, _| {
+            positions[node_index]
+        });
         // An instance that replaces another need not claim what the old one will free.
         let parts = self.room_needed_beyond_predecessor(lane_index, &placement.ok()?);
         if parts.is_empty() { None } else { Some(parts) }

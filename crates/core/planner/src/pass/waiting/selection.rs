@@ -75,9 +75,11 @@ impl<'a> Pass<'_, 'a> {
         })
     }
 
-    /// Up to two claims. The first is on the nodes that are ready soonest. It may keep so much room
-    /// idle that it breaks its pool's limit or another pool's guarantee. Then the nodes that are ready
-    /// last are tried too, where the least room is idle.
+    /// Proposes a claim on the nodes that are ready soonest.
+    ///
+    /// Much of that room may be free already, and stays idle while the claim waits. If that breaks the pool's limit
+    /// or another pool's guarantee, the nodes that are ready last are tried too. A claim that breaks a guarantee is
+    /// dropped; one that only breaks the limit is returned as a last resort.
     fn propose_claims(
         &self,
         lane_index: LaneIndex,
@@ -143,6 +145,7 @@ impl<'a> Pass<'_, 'a> {
             return true;
         }
         let Some(request) = lane.placement_request(role) else {
+            // The app can claim nothing in this role now, so there is nothing to compare the claim with.
             return true;
         };
         claim.parts.iter().all(|(node_index, part)| {
