@@ -37,6 +37,10 @@ fn ancestors<'a>(
     ancestor_runs
 }
 
+fn has_failed(run: &Run) -> bool {
+    run.end.is_some_and(|end| end.outcome.is_failure())
+}
+
 fn is_clean_up(run: &Run) -> bool {
     run.parents
         .iter()
@@ -46,12 +50,12 @@ fn is_clean_up(run: &Run) -> bool {
 /// An unfinished run that `run` must still wait for, although its parents have ended.
 ///
 /// In a chain A, B, C, the run B may be stopped before it starts, while A still runs. C then waits
-/// for A. If B has failed by missing its deadline, C does not wait unless it is a clean-up, so that
-/// it can report the failure.
+/// for A. But if B has failed by missing its deadline, C does not wait, so that it can report that
+/// failure immediately. A clean-up C waits for A in both cases.
 pub(crate) fn unfinished_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> Option<&'a Run> {
-    let also_waits_for_parents_of = |ancestor: &Run| match ancestor.end {
-        Some(end) if ancestor.started.is_none() => is_clean_up(run) || !end.outcome.is_failure(),
-        _ => false,
+    let also_waits_for_parents_of = |ancestor: &Run| {
+        let ended_without_starting = ancestor.end.is_some() && ancestor.started.is_none();
+        ended_without_starting && (is_clean_up(run) || !has_failed(ancestor))
     };
     ancestors(catalog, run, also_waits_for_parents_of)
         .into_iter()
@@ -60,13 +64,16 @@ pub(crate) fn unfinished_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> Opt
 
 /// The earliest failure among the runs that `run` depends on, directly or not.
 pub(crate) fn first_failed_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> Option<&'a Run> {
-    let has_failed = |it: &&Run| it.end.is_some_and(|end| end.outcome.is_failure());
-    let failed = all_ancestors(catalog, run).into_iter().filter(has_failed);
+    let failed = all_ancestors(catalog, run)
+        .into_iter()
+        .filter(|it| has_failed(it));
     failed.min_by_key(|it| it.end.map(|end| end.at))
 }
 
-/// Whether a run continues when its workflow is stopped: it is a clean-up, or waits for one. A run
-/// that is held after a restore does not, since it would block its schedule until it is released.
+/// Whether a run continues when its workflow is stopped: it is a clean-up, or waits for one.
+///
+/// A run that was unfinished in a restored backup is held until a user releases it. It does not
+/// continue, since it would block its schedule for all that time.
 pub(crate) fn survives_stop(catalog: &Catalog, run: &Run) -> bool {
     let mut run_and_awaited = ancestors(catalog, run, |it| it.end.is_none());
     run_and_awaited.push(run);

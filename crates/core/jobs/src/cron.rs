@@ -147,9 +147,9 @@ pub fn warning(expression: &str, dialect: Dialect) -> Option<String> {
     let [minute, hour, day, _, weekday, ..] = *without_second(&fields) else {
         return None;
     };
-    if let [_, _, _, _, _, "*" | "?"] = fields[..]
-        && dialect == Dialect::Cron
-    {
+    // In Quartz, six fields begin with the second, and often end like this.
+    let looks_like_quartz = matches!(fields[..], [_, _, _, _, _, "*" | "?"]);
+    if looks_like_quartz && dialect == Dialect::Cron {
         return Some(format!(
             "six fields begin with the minute and end with the year; if the first is the second, write '{expression} *'"
         ));
@@ -180,6 +180,15 @@ pub(crate) fn ambiguous_days(expression: &str) -> Option<[&str; 2]> {
         return None;
     };
     Some([day, weekday]).filter(|days| days.iter().all(|it| !it.starts_with(['*', '?'])))
+}
+
+/// The error for an expression, with only the last clause of the parser's message.
+fn syntax_error(expression: &str, parser_message: &str) -> CronError {
+    let last_clause = parser_message.rsplit(": ").next().unwrap_or_default();
+    CronError::Syntax {
+        expression: expression.to_owned(),
+        reason: last_clause.trim_end_matches('.').to_owned(),
+    }
 }
 
 impl Timetable {
@@ -221,25 +230,15 @@ impl Timetable {
         let is_fixed_time = minute_and_hour
             .iter()
             .all(|field| !field.starts_with(['*', '?']));
+        // Cron, too, requires both if either day begins with `*`, as `*/2` does.
         let must_match_both_days =
             dialect == Dialect::Metronome || ambiguous_days(expression).is_none();
         let parser = CronParser::builder()
             .sloppy_ranges(true)
             .dom_and_dow(must_match_both_days);
         let cron = parser.build().parse(&fields.join(" "));
-        let invalid = |reason: String| {
-            let reason = reason
-                .rsplit(": ")
-                .next()
-                .unwrap_or_default()
-                .trim_end_matches('.');
-            CronError::Syntax {
-                expression: expression.to_owned(),
-                reason: reason.to_owned(),
-            }
-        };
         Ok(Self {
-            cron: cron.map_err(|reason| invalid(reason.to_string()))?,
+            cron: cron.map_err(|error| syntax_error(expression, &error.to_string()))?,
             zone,
             is_fixed_time,
         })

@@ -1,4 +1,5 @@
-//! Keys of the documents that store jobs in the replicated state. Keys and values are a stored format.
+//! Keys of the documents that store jobs in the replicated state, and the store space that each is charged.
+//! Keys and values are a stored format.
 //!
 //! | key | value |
 //! |---|---|
@@ -89,7 +90,8 @@ impl DocumentKey {
         };
         match self {
             Self::Job(..) => {
-                // A definition also pays for its job's record. Both grow with the number of schedules.
+                // A definition also pays for its job's record. Both grow with the number of schedules, so the
+                // record is estimated at twice the size of the definition.
                 let estimated_record_bytes = RECORD_BYTES_MAX.min(2 * bytes);
                 StoreSize {
                     documents: 2,

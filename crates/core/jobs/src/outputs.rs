@@ -10,6 +10,7 @@ use crate::spec::{GangTooLarge, JobSpec, check_gang_bytes};
 use crate::task_info::{GANG_VARIABLES, LOCAL_GANG_VARIABLES};
 use crate::workflow::in_dependency_order;
 
+const BYTE_ORDER_MARK: char = '\u{feff}';
 /// A run gets at most the full outputs of so many others.
 const INHERITED_RUNS_MAX: usize = 8;
 /// Prefixes of Regency's own variables, and of those of ld.so(8) and bash.
@@ -124,6 +125,7 @@ pub(crate) fn inherited(catalog: &Catalog, run: &Run) -> Labels {
     if ancestor_runs.iter().all(|it| it.outputs.is_empty()) {
         return Labels::new();
     }
+    // This fixes the order of ancestors that do not depend on each other, and so whose value of a name wins.
     ancestor_runs.sort_by_key(|it| &it.key.job);
     let ordered = in_dependency_order(ancestor_runs, |child, parent| {
         child.parents.iter().any(|it| it.id == parent.key.job)
@@ -165,7 +167,7 @@ pub(crate) fn size(values: &Labels) -> usize {
 fn parse(file: &[u8]) -> Result<Labels, SyntaxError> {
     let text = str::from_utf8(file).map_err(|error| SyntaxError::NotUtf8(error.valid_up_to()))?;
     let mut values = Labels::new();
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, line) in (1..).zip(text.trim_start_matches(BYTE_ORDER_MARK).lines()) {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;

@@ -37,7 +37,8 @@ pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey>
     }
     let workflow = JobGraph::from_catalog(catalog).workflow_of_runs(&run.key.id);
     let jobs = || workflow.iter().copied();
-    // Most runs of a schedule that forbids concurrent runs are not exclusive, so its policy counts too.
+    // A schedule with FORBID normally skips a due time while a run is active, so its runs need not be exclusive. But a
+    // run that it has already created, or any retry in its workflow, must still wait for orphans.
     let has_forbid_policy = jobs()
         .filter_map(|job| catalog.definition(job))
         .flat_map(|it| &it.job.schedules)

@@ -26,7 +26,7 @@ pub(crate) enum Blocker {
     Dependency(JobId),
     /// This earlier run of the workflow has not ended.
     EarlierRun(RunKey),
-    /// This other run of the workflow has tasks. After a restore it can be a later run.
+    /// Only after a restore: this run of the workflow, earlier or later, has tasks, and the two must not overlap.
     ActiveRun(RunKey),
     /// The run was handed to a peer cluster, or a peer is to be tried before this cluster.
     Peer,
@@ -41,6 +41,7 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
     blocker
 }
 
+/// The conditions that apply wherever the run executes: here, or in a peer, which is another cluster that its job names.
 fn blocker_in_any_cluster(catalog: &Catalog, run: &Run) -> Option<Blocker> {
     let restore_blocker = blocker_after_restore(catalog, run);
     // A run that has started has met its dependencies. They are checked again only after a restore,
@@ -56,16 +57,20 @@ fn blocker_in_any_cluster(catalog: &Catalog, run: &Run) -> Option<Blocker> {
     if let Some(blocker) = restore_blocker.or(parent_blocker) {
         return Some(blocker);
     }
-    if run.started.is_none() {
-        // In a chain A, B, C, the parent B may have been stopped while A still runs. C then waits for A.
-        if let Some(ancestor) = unfinished_ancestor(catalog, run) {
-            return Some(Blocker::Dependency(ancestor.key.job.clone()));
-        }
-        if let Some(earlier) = earlier_run(catalog, run) {
-            return Some(Blocker::EarlierRun(earlier));
-        }
+    if run.started.is_none()
+        && let Some(blocker) = blocker_of_first_launch(catalog, run)
+    {
+        return Some(blocker);
     }
     rival_with_tasks(catalog, run).map(Blocker::ActiveRun)
+}
+
+fn blocker_of_first_launch(catalog: &Catalog, run: &Run) -> Option<Blocker> {
+    // In a chain A, B, C, the parent B may have been stopped while A still runs. C then waits for A.
+    if let Some(ancestor) = unfinished_ancestor(catalog, run) {
+        return Some(Blocker::Dependency(ancestor.key.job.clone()));
+    }
+    earlier_run(catalog, run).map(Blocker::EarlierRun)
 }
 
 /// The first parent whose end rules the run out, or else the first parent that it waits for.

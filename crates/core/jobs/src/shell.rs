@@ -20,14 +20,15 @@ pub(crate) const COMMAND_BYTES_MAX: usize = 128 * 1024 - 1;
 /// The shell text for `cmd`. A `cmd` that begins with `#!` is written to a file and run by that
 /// interpreter.
 pub(crate) fn shell_command(cmd: &str, is_in_docker: bool) -> String {
-    // Docker signals only the first process, and a trap would keep the shell from replacing itself by the command.
+    // Docker sends SIGTERM only to the container's first process. Without a trap the shell can `exec` the command,
+    // which then is that process and gets the signal.
     let trap = if is_in_docker { "" } else { WAIT_ON_SIGTERM };
     let Some(line) = interpreter_line(cmd) else {
         return format!("{trap}{cmd}");
     };
     let mut script = with_unix_line_ends(cmd);
     if understands_trap(line, &script) {
-        // The trap shares the second line, so errors have the author's line numbers.
+        // The trap goes at the start of the second line. A line of its own would shift the line numbers in errors.
         script = script.replacen('\n', &format!("\n{trap}"), 1);
     }
     let script = quoted(&script);

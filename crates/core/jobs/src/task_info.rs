@@ -201,23 +201,25 @@ impl TaskLaunch<'_> {
         let docker = spec.docker.as_ref().map(|it| (it, Containerizer::Docker));
         let template = ContainerTemplate {
             image: docker.or(ucr.as_ref().map(|it| (it, Containerizer::Mesos))),
-            volumes: spec
-                .volumes
-                .iter()
-                .filter_map(|volume| match &volume.secret {
-                    Some(key) => Some(spec.secrets.mount(key, &volume.container_path)),
-                    None => Some(
-                        volume
-                            .mode
-                            .mount(volume.host_path.as_ref()?, &volume.container_path),
-                    ),
-                })
-                .collect(),
+            volumes: self.volumes(),
             secrets: &spec.secrets,
             networks: &spec.networks,
             port_mappings: Vec::new(),
         };
         template.container_info()
+    }
+
+    fn volumes(&self) -> Vec<v1::Volume> {
+        let spec = &self.job.run;
+        let mut mounts = Vec::new();
+        for volume in &spec.volumes {
+            if let Some(key) = &volume.secret {
+                mounts.push(spec.secrets.mount(key, &volume.container_path));
+            } else if let Some(host_path) = &volume.host_path {
+                mounts.push(volume.mode.mount(host_path, &volume.container_path));
+            }
+        }
+        mounts
     }
 
     /// The variables that describe the attempt, and that its job may override.
@@ -271,15 +273,15 @@ impl TaskLaunch<'_> {
             addresses, port, ..
         }) = self.gang
         {
-            // In the order of `GANG_VARIABLES`.
-            let values = [
-                self.attempt.index.to_string(),
-                addresses.len().to_string(),
-                addresses[0].to_owned(),
-                port.to_string(),
-                addresses.join(","),
-            ];
-            variables.set_all(GANG_VARIABLES.map(str::to_owned).into_iter().zip(values));
+            let [rank, world_size, master_address, master_port, all_addresses] =
+                GANG_VARIABLES.map(str::to_owned);
+            variables.set_all([
+                (rank, self.attempt.index.to_string()),
+                (world_size, addresses.len().to_string()),
+                (master_address, addresses[0].to_owned()),
+                (master_port, port.to_string()),
+                (all_addresses, addresses.join(",")),
+            ]);
         }
         variables
     }

@@ -89,7 +89,8 @@ impl<'a> JobGraph<'a> {
         Self::reach([id], |id| [self.parents(id), self.children(id)].concat())
     }
 
-    /// The whole workflow of the runs with this id, including the jobs that were not started with them.
+    /// The whole workflow around the runs that were started together, and so share this id. It includes the jobs that
+    /// were not started with them.
     pub(crate) fn workflow_of_runs(&self, id: &'a RunId) -> BTreeSet<&'a JobId> {
         let started = self.catalog.workflow_runs(id).map(|step| &step.key.job);
         Self::reach(started, |id| [self.parents(id), self.children(id)].concat())
@@ -133,23 +134,23 @@ impl<'a> JobGraph<'a> {
         let mut scheduled = workflow
             .iter()
             .filter(|id| self.job(id).is_some_and(|it| !it.schedules.is_empty()));
-        match (scheduled.next(), scheduled.next()) {
-            (Some(first), Some(second)) => Err(Error::invalid(
-                if job.schedules.is_empty() {
-                    "/dependencies"
-                } else {
-                    "/schedules"
-                },
-                format!(
-                    "'{first}' and '{second}' are joined by dependencies, and both have schedules; \
-                     keep them on one job, since they start the whole workflow"
-                ),
-            )),
-            _ => Ok(()),
+        if let (Some(first), Some(second)) = (scheduled.next(), scheduled.next()) {
+            // A job without schedules causes the conflict by joining two jobs that have them.
+            let field = if job.schedules.is_empty() {
+                "/dependencies"
+            } else {
+                "/schedules"
+            };
+            let message = format!(
+                "'{first}' and '{second}' are joined by dependencies, and both have schedules; \
+                 keep them on one job, since they start the whole workflow"
+            );
+            return Err(Error::invalid(field, message));
         }
+        Ok(())
     }
 
-    /// A shortest path of dependencies from a job back to it.
+    /// A shortest path of dependencies from a job back to it. Each round extends all paths by one job.
     fn cycle_through(&self, id: &'a JobId) -> Option<Vec<&'a JobId>> {
         let mut visited = BTreeSet::new();
         let mut paths = vec![vec![id]];

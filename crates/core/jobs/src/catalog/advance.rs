@@ -105,6 +105,19 @@ impl Catalog {
         }
     }
 
+    /// Decodes a version of a job. Its author and number are stored beside the document's value, and are filled in.
+    fn read_job_version(&mut self, document: &Document, version: u64) -> JobVersion {
+        match self.read(Some(document)) {
+            Some(JobVersion::Defined(decoded)) => JobVersion::Defined(Arc::new(Definition {
+                author: document.principal.clone(),
+                version,
+                ..Arc::unwrap_or_clone(decoded)
+            })),
+            Some(other) => other,
+            None => JobVersion::Unreadable,
+        }
+    }
+
     /// Changes a job, which exists as long as anything is stored of it.
     fn edit(&mut self, id: &JobId, change: impl FnOnce(&mut Job)) {
         let job = self.jobs.entry(id.clone()).or_default();
@@ -116,7 +129,6 @@ impl Catalog {
 
     /// Stores the new value of a document, which is `None` if it was removed.
     fn document_changed(&mut self, key: DocumentKey, document: Option<&Document>) {
-        let principal = document.and_then(|it| it.principal.clone());
         match key {
             DocumentKey::WriteCounter => {
                 self.write_counter = self.read(document).unwrap_or(self.write_counter)
@@ -124,16 +136,7 @@ impl Catalog {
             DocumentKey::Job(id, version) => {
                 // This recovers the write counter if its own document is unreadable.
                 self.write_counter = self.write_counter.max(version);
-                let content = document.map(|_| match self.read(document) {
-                    Some(JobVersion::Defined(decoded)) => {
-                        JobVersion::Defined(Arc::new(Definition {
-                            author: principal,
-                            version,
-                            ..Arc::unwrap_or_clone(decoded)
-                        }))
-                    }
-                    other => other.unwrap_or(JobVersion::Unreadable),
-                });
+                let content = document.map(|it| self.read_job_version(it, version));
                 self.version_changed(&id, version, content);
             }
             DocumentKey::Record(id) => {
@@ -143,7 +146,7 @@ impl Catalog {
             DocumentKey::Run(key) => {
                 let run = self.read(document).map(|decoded| Run {
                     key: key.clone(),
-                    submitter: principal,
+                    submitter: document.and_then(|it| it.principal.clone()),
                     ..decoded
                 });
                 self.remove_run(&key);
@@ -167,10 +170,13 @@ impl Catalog {
                 let inboxes = self.read(document);
                 set_or_remove(&mut self.inboxes, home, inboxes);
             }
-            DocumentKey::Stderr(key) => match self.read(document) {
-                Some(stderr) => drop(self.stderr.insert(key, Arc::new(stderr))),
-                None => drop(self.stderr.remove(&key)),
-            },
+            DocumentKey::Stderr(key) => {
+                if let Some(stderr) = self.read(document) {
+                    self.stderr.insert(key, Arc::new(stderr));
+                } else {
+                    self.stderr.remove(&key);
+                }
+            }
         }
     }
 
@@ -217,8 +223,12 @@ impl Catalog {
     fn count_roles(&mut self, id: &JobId, change: fn(usize) -> usize) {
         let definition = self.definition(id).cloned();
         for role in definition.iter().flat_map(|it| it.job.run.roles()) {
-            let count = |n: Option<usize>| Some(change(n.unwrap_or(0))).filter(|n| *n > 0);
-            self.roles = self.roles.alter(count, role.clone());
+            let n_jobs = change(self.roles.get(role).copied().unwrap_or(0));
+            set_or_remove(
+                &mut self.roles,
+                role.clone(),
+                (n_jobs > 0).then_some(n_jobs),
+            );
         }
     }
 
@@ -260,6 +270,7 @@ impl Catalog {
         if let Some(request) = &run.origin.request {
             self.submissions.insert((request.clone(), key.clone()));
         }
+        // A run with a route may be sent to another cluster. A guest is a run that another cluster has sent here.
         if run.peer_route.is_some() && run.end.is_none() {
             self.runs_naming_peers.insert(key.clone());
         }

@@ -143,7 +143,7 @@ impl Catalog {
             .is_some_and(|job| run.sequence < job.last_removal_sequence())
     }
 
-    /// Whether a run was unfinished in a backup, and was not released since the restore.
+    /// Whether a run was unfinished in a restored backup, and so launches nothing until `regency job release`.
     pub(crate) fn is_held_after_restore(&self, run: &Run) -> bool {
         run.end.is_none() && run.epoch != self.restore_epoch()
     }

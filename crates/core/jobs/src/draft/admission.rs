@@ -11,6 +11,9 @@ use super::{Draft, Limits};
 use crate::JobId;
 use crate::run::Run;
 
+/// The fill level of a full store.
+const FULL_LEVEL: usize = 32;
+
 /// The kinds of new documents. Each value is the fill level of the store, in 32nds, up to which
 /// that kind is admitted. The rest is kept for removals, so that a full store can be emptied.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +23,9 @@ pub(crate) enum Admission {
     Backlog = 22,
     /// Dispensable documents, such as the end of a task's stderr, or a history of sales.
     Dispensable = 28,
+    /// The writes of a user's request.
     Request = 30,
+    /// Runs that a schedule starts.
     Schedule = 31,
 }
 
@@ -47,8 +52,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Below the feature level of the shared store, the first job takes half of the store from apps.
-    /// They must fit into the other half.
+    /// Until the cluster is upgraded to `FEATURE_LEVEL_SHARED_STORE`, storing its first job halves the room
+    /// for apps. That job is refused unless the existing apps fit into their half.
     fn check_room_for_first_job(&self) -> Result<(), Error> {
         if self.state.feature_level() >= FEATURE_LEVEL_SHARED_STORE
             || self.catalog.has_job_documents()
@@ -59,10 +64,10 @@ impl Draft<'_> {
             documents: self.state.n_documents(),
             bytes: self.state.documents_bytes(),
         };
-        // An admission level is in 32nds, so in 64ths it applies to half of the store.
+        // Half of the size up to which requests are admitted.
         let apps_size_max = Store::Services
             .default_size()
-            .fraction(Admission::Request as usize, 64);
+            .fraction(Admission::Request as usize, 2 * FULL_LEVEL);
         if total_size.exceeds(apps_size_max) {
             return Err(Error::Forbidden(format!(
                 "jobs need half of the document store, and apps take {} bytes in {} documents; delete apps, or lower --service-versions-kept",
@@ -78,15 +83,18 @@ impl Draft<'_> {
         let grows = self.store_usage.total().exceeds(before.total());
         if grows && !self.has_room(limits, Admission::Request, principal, StoreSize::default()) {
             let capacity = self.capacity(limits);
+            let added_bytes = self
+                .store_usage
+                .total()
+                .bytes
+                .saturating_sub(before.total().bytes);
+            let size_max = capacity
+                .size
+                .fraction(Admission::Request as usize, FULL_LEVEL);
             return Err(Error::Forbidden(format!(
-                "the job store is full: jobs and runs take {}, this needs {} bytes, and the limit is {}; {}; \
+                "the job store is full: jobs and runs take {}, this needs {added_bytes} bytes, and the limit is {size_max}; {}; \
                  stop runs or wait for their end, remove jobs that are no longer needed, or see 'regency store list'",
                 before.total(),
-                self.store_usage
-                    .total()
-                    .bytes
-                    .saturating_sub(before.total().bytes),
-                capacity.size.fraction(Admission::Request as usize, 32),
                 before.describe_largest_users(capacity),
             )));
         }
@@ -107,7 +115,7 @@ impl Draft<'_> {
         usage.add(owner.clone(), extra);
         usage.is_admitted(
             &owner,
-            capacity.size.fraction(admission as usize, 32),
+            capacity.size.fraction(admission as usize, FULL_LEVEL),
             capacity,
         )
     }
@@ -126,6 +134,7 @@ impl Draft<'_> {
     }
 }
 
+/// The room that these runs take until their end, so that a full store refuses none of their later writes.
 pub(crate) fn reserved_size<'a>(runs: impl IntoIterator<Item = &'a Run>) -> StoreSize {
     let sizes = runs
         .into_iter()

@@ -44,12 +44,18 @@ pub struct Limits {
 }
 
 #[derive(Debug, Clone)]
+struct PendingWrite {
+    write: DocumentWrite,
+    /// The store space that its document will be charged.
+    charge: StoreSize,
+}
+
+#[derive(Debug, Clone)]
 pub(crate) struct Draft<'a> {
     pub(crate) catalog: &'a Catalog,
     /// The newest state; the catalog has none before the first job.
     state: &'a State,
-    /// The pending writes, each with the store space that its document will be charged.
-    writes: BTreeMap<DocumentKey, (DocumentWrite, StoreSize)>,
+    writes: BTreeMap<DocumentKey, PendingWrite>,
     /// This map and the next three hold the values of the pending writes, for reads.
     runs: BTreeMap<RunKey, Run>,
     records: BTreeMap<JobId, JobRecord>,
@@ -128,14 +134,14 @@ impl<'a> Draft<'a> {
     }
 
     pub(crate) fn has_run_id(&self, id: &RunId) -> bool {
+        if self.catalog.workflow_runs(id).next().is_some() {
+            return true;
+        }
         // Keys sort by run id first, so this is the lowest key with that id.
         let first = RunKey {
             id: id.clone(),
             job: JobId::default(),
         };
-        if self.catalog.workflow_runs(id).next().is_some() {
-            return true;
-        }
         let next_drafted = self.runs.range(first..).next();
         next_drafted.is_some_and(|(key, _)| key.id == *id)
     }
@@ -151,6 +157,7 @@ impl<'a> Draft<'a> {
     }
 
     pub(crate) fn put_run(&mut self, run: Run) {
+        // An unfinished run keeps space to grow into, so that a full store refuses none of its later writes.
         let reserved_bytes = if run.end.is_none() {
             run.reserved_bytes
         } else {
@@ -206,8 +213,8 @@ impl<'a> Draft<'a> {
         self.budgets.insert(principal.to_owned(), budget);
     }
 
-    /// Adds a sale to the history of a pool. A store that is nearly full begins no history; charges
-    /// do not depend on it.
+    /// Adds a sale to the history of a pool. If the pool has no history yet and the store is nearly full, the sale
+    /// is not recorded. Its payer pays all the same.
     pub(crate) fn add_sale(&mut self, limits: Limits, pool: &str, sale: Sale) {
         let history = self
             .sales
@@ -245,12 +252,15 @@ impl<'a> Draft<'a> {
     /// `reserved_bytes` is 0 for all but unfinished runs.
     fn add(&mut self, key: DocumentKey, write: DocumentWrite, reserved_bytes: usize) {
         let size = document::size(&write);
-        let charge = key.charged_size(write.value.as_ref().map(|_| size), reserved_bytes);
+        let size_unless_removed = write.value.is_some().then_some(size);
+        let charge = key.charged_size(size_unless_removed, reserved_bytes);
         match self.writes.get(&key) {
-            Some((replaced, charge)) => {
-                self.bytes -= document::size(replaced);
-                self.store_usage
-                    .subtract(Owner::new(replaced.principal.as_deref()), *charge);
+            Some(replaced) => {
+                self.bytes -= document::size(&replaced.write);
+                self.store_usage.subtract(
+                    Owner::new(replaced.write.principal.as_deref()),
+                    replaced.charge,
+                );
             }
             None => {
                 let stored = self.state.document(&write.key);
@@ -263,7 +273,7 @@ impl<'a> Draft<'a> {
         self.bytes += size;
         self.store_usage
             .add(Owner::new(write.principal.as_deref()), charge);
-        self.writes.insert(key, (write, charge));
+        self.writes.insert(key, PendingWrite { write, charge });
     }
 
     /// Hides a job with its runs, which the engine then stops and removes.
@@ -285,15 +295,19 @@ impl<'a> Draft<'a> {
                 &self.next_sequence(),
                 None,
             );
-            // If the catalog has no jobs, the write requires that the counter does not exist yet.
+            // `self.state` may be newer than an empty catalog. Requiring that no counter exists refuses this draft if
+            // another one has written the first job since.
             if !self.catalog.has_job_documents() {
                 counter_write.expected_version = None;
             }
             self.writes.insert(
                 DocumentKey::WriteCounter,
-                (counter_write, StoreSize::default()),
+                PendingWrite {
+                    write: counter_write,
+                    charge: StoreSize::default(),
+                },
             );
         }
-        self.writes.into_values().map(|(write, _)| write).collect()
+        self.writes.into_values().map(|it| it.write).collect()
     }
 }

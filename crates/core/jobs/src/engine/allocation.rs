@@ -62,8 +62,8 @@ impl Engine {
         round.calls = roles::calls(framework, &all_roles.collect(), &roles_with_demand);
         // Leaving a role rescinds its offers, so nothing is launched in a round that sets roles.
         let sets_roles = matches!(round.calls[..], [Call::SetRoles { .. }]);
-        // Set for one round after a refused transaction, so that a bad launch cannot block the other
-        // writes.
+        // `skips_launches` is set if the previous round's log entry was refused. Launches and document writes share
+        // that entry, so one round goes without launches, lest a bad launch block the writes for ever.
         let skips_launches = std::mem::take(&mut self.skips_launches);
         if skips_launches || sets_roles || framework.offers.is_empty() {
             return;
@@ -102,9 +102,8 @@ impl Engine {
         let catalog = inputs.catalog;
         let claims = catalog.state.claims();
         for claim in claims.filter(|it| framework::JOBS.has_id(it.framework.as_str())) {
-            let is_ready = catalog.state.unoffered_parts(claim).next().is_none()
-                && claim.parts.keys().all(inputs.is_attached);
-            if !is_ready {
+            let is_offered_whole = catalog.state.unoffered_parts(claim).next().is_none();
+            if !is_offered_whole || !claim.parts.keys().all(inputs.is_attached) {
                 continue;
             }
             let Some(key) = RunKey::from_owner(&claim.owner) else {
@@ -146,7 +145,7 @@ impl Engine {
     ) -> Vec<OfferId> {
         let catalog = inputs.catalog;
         let n_launches_left = LAUNCHES_MAX - launches.n_tasks;
-        // Each offer is for at least one task.
+        // Each offer is for at least one task, so further offers would exceed the limit. They stay open.
         let ids = &ids[..ids.len().min(n_launches_left)];
         let mut offered = offers::merge(
             &catalog.state,
@@ -174,7 +173,8 @@ impl Engine {
         offered: &mut [offers::MergedOffer<'_>],
         draft: &mut Draft<'_>,
     ) -> bool {
-        if self.skipped_jobs.contains_key(&key.job) {
+        let has_caused_panic = self.skipped_jobs.contains_key(&key.job);
+        if has_caused_panic {
             return false;
         }
         // `current_job` names the culprit if this launch panics.

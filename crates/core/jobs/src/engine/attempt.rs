@@ -1,6 +1,7 @@
 //! The result of an attempt, derived from the state and the status updates of its task.
 //!
-//! An *attempt* is one task of a job's run.
+//! An *attempt* is one task of a job's run. The replicated state has the task's newest state, and the
+//! update that is not acknowledged yet, which may be older. Only the terminal update has the exit status.
 
 use std::sync::Arc;
 
@@ -121,13 +122,14 @@ impl AttemptJudge<'_> {
         }
     }
 
-    /// Whether to wait for the terminal update of an ended task. A task's state can arrive before
-    /// the update that has its exit status and end time. A success that is surely in time needs
-    /// neither, and any outputs arrive with the state. No update comes if the task or its agent is lost.
+    /// Whether to wait for the terminal update of an ended task, which has its exit status and end time.
     fn needs_last_update(&self, task: &Task) -> bool {
-        let is_plain_success = task.state == TaskState::Finished && self.is_surely_in_time(task);
+        // A success has the status 0, and its end time matters only for the timeout. Its outputs arrive with the state.
+        let is_result_known = task.state == TaskState::Finished && self.is_surely_in_time(task);
         let agent = self.inputs.catalog.state.agent(&task.agent);
-        !is_plain_success && !task.is_lost_by_agent && agent.is_some_and(|it| it.is_registered())
+        let can_update_arrive =
+            !task.is_lost_by_agent && agent.is_some_and(|it| it.is_registered());
+        !is_result_known && can_update_arrive
     }
 
     /// Judges a task that has not ended: marks its timeout, and abandons it if its agent has been
@@ -174,6 +176,7 @@ impl AttemptJudge<'_> {
         if task.state == TaskState::Dropped {
             return Verdict::NeverRan;
         }
+        // A task that finished is checked too: its command may exit with 0 after the timeout.
         let is_timed_out = match task.state {
             TaskState::Finished => self.finished_too_late(attempt, task, status),
             TaskState::Killed => attempt.timed_out,
@@ -220,6 +223,7 @@ impl AttemptJudge<'_> {
         if is_drained && self.repeats_after_drain() {
             return ended(Outcome::Preempted, DRAINED_MESSAGE);
         }
+        // Without an exit status the command never ran, so the record gets no start time.
         let has_failed_to_launch = task.state == TaskState::Failed
             && has_reason(status, Reason::ContainerLaunchFailed)
             && exit_status(message).is_none();
@@ -243,7 +247,7 @@ impl AttemptJudge<'_> {
     }
 
     /// Judges a task that exited with status 0 and is not known to have timed out. It counts as
-    /// lost if the evidence that it ended in time is missing.
+    /// lost if its duration is unknown and may exceed the timeout. The checks of that are in `timeout.rs`.
     fn judge_success(
         &self,
         attempt: &ActiveAttempt,
@@ -269,8 +273,8 @@ impl AttemptJudge<'_> {
     }
 
     /// Whether an attempt that the drain of its agent has killed is repeated without using a retry.
-    /// The run must have reserved store space to record it. The job that runs an app's `beforeDeploy`
-    /// is excepted: an interrupted migration must not run again without an operator's decision.
+    /// The run's stored record must have space for the extra attempt. An app's `beforeDeploy` job, such
+    /// as a database migration, is excepted: once interrupted, only an operator may run it again.
     fn repeats_after_drain(&self) -> bool {
         self.run.has_space_for_drained_attempt()
             && !regency_workload::before_deploy::is_job(self.run.key.job.as_str())

@@ -24,6 +24,7 @@ impl RunUpdate {
                 judge.collect_outputs_or_fail(&attempt, ended, &mut self.run);
             }
             self.settle_deposit(&attempt, &verdict, judge.inputs.now);
+            // An attempt is abandoned when its agent stays unreachable. Its task may still run there.
             if matches!(verdict, Verdict::Abandoned(_))
                 && let Some(task) = judge.task_of(&attempt)
             {
@@ -54,7 +55,7 @@ impl RunUpdate {
     }
 }
 
-/// Records the end of an attempt that is not a member of a gang.
+/// Records the end of an attempt that is not a member of a gang, whose tasks all run together.
 fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, verdict: Verdict) {
     let now = judge.inputs.now;
     match verdict {
@@ -98,7 +99,8 @@ fn retry_or_fail_index(judge: &AttemptJudge<'_>, run: &mut Run, ended: EndedAtte
     if let Some(delay) = judge.spec.retry_delay(failures, ended.status, run_age)
         && run.stop_request.is_none()
     {
-        // A preempted run may not preempt others. Using a retry lifts that ban.
+        // A preempted run may not preempt others, which prevents endless chains of preemptions. That ban lasts only
+        // until the run fails for another reason and uses a retry.
         run.is_preempted = false;
         run.retrying.push(PendingRetry {
             index: ended.index,
@@ -109,6 +111,7 @@ fn retry_or_fail_index(judge: &AttemptJudge<'_>, run: &mut Run, ended: EndedAtte
         return;
     }
     run.failed.insert(ended.index);
+    // The first real failure explains the result of the run, so it is kept apart from the short history.
     if ended.outcome != Outcome::Stopped && run.first_failure.is_none() {
         run.first_failure = Some(ended);
     } else {

@@ -28,6 +28,7 @@ impl Engine {
             let Some(run) = new.or(old) else { continue };
             self.runs.due.insert(run.key.clone());
             let new_end = new.and_then(|new| new.end);
+            // The run has ended, or it had ended and is now retried or removed.
             let has_end_changed = old.is_some_and(|old| old.end != new_end);
             if has_end_changed {
                 self.mark_unblocked_runs(catalog, &run.key);

@@ -27,7 +27,8 @@ const SALES_REMOVED_MAX: usize = 100;
 pub(super) struct Cleanup {
     /// Jobs that have changed, or have something that time alone may make removable.
     pub(super) candidates: BTreeSet<JobId>,
-    /// At the last cleanup, a job with no more finished runs than this had none to remove.
+    /// The number of finished runs that each job was sure to keep at the last cleanup: `runs_kept`, or 1 in a nearly
+    /// full store.
     runs_kept_min: usize,
 }
 
@@ -48,6 +49,16 @@ impl Cleanup {
             self.candidates.extend(catalog.jobs.keys().cloned());
         }
         prune_sales(inputs, draft);
+        self.prune_candidates(inputs, draft);
+        if !is_nearly_full {
+            return false;
+        }
+        self.prune_for_room(inputs, capacity, draft)
+    }
+
+    /// Removes old runs and versions. A job stays a candidate while it has anything that could be removed later.
+    fn prune_candidates(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>) {
+        let catalog = inputs.catalog;
         self.candidates.retain(|id| {
             let Some(job) = catalog.jobs.get(id) else {
                 return false;
@@ -56,14 +67,11 @@ impl Cleanup {
                 prune_runs(inputs, id, job, PruneReason::Age, draft);
                 prune_versions(inputs, id, job, draft);
             }
-            let has_spare_runs = job.finished.len() > runs_kept_min;
+            let has_spare_runs = job.finished.len() > self.runs_kept_min;
             let has_older_versions = job.versions.len() > 1;
-            has_spare_runs || has_older_versions || job.definition().is_none()
+            let is_removed_or_unreadable = job.definition().is_none();
+            has_spare_runs || has_older_versions || is_removed_or_unreadable
         });
-        if !is_nearly_full {
-            return false;
-        }
-        self.prune_for_room(inputs, capacity, draft)
     }
 
     /// Removes runs until the store has room or the draft is full. Returns whether the use of the

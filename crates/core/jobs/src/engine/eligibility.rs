@@ -88,8 +88,9 @@ fn deadline(spec: &RunSpec, run: &Run) -> Option<ClusterTime> {
     if run.is_queued_for_backfill {
         return None;
     }
-    let has_started = run.launches > 0 || run.peer_placement().is_some();
-    let seconds = if has_started {
+    // The deadline for starting is met by the first launch, or by the handover to a peer cluster.
+    let has_ever_started = run.launches > 0 || run.peer_placement().is_some();
+    let seconds = if has_ever_started {
         spec.deadline_seconds?
     } else {
         earliest(spec.deadline_seconds, run.starting_deadline_seconds)?

@@ -109,13 +109,15 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
     let uses_retry = !abort.uses_no_retry;
     let cause = abort.cause;
     let now = judge.inputs.now;
-    let mut failures = cause.n_earlier_failures();
-    let mut retry_delay = Some(RELAUNCH_DELAY);
-    if uses_retry {
-        failures += 1;
+    let failures = cause.n_earlier_failures();
+    let failures = if uses_retry { failures + 1 } else { failures };
+    // `None` if the job allows no further retry.
+    let retry_delay = if uses_retry {
         let run_age = now.since(run.submitted);
-        retry_delay = judge.spec.retry_delay(failures, cause.status, run_age);
-    }
+        judge.spec.retry_delay(failures, cause.status, run_age)
+    } else {
+        Some(RELAUNCH_DELAY)
+    };
     run.pending = IndexSet::default();
     if let Some(delay) = retry_delay
         && run.stop_request.is_none()

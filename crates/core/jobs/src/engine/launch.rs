@@ -44,20 +44,23 @@ pub(super) fn launch(
         .iter()
         .find(|role| offered.iter().all(|it| it.accept.role == **role))?;
     let pool = role::top(role);
-    let first_attempt = launchable_attempt(inputs.catalog, inputs.now, spec, &run)?;
+    let earlier_failures = launchable_attempt(inputs.catalog, inputs.now, spec, &run)?.failures;
     if !may_launch(inputs, definition, &run, source, draft) {
         return None;
     }
 
+    // Each allocation has the resources of one task.
     let mut allocations = divide_offers(inputs, definition, role, offered)?;
+    // The variables that earlier runs of the workflow pass on to this one.
     let inherited_outputs = outputs::inherited(inputs.catalog, &run);
+    // The host and port at which the members of a gang find each other.
     let mut rendezvous = None;
     if let Some(gang_size) = spec.gang {
         if allocations.len() != gang_size as usize {
             return None;
         }
         rendezvous = Some(assign_rendezvous(&mut allocations, offered)?);
-        // All members start, also those that succeeded in an earlier attempt of the gang.
+        // All members start again, also those that succeeded in an earlier attempt of the gang.
         run.requeue_gang();
     } else if allocations.len() > 1 {
         // Each task carries these variables, so their size limits the tasks of one log entry.
@@ -66,7 +69,9 @@ pub(super) fn launch(
         allocations.truncate(tasks_per_entry_max(definition, &variables));
     }
 
+    // In a pool with prices, each task takes a deposit from a budget. Launching stops when that runs out.
     let mut payment = Payment::new(inputs, spec, &run, pool, draft);
+    // If a run that this one depends on has failed, the tasks get its job in `REGENCY_FAILED_JOB`.
     let stored_run = inputs.catalog.runs.get(key);
     let failed_ancestor = stored_run.and_then(|it| first_failed_ancestor(inputs.catalog, it));
     let mut n_tasks = 0;
@@ -80,8 +85,8 @@ pub(super) fn launch(
         }
         attempt.deposit = payment.deposit_per_task;
         if spec.gang.is_some() {
-            // `requeue_gang` has dropped the count of failures.
-            attempt.failures = first_attempt.failures;
+            // `requeue_gang` has reset the count of failures, so each member gets the count from before.
+            attempt.failures = earlier_failures;
         }
         let offer = &mut offered[allocation.offer_index];
         let launch = TaskLaunch {
@@ -135,8 +140,8 @@ fn may_launch(
     }
 }
 
-/// Whether a run that must not overlap with `run` may have tasks, counting those of this round. The
-/// order of runs normally prevents that, but after a restore from a backup both can be free to launch.
+/// Whether a run that must not overlap with `run` may have tasks, counting those of this round. Normally
+/// one such run waits for the other, but after a restore from a backup both can be free to launch.
 pub(crate) fn would_overlap_after_restore(run: &Run, draft: &Draft<'_>) -> bool {
     rivals_after_restore(draft.catalog, run)
         .any(|it| draft.run(&it.key).is_some_and(Run::may_have_tasks))

@@ -91,9 +91,10 @@ pub struct Round {
     pub atomic_calls: Vec<Call>,
     /// The documents that record them.
     pub writes: Vec<DocumentWrite>,
-    /// The releases of the claims whose resources the round's launches use, for the same transaction.
+    /// The planner keeps resources for a waiting run with a claim. These changes release the claims of the runs that
+    /// are launched, in the same transaction.
     pub claims: Vec<ClaimChange>,
-    /// Whether it removes runs that a larger store would keep.
+    /// Whether finished runs are removed early, because the document store lacks space.
     pub prunes_for_room: bool,
     /// Files to fetch from agents.
     pub stderr: Vec<StderrRequest>,

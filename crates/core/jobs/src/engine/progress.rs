@@ -40,20 +40,19 @@ pub(super) fn advance(inputs: Inputs<'_>, job: &JobSpec, stored: &Run) -> RunUpd
         run: stored,
     };
     update.record_ended_attempts(&judge);
+    // A gang is a run whose tasks must all start together.
     let gang_start_deadline = gang::advance(&judge, &mut update.run);
     update.check_again_by(gang_start_deadline);
     update.acknowledge_or_adopt_tasks(inputs.catalog, stored);
     if stored.is_queued_for_backfill && earlier_run(inputs.catalog, stored).is_none() {
-        update.run.is_queued_for_backfill = false;
-        // Deadlines count from `submitted`, and must not include the time in that queue.
-        update.run.submitted = inputs.now;
+        update.leave_backfill_queue(inputs.now);
     }
     if has_unfinished_indexes(&update.run) {
         update.stop_if_preconditions_fail(inputs, job);
         update.stop_if_past_deadline(inputs.now, &job.run);
     }
     update.kill_unwanted_tasks(inputs.catalog);
-    // A run that was placed in a peer cluster ends only by that peer's report.
+    // A run that was sent to another cluster (a peer) has its tasks there, and ends when that cluster reports its end.
     if stored.peer_placement().is_none() {
         end_if_done(&mut update.run, inputs);
     }
@@ -67,6 +66,13 @@ impl RunUpdate {
     /// Makes the engine look at the run again no later than `time`.
     pub(super) fn check_again_by(&mut self, time: Option<ClusterTime>) {
         self.next_check = earliest(self.next_check, time);
+    }
+
+    /// A backfill creates runs for many past times of a schedule, which may have to run one after another. A run's
+    /// deadlines count from `submitted`, and must not include its wait for the runs before it.
+    fn leave_backfill_queue(&mut self, now: ClusterTime) {
+        self.run.is_queued_for_backfill = false;
+        self.run.submitted = now;
     }
 
     fn kill_unwanted_tasks(&mut self, catalog: &Catalog) {
@@ -121,6 +127,7 @@ fn final_outcome(run: &Run) -> Option<Outcome> {
     if run.n_waiting() > 0 {
         return None;
     }
+    // The first attempt that failed and was not retried decides between `TimedOut` and `Failed`.
     if let Some(failure) = &run.first_failure
         && failure.outcome == Outcome::TimedOut
     {

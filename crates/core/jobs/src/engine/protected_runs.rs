@@ -47,7 +47,7 @@ impl<'a> ProtectedRuns<'a> {
         let keys = self
             .newest_run_and_failure
             .get_or_init(|| newest_run_and_failure(self.inputs, self.job));
-        keys.iter().flatten().any(|key| **key == run.key)
+        keys.contains(&Some(&run.key))
     }
 
     /// Whether the retry of a failure in the same workflow may need this run. A retried run
@@ -55,7 +55,8 @@ impl<'a> ProtectedRuns<'a> {
     fn is_input_of_retry(&self, run: &Run) -> bool {
         let catalog = self.inputs.catalog;
         let workflow = || catalog.workflow_runs(&run.key.id);
-        if workflow().all(|step| step.outputs.is_empty()) {
+        let has_outputs = workflow().any(|step| !step.outputs.is_empty());
+        if !has_outputs {
             return false;
         }
         let mut failures = workflow().filter(|step| step.is_unsuccessful());
@@ -81,8 +82,8 @@ impl<'a> ProtectedRuns<'a> {
         workflow.any(|step| step.is_recent_backfill_failure(self.inputs.now))
     }
 
-    /// A successful backfill stays as long as the failure that it makes up for. Otherwise that
-    /// failure would be reported as a problem again.
+    /// If Monday's run failed and a backfill of Monday succeeded, the backfill stays as long as the
+    /// failed run. Otherwise Monday would be reported as a problem again.
     fn makes_up_for_failure(&self, run: &Run) -> bool {
         if !run.origin.is_backfill || run.is_unsuccessful() {
             return false;

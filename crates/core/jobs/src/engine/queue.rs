@@ -131,8 +131,8 @@ impl Queue {
 pub(crate) fn shape(definition: &Definition) -> Shape {
     let spec = &definition.job.run;
     // What an agent must provide: features (abilities), and a port for each app that the job calls (upstream).
-    let mut abilities = abilities::to_names(definition.needed_abilities());
-    abilities.extend(definition.upstreams.values().map(|it| it.port.to_string()));
+    let mut needs_from_agent = abilities::to_names(definition.needed_abilities());
+    needs_from_agent.extend(definition.upstreams.values().map(|it| it.port.to_string()));
     let fields = json!([
         definition.author,
         spec.user,
@@ -140,14 +140,15 @@ pub(crate) fn shape(definition: &Definition) -> Shape {
         spec.roles(),
         spec.preemptible,
         spec.gang,
-        // The timeout counts only together with a bid, the price that the job offers per hour.
+        // A job with a bid, a price per hour, must be able to pay for its whole timeout. Without a bid, the timeout has
+        // no effect on whether it may run.
         spec.bid.zip(spec.timeout_seconds),
         spec.cpus,
         spec.mem,
         spec.disk,
         spec.gpus,
         spec.placement,
-        abilities
+        needs_from_agent
     ]);
     xxh3_128(fields.to_string().as_bytes())
 }

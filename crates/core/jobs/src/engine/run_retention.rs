@@ -23,6 +23,7 @@ pub(super) const SHORT_RETENTION: DurationMs = DurationMs::from_secs(60);
 #[derive(Clone, Copy)]
 pub(super) enum PruneReason {
     /// The job has more finished runs than it is configured to keep.
+    /// The oldest ones go, once `RETENTION` has passed.
     Age,
     /// The store is nearly full, so the job keeps only `n_kept` runs.
     Room { n_kept: usize, capacity: Capacity },

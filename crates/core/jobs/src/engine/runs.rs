@@ -33,6 +33,7 @@ impl Engine {
             && round.atomic_calls.len() < CALLS_MAX
             && let Some(key) = self.runs.next_due(last_run.as_ref())
         {
+            // If this run causes a panic, its job is added to `skipped_jobs`.
             self.current_job = Some(key.job.clone());
             let n_calls = round.atomic_calls.len();
             let next_check = self.advance_run(inputs, &key, draft, round);
@@ -59,6 +60,7 @@ impl Engine {
     ) -> Option<ClusterTime> {
         let catalog = inputs.catalog;
         let stored = catalog.runs.get(key);
+        // The stderr of a failed task is fetched from its agent, even if the run has ended.
         match stored {
             Some(run) => round.stderr.extend(self.stderr.request(inputs, run)),
             None => self.stderr.forget(key),
@@ -70,13 +72,15 @@ impl Engine {
         {
             return self.advance_unfinished_run(inputs, run, definition, draft, round);
         }
+        // The run has ended, is gone or unreadable, lacks its definition, or belongs to a skipped job.
         self.queue.remove(key);
         self.invalid_task_reasons.remove(key);
         let has_ended_or_is_gone = match stored {
             Some(run) => run.end.is_some(),
             None => !has_run_document(catalog, key),
         };
-        // Such a run records no further updates, so they are only acknowledged.
+        // A run that has ended or is gone records no more status updates, so they are only acknowledged. In the
+        // other cases they stay unacknowledged until the run can record them.
         if has_ended_or_is_gone && let Some(tasks) = catalog.tasks.get(key) {
             for task in tasks.values() {
                 round.atomic_calls.extend(acknowledgement(task));

@@ -92,6 +92,7 @@ fn handle_due_times(
             cursor.epoch = draft.epoch();
         }
         let due = skip_missed_times(schedule, &timetable, cursor, draft.epoch(), now);
+        // If a second schedule of the job is due too, its cursor stays, and it fires in a later round.
         if let Some(time) = due
             && !has_fired
         {
@@ -99,6 +100,7 @@ fn handle_due_times(
             match start_workflow(inputs, definition, schedule, time, draft) {
                 StartResult::Started => cursor.handled_until = Some(time),
                 StartResult::Missed(cause) => record_miss(cursor, time, cause, now),
+                // This log entry is full. The cursor stays, so the next round tries again.
                 StartResult::NextRound => {}
             }
         }
@@ -141,9 +143,11 @@ fn skip_missed_times(
             cursor.epoch = epoch;
             return None;
         };
-        let cause = if cursor.epoch != epoch {
+        let may_have_run_before_restore = cursor.epoch != epoch;
+        let deadline_ms = u64::from(schedule.starting_deadline_seconds) * 1000;
+        let cause = if may_have_run_before_restore {
             MissCause::Restore
-        } else if now.0 - due.0 > u64::from(schedule.starting_deadline_seconds) * 1000 {
+        } else if now.0 - due.0 > deadline_ms {
             MissCause::Deadline
         } else if schedule.missed_policy == MissedPolicy::Latest && passed.peek().is_some() {
             MissCause::Superseded

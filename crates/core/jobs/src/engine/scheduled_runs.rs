@@ -113,11 +113,9 @@ fn has_store_room(
     // A workflow whose unfinished runs pile up is refused at the lower threshold `Backlog`, before the store is so full
     // that other jobs lose their history.
     let can_pile_up = policy != ConcurrencyPolicy::Replace;
-    let extra_size = StoreSize::default();
-    if can_pile_up
-        && !has_room_for(Admission::Backlog)
-        && draft.has_large_backlog(limits, workflow, extra_size)
-    {
+    let is_store_filling_up = || !has_room_for(Admission::Backlog);
+    let has_piled_up = || draft.has_large_backlog(limits, workflow, StoreSize::default());
+    if can_pile_up && is_store_filling_up() && has_piled_up() {
         return false;
     }
     has_room_for(Admission::Schedule)
@@ -143,6 +141,7 @@ fn would_overlap(catalog: &Catalog, workflow: &BTreeSet<&JobId>, draft: &Draft<'
 fn has_removed_run(catalog: &Catalog, id: &JobId) -> bool {
     catalog.jobs.get(id).is_some_and(|job| {
         let oldest_run = job.unfinished.get_min();
-        oldest_run.is_some_and(|(sequence, _)| *sequence < job.last_removal_sequence())
+        oldest_run
+            .is_some_and(|(creation_sequence, _)| *creation_sequence < job.last_removal_sequence())
     })
 }

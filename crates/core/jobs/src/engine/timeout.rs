@@ -60,8 +60,8 @@ impl AttemptJudge<'_> {
         }
     }
 
-    /// Whether a task that succeeded had passed its timeout. Without a leader no SIGTERM is sent at
-    /// the timeout, so the command can still finish during its grace period.
+    /// Whether a task that succeeded had passed its timeout, as when there was no leader to kill it at that time.
+    /// `status` is its terminal update, if that is available.
     pub(super) fn finished_too_late(
         &self,
         attempt: &ActiveAttempt,
@@ -71,7 +71,7 @@ impl AttemptJudge<'_> {
         if self.is_surely_in_time(task) {
             return false;
         }
-        // A restore loses a start that was recorded after the backup.
+        // A restore loses a start that was recorded after the backup. The task's launch or adoption stands in for it.
         let recorded_start = attempt.start.map(|start| start.agent_wall);
         if let Some(timeout) = self.timeout()
             && let Some(start) = recorded_start.or(first_seen(task))
@@ -91,10 +91,10 @@ impl AttemptJudge<'_> {
         task: &Task,
         end: &TaskStatus,
     ) -> bool {
-        let age_ms = agent_wall(end).0.saturating_sub(self.run.created.0);
+        let run_age_ms = agent_wall(end).0.saturating_sub(self.run.created.0);
         task.is_adopted()
             && attempt.start.is_none()
-            && self.timeout().is_some_and(|it| age_ms > it.0)
+            && self.timeout().is_some_and(|it| run_age_ms > it.0)
     }
 
     /// Whether there is no timeout, or this leader's own clock shows that it has not passed.

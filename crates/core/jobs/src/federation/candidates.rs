@@ -25,6 +25,25 @@ const REFUSAL_PAUSE: DurationMs = DurationMs::from_secs(30);
 /// The digest that identifies a class of runs.
 pub(super) type ClassDigest = u64;
 
+/// Runs grouped by class, with the classes in the order of their first runs.
+#[derive(Default)]
+struct RunsByClass {
+    in_order: Vec<(ClassDigest, Vec<RunKey>)>,
+    positions: BTreeMap<ClassDigest, usize>,
+}
+
+impl RunsByClass {
+    fn push(&mut self, class: ClassDigest, run: RunKey) {
+        if let Some(&position) = self.positions.get(&class) {
+            let (_, runs) = &mut self.in_order[position];
+            runs.push(run);
+        } else {
+            self.positions.insert(class, self.in_order.len());
+            self.in_order.push((class, vec![run]));
+        }
+    }
+}
+
 /// The movable runs that name a peer, by class, without those that prefer their home and fit there.
 pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<RunKey>)> {
     let catalog = view.catalog;
@@ -37,8 +56,7 @@ pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<R
     // A what-if copy of the home's free resources, from which each run that fits takes its part.
     let mut home_trial = None;
     let mut classes_full_at_home = BTreeSet::new();
-    let mut position_of_class = BTreeMap::new();
-    let mut classes: Vec<(ClassDigest, Vec<RunKey>)> = Vec::new();
+    let mut classes = RunsByClass::default();
     for run in movable {
         let Some(definition) = catalog.definition_of(run) else {
             continue;
@@ -52,25 +70,20 @@ pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<R
             // Runs that name no peer or have started cannot move, so the trial gives them their room first.
             let cannot_move = |other: &Run| other.peer_route.is_none() || other.started.is_some();
             let trial = home_trial.get_or_insert_with(|| RoomTrial::new(view, &cannot_move));
-            if view.launch_obstacle(run, definition).is_none() {
-                let fits_at_home = trial.try_take_room(definition);
-                if fits_at_home {
-                    continue;
-                }
+            let is_allowed_at_home = view.launch_obstacle(run, definition).is_none();
+            if is_allowed_at_home && trial.try_take_room(definition) {
+                continue;
             }
+            // The later runs of this class need the same, so they are not tried at home.
             classes_full_at_home.insert(class);
         }
+        // Checked only now, because a run that names only other peers takes room at home too.
         let names_peer = clusters.iter().any(|name| name == peer);
         if names_peer && !was_just_refused(run, peer, now) && view.may_send_to_peer(definition) {
-            let position = *position_of_class.entry(class).or_insert_with(|| {
-                classes.push((class, Vec::new()));
-                classes.len() - 1
-            });
-            let (_, keys) = &mut classes[position];
-            keys.push(run.key.clone());
+            classes.push(class, run.key.clone());
         }
     }
-    classes
+    classes.in_order
 }
 
 /// Whether a job lists its home before `peer` in `clusters`, which is in the order of preference.

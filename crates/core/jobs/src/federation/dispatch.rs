@@ -64,9 +64,8 @@ impl Dispatcher {
     /// The next request for a peer, if there is anything to ask. The view must be of a committed state.
     pub fn prepare(&mut self, view: &View<'_>, home: &str, peer: &str) -> Option<Exchange> {
         let memory = self.peers.entry(peer.to_owned()).or_default();
-        let exchange = Exchange::new(view, home, peer, |class| {
-            Some(memory.probes.get(&class)?.at)
-        });
+        let last_probe_time = |class: ClassDigest| Some(memory.probes.get(&class)?.at);
+        let exchange = Exchange::new(view, home, peer, last_probe_time);
         // Results are kept only for the classes that still have waiting runs.
         memory.probes = exchange
             .candidates
@@ -83,7 +82,8 @@ impl Dispatcher {
         let needs_sync = outbox.is_some_and(|outbox| {
             !memory.knows_all_placements_ended || outbox.request_error.is_some()
         });
-        // A run that the peer has just refused may now start at home, which only `writes` records.
+        // A run that the peer has just refused may now start at home. That permission is stored by `writes`, which is
+        // called only after an exchange, so one more request is needed.
         let has_refused_run = || {
             view.catalog
                 .runs_naming_peers()
@@ -118,6 +118,7 @@ impl Dispatcher {
         }
         let memory = self.peers.entry(request.peer.clone()).or_default();
         memory.unanswered_since = None;
+        // `orders` lists all open placements, so an empty list tells the peer that none is left.
         memory.knows_all_placements_ended = request.orders.is_empty();
         for ((class, _), answer) in exchange.candidates.iter().zip(&response.probe_answers) {
             let obstacle = answer.obstacle.as_deref().map(short_message);
@@ -169,7 +170,7 @@ impl Dispatcher {
                 .and_then(|it| it.probes.get(&class_of(definition, run)));
             probe.is_some_and(|it| it.obstacle.is_some())
         };
-        let has_had_turn = |name: &str| {
+        let yields_to_next = |name: &str| {
             definition.is_home(name)
                 || is_full(name)
                 || self.is_unanswered_for(name, TURN_TIMEOUT, now)
@@ -179,7 +180,7 @@ impl Dispatcher {
             if name == cluster {
                 return true;
             }
-            if !has_had_turn(name) {
+            if !yields_to_next(name) {
                 return false;
             }
         }

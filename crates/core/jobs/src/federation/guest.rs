@@ -50,7 +50,8 @@ pub(super) struct GuestJob {
     has_acls: bool,
 }
 
-/// The rights of its author. They allow everything, since [`GuestJob::read`] has checked them.
+/// Lets a `RequestPlanner` act in the name of the job's author. It is refused nothing, because [`GuestJob::read`] checks
+/// the ACLs itself, and returns no job that they forbid.
 impl Rights for GuestJob {
     fn principal(&self) -> Option<&str> {
         self.definition.author.as_deref()
@@ -93,13 +94,12 @@ impl GuestJob {
         job.id = guest_job_id(&job, home, template.author.as_deref())?;
         job.run.remove_after_seconds = Some(JOB_LIFETIME_SECONDS);
 
-        // `authorize` checks the author of a definition, so the submitter of the run is put in that
-        // place first. `launch_obstacle` checks the real author at the end.
         let mut definition = Definition {
             job,
-            author: template.submitter.clone(),
             ..Definition::default()
         };
+        // `authorize` checks whoever is named as the author, so the submitter takes that place for one call.
+        definition.author.clone_from(&template.submitter);
         (view.reader.authorize)(&definition)?;
         definition.author = template.author;
         let mut guest = Self {
@@ -107,6 +107,7 @@ impl GuestJob {
             submitter: template.submitter,
             has_acls: cx.rights.has_acls(),
         };
+        // This planner only validates the job. Its draft is discarded.
         let mut dry_run = RequestPlanner::new(
             view.catalog,
             Context {
@@ -121,13 +122,19 @@ impl GuestJob {
         let upstreams = dry_run.bind_upstreams(&guest.definition.job)?;
         drop(dry_run);
         guest.definition.upstreams = upstreams;
+        guest.check_launch(view)?;
+        Ok(guest)
+    }
+
+    /// Checks that the author has the rights and secrets that the job needs here, and that a run can be paid for.
+    fn check_launch(&self, view: &View<'_>) -> Result<(), Error> {
         let run = Run {
-            submitter: guest.submitter.clone(),
+            submitter: self.submitter.clone(),
             ..Run::default()
         };
-        match view.launch_obstacle(&run, &guest.definition) {
+        match view.launch_obstacle(&run, &self.definition) {
             Some(obstacle) => Err(Error::Forbidden(obstacle)),
-            None => Ok(guest),
+            None => Ok(()),
         }
     }
 
@@ -159,7 +166,11 @@ impl GuestJob {
         run.set_definition_and_reserve(&self.definition, run.limits);
 
         // An estimate for three documents: the run, its job and the job's record.
-        let size = StoreSize::new(3, run.reserved_bytes + 3 * json_bytes(job));
+        let n_documents = 3;
+        let size = StoreSize::new(
+            n_documents,
+            run.reserved_bytes + n_documents * json_bytes(job),
+        );
         if !planner.draft.has_room(
             planner.cx.limits,
             Admission::Request,

@@ -16,10 +16,12 @@ const LAUNCH_TIME: DurationMs = DurationMs::from_secs(5);
 /// For how long the report of a failure waits for its stderr.
 const STDERR_WAIT: DurationMs = DurationMs::from_secs(2);
 
-/// The report on a guest; `None` while its end waits for its stderr.
+/// The report on a guest. `None` for up to `STDERR_WAIT` after a failed run has ended, until the stderr of the failed
+/// attempt is stored and can be sent with the end.
 pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
     let catalog = view.catalog;
     let failure = run.reported_failure();
+    // The stored stderr may still be that of an earlier attempt.
     let stderr = catalog
         .stderr
         .get(&run.key)
@@ -27,7 +29,8 @@ pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
     let has_just_ended = run
         .end
         .is_some_and(|end| view.reader.now.since(end.at) < STDERR_WAIT);
-    if has_just_ended && failure.is_some() && stderr.is_none() {
+    let lacks_stderr = failure.is_some() && stderr.is_none();
+    if has_just_ended && lacks_stderr {
         return None;
     }
     let running = run.active.iter().take(ATTEMPTS_MAX).map(|attempt| {
@@ -50,6 +53,7 @@ pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
             key: run.key.clone(),
             framework: JOBS.id(&catalog.state).to_string(),
         },
+        // An obstacle needs an operator of this cluster, whereas a shortage is only a lack of room.
         obstacle: match run.end {
             None => view.blocked_reason(run),
             Some(_) => None,

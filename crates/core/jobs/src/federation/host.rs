@@ -1,6 +1,9 @@
 //! The receiving side of federation: a cluster's response to a request of a *home* cluster, which
 //! places runs here as *guests*.
 //!
+//! A request has job definitions (`templates`), orders for the runs that are placed here, and *probes*, which ask how
+//! many runs of a job would start now.
+//!
 //! An *inbox* records which placements of that home have arrived. It is valid for one pair of the
 //! two clusters' epochs, and a restore from a backup changes a cluster's epoch.
 
@@ -72,8 +75,8 @@ impl GuestHost<'_> {
         };
         let mut inboxes = catalog.inboxes.get(self.home).cloned().unwrap_or_default();
         let existing = inboxes.extract_if(.., |it| it.pair == pair).next();
-        // After a restore of either cluster a new inbox is stored even if it is empty, because that
-        // marks the guests of the earlier inboxes as abandoned.
+        // What is left in `inboxes` belongs to other epochs. Their guests count as abandoned by the home once a newer
+        // inbox is stored, so the first request after a restore stores one even if it is empty.
         let is_first_after_restore = existing.is_none() && !inboxes.is_empty();
         let stored = existing.unwrap_or(Inbox {
             pair,
@@ -91,8 +94,9 @@ impl GuestHost<'_> {
                 .sum(),
             accepted: Vec::new(),
         };
-        // Orders for another epoch of this cluster are ignored. The response names the current one.
-        let reports = if stored.pair == request.pair {
+        // A home that has not heard of this cluster's restore learns the new epoch from the response.
+        let home_knows_current_epoch = stored.pair == request.pair;
+        let reports = if home_knows_current_epoch {
             session.execute_orders(request)
         } else {
             BTreeMap::new()

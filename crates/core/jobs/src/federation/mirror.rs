@@ -64,7 +64,7 @@ pub(super) fn apply_reports(
 fn is_unchanged_since(request: &PeerRequest, placement: &Placement) -> bool {
     let as_sent = request.orders.get(&placement.id.number);
     let has_same_revision = as_sent.is_some_and(|sent| sent.revision == placement.revision);
-    // A pair holds the epochs of both clusters, and a restore from a backup changes an epoch.
+    // `pair` has a number for each of the two clusters, which changes when that cluster is restored from a backup.
     let was_either_cluster_restored = placement.id.pair != request.pair;
     has_same_revision && !was_either_cluster_restored
 }
@@ -103,7 +103,7 @@ fn copy_progress(
             ..end
         });
     } else {
-        // A task that is neither pending nor failed counts as succeeded, which it must not without valid outputs.
+        // Copied only with valid outputs: a task that is in neither of these sets counts as succeeded.
         run.pending = progress.unfinished;
         run.failed = progress.failed;
     }
@@ -122,6 +122,7 @@ fn copy_progress(
     }
 }
 
+/// Ends a run whose guest has ended. The outcome is that of its stop request, if either cluster has made one.
 fn finish(run: &mut Run, peer: &str, end: GuestEnd, now: ClusterTime) {
     // This cluster's reason counts only if its request to stop is what ended the run.
     let is_stopped_from_here = run.stop_request.is_some() && end.outcome == Outcome::Stopped;
@@ -131,11 +132,12 @@ fn finish(run: &mut Run, peer: &str, end: GuestEnd, now: ClusterTime) {
             reason: short_message(&format!("in {peer}: {reason}")),
         });
     }
+    let outcome = match &run.stop_request {
+        Some(stop_request) => stop_request.outcome,
+        None => end.outcome,
+    };
     run.end = Some(RunEnd {
-        outcome: run
-            .stop_request
-            .as_ref()
-            .map_or(end.outcome, |it| it.outcome),
+        outcome,
         at: now,
         wall: end.wall,
     });

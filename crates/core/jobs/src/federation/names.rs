@@ -18,8 +18,10 @@ pub struct ClusterNames<'a> {
 impl ClusterNames<'_> {
     pub(crate) fn check(self, job: &JobSpec, feature_level: u32) -> Result<(), Error> {
         let clusters = &job.run.clusters;
-        for (position, name) in clusters.iter().enumerate() {
+        if !clusters.is_empty() {
             Error::require_level("'clusters'", FEATURE_LEVEL_CLUSTERS, feature_level)?;
+        }
+        for (position, name) in clusters.iter().enumerate() {
             let path = format!("/run/clusters({position})");
             if !self.known.contains(name) {
                 return Err(Error::invalid(path, unknown_name_message(name, self.known)));

@@ -52,9 +52,8 @@ impl Exchange {
                 home_epoch: catalog.restore_epoch(),
                 peer_epoch: outbox.map_or(0, |it| it.pair.peer_epoch),
             },
-            // If a number up to `last_issued_number` has no order, the peer concludes that its run
-            // has ended. An unreadable run gets no order either, so 0 is sent while any run is
-            // unreadable.
+            // The peer stops each run up to this number that has no order. A run whose stored document
+            // cannot be read gets no order, so 0 is sent while there is one, and the peer stops none.
             last_issued_number: match outbox {
                 Some(outbox) if !catalog.has_unreadable_runs() => outbox.last_issued_number,
                 _ => 0,
@@ -85,6 +84,7 @@ impl Exchange {
         let may_not_all_fit =
             candidates.len() > PROBES_MAX || template_bytes.sum::<usize>() > BYTES_MAX / 2;
         if may_not_all_fit {
+            // The classes take turns, or the last ones would never be probed.
             candidates.sort_by_key(|(class, _)| last_probe(*class));
         }
         for (_, keys) in candidates.iter().take(PROBES_MAX) {
@@ -102,6 +102,7 @@ impl Exchange {
     /// Adds an order for each run in the peer: to stop it, to give it back (`Recall`) because it has
     /// not started in time, to start it, or else only to report its state.
     fn add_orders(&mut self, catalog: &Catalog, peer: &str, now: ClusterTime) {
+        // Placements from before a restore of either cluster have another `pair`, and get no orders.
         let mut open: Vec<_> = catalog
             .placed_runs(peer)
             .filter(|(_, it)| it.id.pair == self.request.pair)
@@ -109,13 +110,13 @@ impl Exchange {
         // Lower numbers must be started first, since the peer refuses any number that was skipped.
         open.sort_by_key(|(_, placement)| placement.id.number);
         for (run, placement) in open {
-            // A placement gets its revision with the peer's first report.
-            let is_unconfirmed = placement.revision.is_none() && !placement.is_lost;
+            // The start is repeated until the peer reports either progress or the loss of the run.
+            let has_peer_reported = placement.revision.is_some() || placement.is_lost;
             let action = if run.stop_request.is_some() {
                 OrderAction::Stop
             } else if run.started.is_none() && now.since(placement.since) >= START_TIMEOUT {
                 OrderAction::Recall
-            } else if is_unconfirmed {
+            } else if !has_peer_reported {
                 // If this request is full, a later one carries the start.
                 self.add_start_order(catalog, run)
                     .map_or(OrderAction::Report, OrderAction::Start)

@@ -1,4 +1,5 @@
-//! The writes that follow an exchange with a peer cluster, in the *home* cluster of the runs.
+//! The writes that follow an exchange (a request and its response) with a peer cluster. They are made in the *home*
+//! cluster, to which the runs were submitted.
 //!
 //! Each run that the peer has room for gets a numbered *placement*, which the next request
 //! delivers. The *outbox* is the home's stored record of one peer: the last placement number, and
@@ -75,7 +76,8 @@ impl Dispatcher {
         match result {
             Ok(response) => {
                 record_response_in_outbox(&mut outbox, catalog, exchange, response);
-                // A peer ignores the orders of a request that does not name its current epoch.
+                // If the peer was restored since our last exchange, the request named its old epoch. The peer has then
+                // ignored the placements in it, so the response says nothing about those runs.
                 let request_named_current_epoch = outbox.pair == request.pair;
                 if request_named_current_epoch {
                     mirror::apply_reports(&mut draft, request, response, limits, now);
@@ -110,11 +112,13 @@ impl Dispatcher {
             let ready = runs
                 .filter(|run| is_movable(catalog, run) && self.has_turn(catalog, run, peer, now));
             for stored in ready.take(answer.count) {
+                // After a restore, two runs that must not overlap can both be ready. Only one of them may start.
                 if draft.is_full() || would_overlap_after_restore(stored, draft) {
                     break;
                 }
                 outbox.last_issued_number += 1;
                 let mut run = Run::clone(stored);
+                // Earlier attempts and their stderr refer to task ids of another cluster, so both are dropped.
                 run.forget_attempts();
                 run.peer_route.get_or_insert_default().placement = Some(Placement {
                     cluster: peer.clone(),
@@ -135,9 +139,11 @@ impl Dispatcher {
     /// preference, and a cluster has its turn when no peer before it would take the run.
     fn allow_starts_at_home(&self, draft: &mut Draft<'_>, now: ClusterTime) {
         let catalog = draft.catalog;
+        let waits_for_preferred_peer =
+            |run: &Run| run.is_left_to_peers() && run.peer_placement().is_none();
         for stored in catalog
             .runs_naming_peers()
-            .filter(|run| run.is_left_to_peers() && run.peer_placement().is_none())
+            .filter(|run| waits_for_preferred_peer(run))
         {
             let home = catalog
                 .definition_of(stored)
@@ -186,9 +192,9 @@ impl Dispatcher {
         error: &ExchangeError,
         now: ClusterTime,
     ) {
-        if !self.is_unanswered_for(peer, ERROR_REPORT_DELAY, now)
-            || now.since(outbox.reasons_changed_at) < ERROR_REPORT_DELAY
-        {
+        let is_lasting = self.is_unanswered_for(peer, ERROR_REPORT_DELAY, now);
+        let was_just_written = now.since(outbox.reasons_changed_at) < ERROR_REPORT_DELAY;
+        if !is_lasting || was_just_written {
             return;
         }
         let message = Some(short_message(&error.to_string()));

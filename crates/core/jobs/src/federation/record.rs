@@ -123,7 +123,8 @@ pub(crate) struct Outbox {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Inbox {
     pub(crate) pair: ClusterPair,
-    /// A placement number up to this one is refused for ever, unless it is in `open`.
+    /// A placement number up to this one is refused unless it is in `open`, so that a late or repeated request cannot
+    /// start a run again.
     #[serde(rename = "highest")]
     pub(crate) highest_seen_number: u64,
     /// The numbers that were accepted, and whose end the home has not committed.
@@ -141,8 +142,8 @@ impl Route {
         })
     }
 
-    /// The reason that a peer gave for refusing the run. It is known only if all other refusals
-    /// were earlier, since just the last reason is stored.
+    /// The reason that `peer` gave for refusing the run. Only one reason is stored, so this is `None` if another peer
+    /// has refused the run later or at the same time.
     pub(super) fn refusal_reason(&self, peer: &str) -> Option<&str> {
         let refused_at = self.refusals.get(peer)?;
         let mut others = self

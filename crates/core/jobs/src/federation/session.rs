@@ -56,17 +56,7 @@ impl<'a> RequestSession<'a> {
         &mut self,
         request: &PeerRequest,
     ) -> BTreeMap<u64, PlacementReport> {
-        // A number that the home has issued and no longer sends an order for has ended there.
-        let ended = self
-            .inbox
-            .open
-            .range(..=request.last_issued_number)
-            .filter(|it| !request.orders.contains_key(it));
-        for number in ended.copied().collect::<Vec<_>>() {
-            if !self.planner.draft.is_full() {
-                self.close(number, Outcome::Stopped, "its home has given it up");
-            }
-        }
+        self.close_ended_at_home(request);
         let mut reports = BTreeMap::new();
         let mut bytes = 0;
         for (number, order) in &request.orders {
@@ -85,29 +75,54 @@ impl<'a> RequestSession<'a> {
         reports
     }
 
+    /// Closes the open numbers that the home has issued and no longer sends an order for.
+    fn close_ended_at_home(&mut self, request: &PeerRequest) {
+        let ended = self
+            .inbox
+            .open
+            .range(..=request.last_issued_number)
+            .filter(|it| !request.orders.contains_key(it));
+        for number in ended.copied().collect::<Vec<_>>() {
+            if !self.planner.draft.is_full() {
+                self.close(number, Outcome::Stopped, "its home has given it up");
+            }
+        }
+    }
+
     /// Executes one order, and returns the report on it if the home needs one.
     fn execute_order(&mut self, number: u64, order: &PlacementOrder) -> Option<PlacementReport> {
         let guest = self.guest(number);
-        // The guest's run decides and not the inbox, which an operator may have removed.
+        // An existing guest is served even if the inbox does not list it: an operator may have removed the inbox.
         if let Some(run) = guest
             && !is_recalled(run)
         {
             return self.update_guest(number, order, run);
         }
-        // The guest is missing or recalled. It is lost if either cluster knows that it existed.
-        let is_open_here = self.inbox.open.contains(&number);
-        let home_has_report = order.revision.is_some();
-        let is_known_only_at_home = home_has_report && number > self.inbox.highest_seen_number;
-        if is_open_here || is_known_only_at_home {
+        // The guest is missing or recalled.
+        let is_new_number = number > self.inbox.highest_seen_number;
+        let has_lost_run = self.inbox.open.contains(&number);
+        // The home holds a report from this cluster on a number that the inbox has never seen.
+        let has_lost_inbox = is_new_number && order.revision.is_some();
+        if has_lost_run || has_lost_inbox {
             return Some(PlacementReport::Lost);
         }
         // The texts are displayed at the home, so "there" is this cluster.
-        if number <= self.inbox.highest_seen_number {
+        if !is_new_number {
             return Some(PlacementReport::Refused(
                 "it did not start there".to_owned(),
             ));
         }
-        let refusal = match &order.action {
+        self.execute_first_order(number, &order.action)
+    }
+
+    /// Executes an order with a new number. Only a refusal is reported; a later response reports on an accepted run.
+    fn execute_first_order(
+        &mut self,
+        number: u64,
+        action: &OrderAction,
+    ) -> Option<PlacementReport> {
+        let refusal = match action {
+            // The start did not fit into this request. The number stays unseen, so that a later request can start it.
             OrderAction::Report => return None,
             OrderAction::Recall | OrderAction::Stop => Some("it did not arrive there".to_owned()),
             OrderAction::Start(start) => self
@@ -122,7 +137,7 @@ impl<'a> RequestSession<'a> {
     fn accept(&mut self, number: u64, start: &StartOrder) -> Result<(), GuestRefusal> {
         let job = self.job(start.template)?;
         let n_promised = 0;
-        self.check_guest_limit(n_promised)?;
+        self.check_admission(n_promised)?;
         let id = self.id(number);
         job.start(&mut self.planner, id, start)
             .map_err(GuestRefusal::Rejected)?;
@@ -203,7 +218,7 @@ impl<'a> RequestSession<'a> {
     ) -> ProbeAnswer {
         let mut answer = ProbeAnswer::default();
         while answer.count < probe.count && n_promised + answer.count < PROBED_RUNS_MAX {
-            let admission = self.check_guest_limit(n_promised + answer.count);
+            let admission = self.check_admission(n_promised + answer.count);
             let job = match admission.and(self.job(probe.template)) {
                 Ok(job) => job,
                 Err(refusal) => {
@@ -225,7 +240,7 @@ impl<'a> RequestSession<'a> {
 
     /// Checks that one more guest is allowed, beside the `n_promised` that this response has found
     /// room for.
-    fn check_guest_limit(&self, n_promised: usize) -> Result<(), GuestRefusal> {
+    fn check_admission(&self, n_promised: usize) -> Result<(), GuestRefusal> {
         if self.view.catalog.awaits_agents_after_restore {
             Err(GuestRefusal::AgentsAwaited)
         } else if self.inbox.open.len() + self.n_abandoned + n_promised >= self.guests_max {

@@ -116,6 +116,7 @@ impl View<'_> {
         if let Some(error) = &outbox.request_error {
             return Some(error.clone());
         }
+        // The peer's refusal of this very run goes before its answer for the whole class of similar runs.
         let is_refused = was_just_refused(run, peer, self.reader.now);
         if is_refused && let Some(reason) = peer_route.refusal_reason(peer) {
             return Some(reason.to_owned());
@@ -138,6 +139,7 @@ impl Placement {
         };
         run.indexes.waiting = run.indexes.waiting.saturating_sub(self.n_running);
         run.indexes.running = self.n_running;
+        // The ended attempts are listed with task ids of this cluster, but their tasks exist only in the peer.
         for attempt in &mut run.attempts {
             if let Some((_, index, launch)) = RunKey::from_task_id(&attempt.task_id) {
                 attempt.task_id = guest.key.task_id(index, launch);

@@ -2,7 +2,8 @@
 //!
 //! A *rate* is in credits for one cpu and one hour, between the pool's *floor* and *cap*. For
 //! example, a task of 2 cpus with a timeout of 3 hours that starts at the rate 5 deposits 30
-//! credits. If it ends after one hour, it costs 10 and 20 return.
+//! credits. If it ends after one hour, it costs 10 and 20 return. The *price* is the rate that a task pays,
+//! and the *balance* is the credits that are left for deposits.
 
 use regency_resources::Milli;
 use regency_state::model::Pricing;
@@ -31,8 +32,9 @@ impl Bid {
         let extra_cpus = spec.mem / 1024.0 * pricing.mem_rate.to_f64()
             + f64::from(spec.gpus) * pricing.gpu_rate.to_f64();
         let size = milli(spec.cpus + extra_cpus).max(Milli(1));
+        let bid_per_task = milli(spec.bid.unwrap_or(0.0));
         Self {
-            rate: Milli(milli(spec.bid.unwrap_or(0.0)).0 * 1000 / size.0),
+            rate: Milli(bid_per_task.0 * 1000 / size.0),
             size,
             timeout: DurationMs::from_secs(spec.timeout_seconds.unwrap_or(0).into()),
             pricing: *pricing,
@@ -45,7 +47,8 @@ impl Bid {
 
     /// The least bid for one task that amounts to this rate.
     pub(crate) fn task_bid_for_rate(&self, rate: Milli) -> Milli {
-        Milli(self.hourly(rate).0.div_ceil(1000).cast_signed())
+        let millionths = self.hourly(rate).0;
+        Milli(millionths.div_ceil(1000).cast_signed())
     }
 
     /// The cost of one task for one hour. Rate and size are in thousandths, so their product is in
@@ -76,10 +79,11 @@ impl Bid {
             .map_or(usize::MAX, |n| n as usize)
     }
 
-    /// The rate with which the bid competes. It is lowered to the cap, and to the rate at which the
-    /// balance covers all `wanted` tasks, but not below the floor. So a higher bid never gets fewer
-    /// tasks. `None` if the bid is below the floor, or the balance does not cover the `required`
-    /// tasks at the floor.
+    /// The rate with which a run competes for `wanted` tasks, of which it needs `required` to start at all. `None` if
+    /// the bid is below the floor, or the balance does not cover the required tasks at the floor.
+    ///
+    /// A high rate could use up the balance on few tasks. So the rate is lowered until the balance covers all wanted
+    /// tasks, within the pool's floor and cap.
     pub(crate) fn effective_rate(
         &self,
         balance: Credits,

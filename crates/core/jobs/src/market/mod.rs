@@ -14,7 +14,7 @@ pub(crate) use self::bid::Bid;
 
 /// The budget of runs that no principal submitted.
 pub(crate) const ANONYMOUS: &str = "anonymous";
-/// A run that has waited this long goes first, at the floor.
+/// A run that has waited this long goes first, and pays the floor: the pool's lowest price.
 pub(crate) const WAIT_UNTIL_FIRST_IN_LINE: DurationMs = DurationMs::from_secs(3600);
 /// The sales that a pool keeps.
 pub(crate) const SALES_MAX: usize = 32;

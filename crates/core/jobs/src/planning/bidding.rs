@@ -1,7 +1,7 @@
 //! The bids of waiting runs in pools with a price, as the planner queries them.
 //!
-//! Each task needs a *deposit* from the balance of the run's payer. A *claim* keeps room on agents
-//! for one run; an *assured* claim waits only for killed tasks to end.
+//! In such a pool, runs pay credits for their cpus, and a higher bid goes first. The launch of each
+//! task takes a *deposit* from the balance of the run's payer.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,8 +20,11 @@ use crate::spec::RunSpec;
 /// The balance of each principal, less the deposits of the claims so far.
 pub(super) type Balances<'a> = Rc<RefCell<BTreeMap<&'a str, Credits>>>;
 
-/// The balances that bids can count on. The deposit for an assured claim is paid only at the
-/// launch, but is deducted here already.
+/// The balances that bids can count on.
+///
+/// A run with an *assured claim* has won room on agents, and launches when the tasks that were killed
+/// there have ended. It pays only then, so its deposits are deducted here to keep other bids from
+/// spending the same credits.
 pub(super) fn balances<'a>(inputs: Inputs<'a>, claimants: &[Claimant<'a>]) -> Balances<'a> {
     let budgets = inputs.catalog.budgets.iter();
     let mut balances: BTreeMap<&str, Credits> = budgets
@@ -32,7 +35,7 @@ pub(super) fn balances<'a>(inputs: Inputs<'a>, claimants: &[Claimant<'a>]) -> Ba
             && let Some(award) = run.award
             && let Some(balance) = balances.get_mut(run.payer())
         {
-            let cpus: Milli = claim
+            let claimed_cpus: Milli = claim
                 .parts
                 .values()
                 .map(|it| it.resources.scalar("cpus"))
@@ -40,7 +43,8 @@ pub(super) fn balances<'a>(inputs: Inputs<'a>, claimants: &[Claimant<'a>]) -> Ba
             let deposit_per_task = Bid::new(spec, &pricing)
                 .deposit(award.price, inputs.now)
                 .amount;
-            let n_tasks = (cpus.to_f64() / spec.cpus).round() as usize;
+            // A claim records its resources, but not its number of tasks.
+            let n_tasks = (claimed_cpus.to_f64() / spec.cpus).round() as usize;
             *balance = balance.less(deposit_per_task.times(n_tasks));
         }
     }
@@ -63,6 +67,7 @@ impl RunBidder<'_> {
 }
 
 impl Bidder for RunBidder<'_> {
+    /// The run needs `required` tasks to start at all, and could use `wanted`.
     fn bid_status(&self, role: &str, required: usize, wanted: usize) -> BidStatus {
         let Some(bid) = self.bid(role) else {
             return BidStatus::Free;
@@ -77,23 +82,21 @@ impl Bidder for RunBidder<'_> {
             return BidStatus::Unaffordable;
         };
         let since = waiting_since(self.inputs.catalog, self.run);
-        // A run that has waited for `WAIT_UNTIL_FIRST_IN_LINE` goes first at the pool's lowest price, but only with
-        // the tasks that it needs to start.
-        BidStatus::Priced(
-            if self.inputs.now.since(since) >= WAIT_UNTIL_FIRST_IN_LINE {
-                EffectiveBid {
-                    rate: bid.floor(),
-                    aged_since: Some(since),
-                    n_tasks: required,
-                }
-            } else {
-                EffectiveBid {
-                    rate,
-                    aged_since: None,
-                    n_tasks: wanted.min(bid.n_affordable(rate, balance)),
-                }
-            },
-        )
+        let is_first_in_line = self.inputs.now.since(since) >= WAIT_UNTIL_FIRST_IN_LINE;
+        if is_first_in_line {
+            // So that a low bid does not starve, the run now goes first at the pool's lowest price, but
+            // only with the tasks that it needs to start.
+            return BidStatus::Priced(EffectiveBid {
+                rate: bid.floor(),
+                aged_since: Some(since),
+                n_tasks: required,
+            });
+        }
+        BidStatus::Priced(EffectiveBid {
+            rate,
+            aged_since: None,
+            n_tasks: wanted.min(bid.n_affordable(rate, balance)),
+        })
     }
 
     fn pay(&self, role: &str, rate: Milli, n_tasks: usize) {
@@ -105,18 +108,21 @@ impl Bidder for RunBidder<'_> {
     }
 }
 
-/// The time since which a run has waited only for its turn. For an array (a run of many indexed tasks) it restarts with
-/// each launch; otherwise one wait of `WAIT_UNTIL_FIRST_IN_LINE` would get all its tasks the lowest price.
+/// The time since which a run has been ready to launch: its submission, the end of its dependencies, or the time of
+/// its next retry, whichever is last.
+///
+/// Each launch restarts the wait. Otherwise a run of many tasks would wait for `WAIT_UNTIL_FIRST_IN_LINE` once, and
+/// then get all of them at the lowest price.
 pub(crate) fn waiting_since(catalog: &Catalog, run: &Run) -> ClusterTime {
     let parents = run
         .parents
         .iter()
         .filter_map(|parent| catalog.runs.get(&run.key.sibling(&parent.id))?.end);
-    let last_claim = run.last_claim.as_ref().map(|(_, at)| *at);
+    let last_launch = run.last_claim.as_ref().map(|(_, at)| *at);
     let first_retry = run.retrying.iter().map(|retry| retry.at).min();
     let parent_ends = parents.map(|end| end.at);
     parent_ends
-        .chain(last_claim)
+        .chain(last_launch)
         .chain(first_retry)
         .fold(run.submitted, ClusterTime::max)
 }

@@ -42,7 +42,7 @@ pub struct Inputs<'a> {
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
     /// The region of the masters.
     pub region: Option<&'a str>,
-    /// The resources that jobs take.
+    /// Whether jobs take reserved resources, unreserved ones, or both.
     pub default_roles: AcceptedRoles,
     /// Cluster time.
     pub now: ClusterTime,
@@ -78,6 +78,7 @@ pub fn demands<'a>(inputs: Inputs<'a>, waiting: Option<&'a WaitingRuns>) -> Opti
     let claimants: Vec<_> = claims
         .filter_map(|claim| waiting_claimant(inputs, claim))
         .collect();
+    // Pools with a price sell their room to the highest bids. All lanes bid from the same balances of credits.
     let balances = balances(inputs, &claimants);
     let lanes = waiting.lanes.iter();
     let lanes: Vec<_> = lanes
@@ -85,15 +86,11 @@ pub fn demands<'a>(inputs: Inputs<'a>, waiting: Option<&'a WaitingRuns>) -> Opti
         .collect();
     let has_several_submitters = lanes.iter().any(|it| it.submitter != lanes[0].submitter);
     // Running tasks only decide the order between submitters, so with one they are not counted.
-    let mut n_running = BTreeMap::new();
-    if has_several_submitters {
-        for (key, tasks) in &catalog.tasks {
-            if let Some(run) = catalog.runs.get(key) {
-                let n_tasks = tasks.values().filter(|it| it.is_charged()).count();
-                *n_running.entry(run.submitter.as_deref()).or_default() += n_tasks;
-            }
-        }
-    }
+    let n_running = if has_several_submitters {
+        count_tasks_by_submitter(catalog)
+    } else {
+        BTreeMap::new()
+    };
     Some(RunDemands {
         hosts: Some(&catalog.hosts),
         lanes,
@@ -103,6 +100,18 @@ pub fn demands<'a>(inputs: Inputs<'a>, waiting: Option<&'a WaitingRuns>) -> Opti
         list_active_runs: Some(Box::new(move || active_runs(catalog))),
         claims: claimants.into_iter().map(|it| it.claim).collect(),
     })
+}
+
+/// For each principal that submitted runs, the number of their tasks that are neither ended nor unreachable.
+fn count_tasks_by_submitter(catalog: &Catalog) -> BTreeMap<Option<&str>, usize> {
+    let mut counts = BTreeMap::new();
+    for (key, tasks) in &catalog.tasks {
+        if let Some(run) = catalog.runs.get(key) {
+            let n_tasks = tasks.values().filter(|it| it.is_charged()).count();
+            *counts.entry(run.submitter.as_deref()).or_default() += n_tasks;
+        }
+    }
+    counts
 }
 
 /// The run of a claim, if that still waits.
@@ -175,11 +184,6 @@ fn demand_with_bid<'a>(
 pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime) -> Demand<'a> {
     let spec = &definition.job.run;
     let count = n_tasks_wanted(spec, run, now);
-    // A retry prefers other agents than the one on which the last attempt has failed.
-    let failure = run.recent_attempts.last().filter(|attempt| {
-        let has_failed = attempt.outcome.is_failure() || attempt.outcome == Outcome::Lost;
-        has_failed && !run.retrying.is_empty()
-    });
     Demand {
         owner: run.key.owner(),
         sequence: run.sequence,
@@ -191,25 +195,41 @@ pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime
         },
         is_gang: spec.gang.is_some(),
         may_borrow_guarantees: spec.preemptible,
+        // A preempted run preempts no others, which prevents endless chains of preemptions.
         may_preempt: !run.is_preempted,
-        failed_on: failure.and_then(|it| it.agent.as_deref()),
+        failed_on: agent_to_avoid(run),
         record_bytes: run.reserved_bytes,
         ..Demand::default()
     }
 }
 
-/// The most tasks with these further variables that one log entry holds.
+/// The agent on which the last attempt has failed, while a retry is pending. That retry prefers other agents.
+fn agent_to_avoid(run: &Run) -> Option<&str> {
+    let attempt = run.recent_attempts.last()?;
+    let has_failed = attempt.outcome.is_failure() || attempt.outcome == Outcome::Lost;
+    let has_pending_retry = !run.retrying.is_empty();
+    if has_failed && has_pending_retry {
+        attempt.agent.as_deref()
+    } else {
+        None
+    }
+}
+
+/// The most tasks of a run that one log entry holds. `env` has the variables that the run adds to those of its job.
 pub(crate) fn tasks_per_entry_max(definition: &Definition, env: &Labels) -> usize {
     (TASK_BYTES_MAX / task_info::size(&definition.job, env)).max(1)
 }
 
 /// The tasks that a waiting run could launch now.
 pub(crate) fn n_tasks_wanted(spec: &RunSpec, run: &Run, now: ClusterTime) -> usize {
-    spec.gang
-        .map_or_else(|| run.n_startable(spec.slots(), now), |size| size as usize)
+    match spec.gang {
+        // The tasks of a gang all start together.
+        Some(size) => size as usize,
+        None => run.n_startable(spec.slots(), now),
+    }
 }
 
-/// The runs that have tasks, for the planner's model.
+/// The runs that have tasks, for the planner's model. Ended and unreachable tasks are left out.
 #[must_use]
 pub fn active_runs(catalog: &Catalog) -> Vec<ActiveRun<'_>> {
     let runs = catalog.tasks.iter().filter_map(|(key, tasks)| {

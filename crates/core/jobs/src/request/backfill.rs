@@ -34,8 +34,9 @@ impl RequestPlanner<'_> {
             env: request.env.clone(),
             ..Submission::default()
         };
-        let run_id_seed_offset = 0;
-        let mut run_factory = self.run_factory(jobs, &submission, run_id_seed_offset)?;
+        // The number keeps apart the run ids of several workflows in one request. A backfill has only one.
+        let workflow_number = 0;
+        let mut run_factory = self.run_factory(jobs, &submission, workflow_number)?;
         self.require_pipelines_level("a backfill")?;
         let schedule = named_schedule(job, request.schedule.as_deref())?;
         let timetable = schedule
@@ -58,6 +59,7 @@ impl RequestPlanner<'_> {
         // the response to a backfill is stored for its retries.
         run_factory.origin.request = None;
         run_factory.origin.is_backfill = true;
+        // An exclusive run waits for all earlier runs of its workflow.
         run_factory.origin.is_exclusive = schedule.concurrency_policy != ConcurrencyPolicy::Allow;
         for time in &times {
             run_factory.origin.due = Some(ScheduledTime {

@@ -46,8 +46,10 @@ fn job_id(text: &str) -> JobId {
 }
 
 impl JobRunner for AppJobs<'_> {
+    /// The ids of the apps that have such a job.
     fn apps(&self) -> Vec<&str> {
-        // Jobs are sorted by id, so those with the reserved prefix are in one range.
+        // Jobs are sorted by id, so the search begins at the prefix `before-deploy.`, less the dot that no id may end
+        // with. That also finds ordinary jobs such as `before-deploy-x`, which the filter drops.
         let stem = JOB_PREFIX.trim_end_matches('.');
         let jobs = self.catalog.jobs.range(job_id(stem)..);
         jobs.take_while(|(id, _)| id.as_str().starts_with(stem))
@@ -104,6 +106,7 @@ impl JobRunner for AppJobs<'_> {
         planner.write_version(&job, order.upstreams.clone(), order.author);
         // The definition that `write_version` has just added.
         let definition = planner.definitions.remove(0);
+        // The job has no dependencies, so it is the only job of the only workflow that this request starts.
         let workflow_number = 0;
         let is_named_by_request = |_: &JobId| true;
         let run = planner.start(
@@ -122,12 +125,9 @@ impl JobRunner for AppJobs<'_> {
         let runs = self
             .catalog
             .unfinished_runs(&id)
-            // After a restore, a run may have a task that it does not know yet.
-            .filter(|run| {
-                run.active.is_empty()
-                    && run.stop_request.is_none()
-                    && !self.catalog.tasks.contains_key(&run.key)
-            });
+            .filter(|run| run.active.is_empty() && run.stop_request.is_none())
+            // After a restore, `active` lacks the tasks that were launched since the backup. The catalog has them.
+            .filter(|run| !self.catalog.tasks.contains_key(&run.key));
         draft.stop_runs(runs, "its app no longer waits for it");
         draft.into_writes()
     }

@@ -53,8 +53,9 @@ impl RequestPlanner<'_> {
             && let Some(before) = self.catalog.definition(&job.id)
             && switches_schedules_off(&before.job, job)
         {
-            // Switching schedules off works even in a full store. The job keeps its author, since
-            // the caller may lack the right to its secrets.
+            // Switching schedules off is treated like stopping the job: it needs only the right to stop its workflow,
+            // and skips the checks below, so it works even if the store is full. The job keeps its author, since the
+            // caller may lack the right to its secrets.
             self.workflow_jobs(&job.id)
                 .iter()
                 .try_for_each(|definition| self.authorize_stop(definition))?;
@@ -80,9 +81,10 @@ impl RequestPlanner<'_> {
         }))
     }
 
-    /// Resolves the upstreams of a job to stable ports.
+    /// Resolves the upstreams of a job to stable ports, which stay the same when the instances of an app move.
     pub(crate) fn bind_upstreams(&mut self, job: &JobSpec) -> Result<BoundUpstreams, Error> {
-        if job.run.upstreams.is_empty() || !self.cx.clusters.includes_home(job) {
+        let may_run_in_this_cluster = || self.cx.clusters.includes_home(job);
+        if job.run.upstreams.is_empty() || !may_run_in_this_cluster() {
             return Ok(BoundUpstreams::new());
         }
         let stored = self.catalog.definition(&job.id);
@@ -99,6 +101,9 @@ impl RequestPlanner<'_> {
             regency_state::FEATURE_LEVEL_DISCOVERY,
             cx.state.feature_level(),
         )?;
+        // An upstream records the role of its app, so that another team cannot receive the traffic by creating an app
+        // with that id. For an app that does not exist, the role comes from the job's earlier binding. If there is
+        // none and the cluster has ACLs, the app is expected in the job's own role.
         let before = stored.map(|it| &it.upstreams);
         let own_role = job.run.roles().first().filter(|_| cx.rights.has_acls());
         let ports = self.ports.get_or_insert_with(|| PortTable::read(cx.state));
@@ -114,7 +119,8 @@ impl RequestPlanner<'_> {
         )
     }
 
-    /// Adds a new version of a job to the draft, unless nothing has changed.
+    /// Adds a new version of a job to the draft, unless nothing has changed. In both cases the current
+    /// definition is appended to `self.definitions`.
     pub(crate) fn write_version(
         &mut self,
         job: &JobSpec,
@@ -133,11 +139,13 @@ impl RequestPlanner<'_> {
         if is_unchanged {
             self.definitions.extend(before.cloned());
         } else {
+            let version = self.draft.next_sequence();
             let definition = Arc::new(Definition {
                 author: author.map(str::to_owned),
-                version: self.draft.next_sequence(),
+                version,
                 job: job.clone(),
                 upstreams,
+                // A job that lists its clusters records the name that this cluster has now.
                 home: if job.run.clusters.is_empty() {
                     None
                 } else {
@@ -147,7 +155,7 @@ impl RequestPlanner<'_> {
                 ..Definition::default()
             });
             self.definitions.push(Arc::clone(&definition));
-            let key = DocumentKey::Job(job.id.clone(), self.draft.next_sequence());
+            let key = DocumentKey::Job(job.id.clone(), version);
             self.draft
                 .put(key, &JobVersion::Defined(definition), author);
             self.reset_schedule_cursors(job, before.map_or(&[], |it| &it.job.schedules));
@@ -198,11 +206,16 @@ impl RequestPlanner<'_> {
 
 /// Whether a change does nothing but disable or remove schedules.
 fn switches_schedules_off(before: &JobSpec, after: &JobSpec) -> bool {
+    // Repeat only the removals and disablings on a copy. Any other change leaves it different from `after`.
     let mut reduced = before.clone();
     reduced.schedules.retain_mut(|schedule| {
-        let successor = after.schedules.iter().find(|it| it.id == schedule.id);
-        schedule.enabled &= successor.is_some_and(|it| it.enabled);
-        successor.is_some()
+        let Some(kept) = after.schedules.iter().find(|it| it.id == schedule.id) else {
+            return false;
+        };
+        if !kept.enabled {
+            schedule.enabled = false;
+        }
+        true
     });
     before != after && reduced == *after
 }

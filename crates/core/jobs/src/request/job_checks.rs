@@ -87,7 +87,9 @@ impl RequestPlanner<'_> {
             )?;
         }
         let mut command_parts = job.run.cmd.iter().chain(&job.run.args);
-        if command_parts.any(|part| part.contains("REGENCY_OUTPUT")) {
+        // A task passes values to later jobs by writing them to the file that this variable names.
+        let writes_outputs = command_parts.any(|part| part.contains("REGENCY_OUTPUT"));
+        if writes_outputs {
             self.require_pipelines_level("$REGENCY_OUTPUT")?;
         }
         if job

@@ -85,7 +85,7 @@ impl RequestPlanner<'_> {
     pub(super) fn update_schedule(
         &mut self,
         job: &JobId,
-        id: &JobId,
+        schedule_id: &JobId,
         body: Option<&Value>,
     ) -> Result<ResponseSubject, Error> {
         // The right to stop the job is enough to switch a schedule off. `store` checks other changes.
@@ -94,8 +94,12 @@ impl RequestPlanner<'_> {
         if self.is_repetition_of(before.request.as_ref()) {
             return self.store_one(job);
         }
-        let Some(index) = job.schedules.iter().position(|schedule| schedule.id == *id) else {
-            return Err(Error::unknown("Schedule", id));
+        let Some(index) = job
+            .schedules
+            .iter()
+            .position(|schedule| schedule.id == *schedule_id)
+        else {
+            return Err(Error::unknown("Schedule", schedule_id));
         };
         match body {
             None => {
@@ -103,7 +107,7 @@ impl RequestPlanner<'_> {
             }
             Some(body) => {
                 let mut fields = object(body)?;
-                fields.insert("id".to_owned(), json!(id));
+                fields.insert("id".to_owned(), json!(schedule_id));
                 job.schedules[index] = spec::read_schedule(&Value::Object(fields))?;
                 keep_policies(&mut job.schedules[index], body, &before.job);
                 self.choose_dialect(&mut job.schedules[index], body, &before.job.schedules);
@@ -112,8 +116,10 @@ impl RequestPlanner<'_> {
         self.store_one(job)
     }
 
-    /// Sets the cron dialect of a schedule that names none. The dialects differ in days if both the
-    /// day of month and the day of week are restricted (*ambiguous days*).
+    /// Sets the cron dialect of a schedule that names none. The dialects differ for *ambiguous days*: `0 0 13 * FRI`
+    /// is due on each 13th and each Friday in cron, but only on Friday the 13th in Metronome.
+    ///
+    /// A stored schedule keeps its dialect, unless this client of Metronome gives it new ambiguous days.
     fn choose_dialect(&self, schedule: &mut Schedule, fields: &Value, stored: &[Schedule]) {
         if !fields["dialect"].is_null() {
             return;

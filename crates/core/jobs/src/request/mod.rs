@@ -191,10 +191,7 @@ impl Request {
             Self::SetBudget(principal, settings) => planner.set_budget(principal, settings),
             Self::RemoveBudget(principal) => planner.remove_budget(principal),
         }?;
-        for job in planner.definitions.iter().map(|it| &it.job) {
-            let parents = job.dependencies.iter().map(|dependency| &dependency.id);
-            parents.chain([&job.id]).try_for_each(refuse_reserved)?;
-        }
+        planner.refuse_reserved_ids_in_definitions()?;
         Ok(Plan {
             subject,
             writes: planner.into_writes(),
@@ -310,6 +307,15 @@ impl<'a> RequestPlanner<'a> {
         writes
     }
 
+    /// Checks the ids in the body of the request, which are known only once it is planned.
+    fn refuse_reserved_ids_in_definitions(&self) -> Result<(), Error> {
+        for job in self.definitions.iter().map(|it| &it.job) {
+            let parents = job.dependencies.iter().map(|dependency| &dependency.id);
+            parents.chain([&job.id]).try_for_each(refuse_reserved)?;
+        }
+        Ok(())
+    }
+
     /// Checks that the writes so far fit into one log entry and into the store.
     fn check_fits(&self) -> Result<(), Error> {
         self.draft
@@ -334,14 +340,14 @@ impl<'a> RequestPlanner<'a> {
 /// Refuses the id of a job that the masters define themselves: for an app's `beforeDeploy` command, or for runs that
 /// another cluster has sent here. Clients may not define it, start it, or depend on it.
 fn refuse_reserved(id: &JobId) -> Result<(), Error> {
-    let owner = if regency_workload::before_deploy::is_job(id.as_str()) {
-        "an app's beforeDeploy; apply that app"
+    let (owner, remedy) = if regency_workload::before_deploy::is_job(id.as_str()) {
+        ("an app's beforeDeploy", "apply that app")
     } else if crate::federation::is_guest_job(id.as_str()) {
-        "a peer cluster's job; use that cluster"
+        ("a peer cluster's job", "use that cluster")
     } else {
         return Ok(());
     };
     Err(Error::Conflict(format!(
-        "'{id}' is the id of {owner} to change it or to run it again"
+        "'{id}' is the id of {owner}; {remedy} to change it or to run it again"
     )))
 }

@@ -1,4 +1,4 @@
-//! Requests that change pools. Unlike those of jobs, they become a command of their own, and no documents.
+//! Requests that change pools. Each becomes one `UpdatePool` command for the replicated state.
 //!
 //! A *pool* is a top-level role with a policy: a guarantee of resources that it may lend, limits, a
 //! priority, and perhaps a price. A field that a request leaves out keeps its value.
@@ -142,13 +142,12 @@ impl SettingsReader {
 
     /// The pool's price after the request; `None` if it has none, or `noPrice` removes it.
     fn pricing(&mut self, settings: &PoolSettings, old: Option<Pricing>) -> Option<Pricing> {
-        let values = [
-            self.amount("/priceFloor", settings.price_floor),
-            self.amount("/priceCap", settings.price_cap),
-            self.amount("/priceMemRate", settings.price_mem_rate),
-            self.amount("/priceGpuRate", settings.price_gpu_rate),
-        ];
-        if values.iter().all(Option::is_none) {
+        let floor = self.amount("/priceFloor", settings.price_floor);
+        let cap = self.amount("/priceCap", settings.price_cap);
+        let mem_rate = self.amount("/priceMemRate", settings.price_mem_rate);
+        let gpu_rate = self.amount("/priceGpuRate", settings.price_gpu_rate);
+        let sets_price = [floor, cap, mem_rate, gpu_rate].iter().any(Option::is_some);
+        if !sets_price {
             return if settings.no_price { None } else { old };
         }
         if settings.no_price {
@@ -158,16 +157,15 @@ impl SettingsReader {
         if old.is_none() && settings.price_floor.is_none() {
             self.violations.add("/priceFloor", "is missing: the pool has no price yet, and the other fields of a price need a floor");
         }
-        let [floor, cap, mem_rate, gpu_rate] = values;
-        let old = old.unwrap_or(Pricing {
+        let defaults = old.unwrap_or(Pricing {
             cap: Pricing::MAX,
             ..Pricing::default()
         });
         Some(Pricing {
-            floor: floor.unwrap_or(old.floor),
-            cap: cap.unwrap_or(old.cap),
-            mem_rate: mem_rate.unwrap_or(old.mem_rate),
-            gpu_rate: gpu_rate.unwrap_or(old.gpu_rate),
+            floor: floor.unwrap_or(defaults.floor),
+            cap: cap.unwrap_or(defaults.cap),
+            mem_rate: mem_rate.unwrap_or(defaults.mem_rate),
+            gpu_rate: gpu_rate.unwrap_or(defaults.gpu_rate),
         })
     }
 }

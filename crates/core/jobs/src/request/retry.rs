@@ -128,7 +128,8 @@ impl RequestPlanner<'_> {
             ..ended.clone()
         };
         if ended.end.is_some_and(|it| it.outcome == Outcome::Skipped) {
-            // The run is skipped again if it needs the failure of a job that is not part of this workflow.
+            // A job that runs only if job A fails is skipped in a workflow that was started without A. A retry does not
+            // add A, so the run is skipped again.
             skip_if_failure_is_left_out(&mut run, &definition.job);
         }
         self.drop_removed_parents(&mut run)?;
@@ -172,12 +173,13 @@ fn may_be_running(run: &Run) -> bool {
     may_have_started && run.end.is_none()
 }
 
-/// Makes the failed indexes of a run pending again; an index is the number of one task of the run. All indexes are
-/// repeated if the job now has another number of them, if none would be pending, or if the run follows the failure and
-/// so may get other inputs.
+/// Makes the failed indexes of a run pending again; an index is the number of one task of the run.
 fn reopen_indexes(run: &mut Run, n_indexes: u32, follows_failure: bool) {
     run.pending.append(&mut run.failed);
-    if run.count != n_indexes || run.pending.is_empty() || follows_failure {
+    let is_resized = run.count != n_indexes;
+    // A follower may get other inputs from the retried run, so even its successful tasks are repeated.
+    let repeats_all = follows_failure || is_resized || run.pending.is_empty();
+    if repeats_all {
         run.count = n_indexes;
         run.pending = run
             .selection

@@ -82,8 +82,8 @@ impl<'a> RequestPlanner<'a> {
             let first_job = graph.workflow(&definition.job.id).pop_first();
             workflows.entry(first_job).or_default().push(&**definition);
         }
-        for (number, jobs) in (0..).zip(workflows.into_values()) {
-            self.start(jobs, |_| true, &Submission::default(), number)?;
+        for (workflow_number, jobs) in (0..).zip(workflows.into_values()) {
+            self.start(jobs, |_| true, &Submission::default(), workflow_number)?;
         }
         self.check_fits()?;
         Ok(ResponseSubject::Started(
@@ -95,19 +95,20 @@ impl<'a> RequestPlanner<'a> {
     }
 
     /// Creates the runs of one workflow. `is_named` selects the jobs that the request itself names;
-    /// only they get its choice of indexes. `number` distinguishes the workflows of a request.
+    /// only they get its choice of indexes. `workflow_number` gives each workflow of a request its own run id.
     pub(super) fn start(
         &mut self,
         jobs: Vec<&Definition>,
         is_named: impl Fn(&JobId) -> bool,
         submission: &Submission,
-        number: u64,
+        workflow_number: u64,
     ) -> Result<RunId, Error> {
-        let run_factory = self.run_factory(jobs, submission, number)?;
+        let run_factory = self.run_factory(jobs, submission, workflow_number)?;
         let runs = run_factory.create_runs(&self.draft);
         let id = runs[0].key.id.clone();
         for (mut run, definition) in runs.into_iter().zip(run_factory.jobs) {
             if !is_named(&run.key.job) {
+                // A step that runs only if job A fails is skipped when A is not among the started jobs.
                 skip_if_failure_is_left_out(&mut run, &definition.job);
             } else if let Some(text) = &submission.indexes {
                 self.require_pipelines_level("a choice of indexes")?;
@@ -127,7 +128,7 @@ impl<'a> RequestPlanner<'a> {
         &self,
         jobs: Vec<&'j Definition>,
         submission: &Submission,
-        number: u64,
+        workflow_number: u64,
     ) -> Result<RunFactory<'j>, Error>
     where
         'a: 'j,
@@ -146,7 +147,7 @@ impl<'a> RequestPlanner<'a> {
                 ..Origin::default()
             },
             submitter: self.cx.rights.principal(),
-            id_seed: self.run_id_seed(number),
+            id_seed: self.run_id_seed(workflow_number),
             limits: self.cx.limits,
             now: self.cx.now,
             wall: self.cx.wall,
@@ -162,9 +163,10 @@ impl<'a> RequestPlanner<'a> {
 
     /// The runs that an earlier copy of this request has created.
     fn runs_of_first_copy(&self) -> impl Iterator<Item = &'a RunKey> {
+        // `submissions` is a sorted set of (digest, run), so the runs of one request are adjacent.
         let submissions = self.digest.iter().flat_map(|digest| {
-            let first = (digest.clone(), RunKey::default());
-            let from_digest_on = self.catalog.submissions.range(first..);
+            let lowest_entry = (digest.clone(), RunKey::default());
+            let from_digest_on = self.catalog.submissions.range(lowest_entry..);
             from_digest_on.take_while(move |(request, _)| request == digest)
         });
         submissions.map(|(_, key)| key).filter(|key| {

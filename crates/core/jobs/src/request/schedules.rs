@@ -22,10 +22,10 @@ impl<'a> RequestPlanner<'a> {
             .try_for_each(|definition| self.authorize_stop(definition))?;
         self.require_pipelines_level("a pause")?;
         let mut record = self.draft.job_record(id);
-        let was_paused = record.paused.replace(self.cx.wall).is_some();
-        if was_paused {
+        if record.paused.is_some() {
             return Ok(ResponseSubject::Job(self.applied_job(job, "unchanged")));
         }
+        record.paused = Some(self.cx.wall);
         self.draft.put_job_record(id, record);
         Ok(ResponseSubject::Job(self.applied_job(job, "changed")))
     }
@@ -36,10 +36,10 @@ impl<'a> RequestPlanner<'a> {
             .iter()
             .try_for_each(|definition| self.authorize(definition))?;
         let mut record = self.draft.job_record(id);
-        let was_paused = record.paused.take().is_some();
-        if !was_paused {
+        if record.paused.is_none() {
             return Ok(ResponseSubject::Job(self.applied_job(job, "unchanged")));
         }
+        record.paused = None;
         self.draft.put_job_record(id, record);
         // All schedules count as new, so that none catches up on the due times of the pause.
         self.reset_schedule_cursors(job, &[]);

@@ -23,7 +23,7 @@ impl RequestPlanner<'_> {
         let is_in_backfill = |run: &Run| {
             run.origin.is_backfill && run.origin.due.as_ref().is_some_and(|it| it.job == *id)
         };
-        // The clean-up steps of a backfill go on if their workflow has launched anything, as with the policy REPLACE.
+        // A clean-up step, which runs however its parents end, is spared if its workflow has launched anything.
         let mut runs: Vec<_> = workflow
             .iter()
             .flat_map(|job| self.catalog.unfinished_runs(job))
@@ -34,11 +34,11 @@ impl RequestPlanner<'_> {
             .collect();
         // The newest first, so that none of them starts in the room of one that was stopped.
         runs.sort_by_key(|run| Reverse(run.creation_order()));
-        let users: BTreeSet<RunAs> = runs
+        let identities: BTreeSet<RunAs> = runs
             .iter()
             .filter_map(|run| Some(self.catalog.definition_of(run)?.run_as().for_stopping()))
             .collect();
-        users
+        identities
             .iter()
             .try_for_each(|it| self.cx.rights.authorize(Some(it)))?;
         Ok(ResponseSubject::Stopped(
@@ -75,19 +75,21 @@ impl RequestPlanner<'_> {
         let (clean_ups, stoppable): (Vec<_>, Vec<_>) = unfinished
             .into_iter()
             .partition(|it| survives_stop(self.catalog, it));
-        let was_stopped_before = workflow
+        let is_repeated_stop = workflow
             .iter()
             .filter_map(|run| run.stop_request.as_ref())
             .any(|stop| stop.outcome == Outcome::Stopped);
-        match clean_ups.iter().find(|it| it.stop_request.is_none()) {
-            Some(clean_up) if stoppable.is_empty() && !was_stopped_before => {
-                Err(Error::Conflict(format!(
-                    "Only steps that outlast a stop by the condition 'done' are left; stop one by name: 'regency job stop {} {}'",
-                    clean_up.key.job, clean_up.key.id
-                )))
-            }
-            _ => Ok(stoppable),
+        if !stoppable.is_empty() || is_repeated_stop {
+            return Ok(stoppable);
         }
+        // The request would stop nothing. Success would mislead the user while a clean-up goes on.
+        if let Some(clean_up) = clean_ups.iter().find(|it| it.stop_request.is_none()) {
+            return Err(Error::Conflict(format!(
+                "Only steps that outlast a stop by the condition 'done' are left; stop one by name: 'regency job stop {} {}'",
+                clean_up.key.job, clean_up.key.id
+            )));
+        }
+        Ok(Vec::new())
     }
 
     fn stop_reason(&self) -> String {

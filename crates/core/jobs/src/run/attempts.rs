@@ -82,10 +82,13 @@ impl Run {
     /// The number of attempts that may start at `now`: retries that are due, and pending indexes.
     pub(crate) fn n_startable(&self, slots: u32, now: ClusterTime) -> usize {
         let n_free = (slots as usize).saturating_sub(self.active.len());
-        // An index that waits for a retry keeps a slot from new indexes, except for the first
-        // `delayed_indexes` of them. If 3 wait and 2 are exempt, 4 free slots take 3 new indexes.
-        let n_exempt = self.limits.delayed_indexes as usize;
-        let n_new_max = (n_free + n_exempt).saturating_sub(self.retrying.len());
+        // Up to `delayed_indexes` indexes may wait for a retry without a slot. Each further one keeps a slot from new
+        // indexes: if 3 wait and the limit is 2, then 4 free slots take 3 new indexes.
+        let n_kept_for_retries = self
+            .retrying
+            .len()
+            .saturating_sub(self.limits.delayed_indexes as usize);
+        let n_new_max = n_free.saturating_sub(n_kept_for_retries);
         let n_due = self.retrying.iter().filter(|retry| retry.at <= now).count();
         let n_new = n_new_max.min(self.pending.len() as usize);
         n_free.min(n_due + n_new)

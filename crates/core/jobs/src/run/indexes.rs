@@ -49,18 +49,18 @@ impl IndexSet {
     /// Adds a range, and merges it with those that it overlaps or touches: 3-5 turns `0-2,5-6,9`
     /// into `0-6,9`.
     fn insert_range(&mut self, first: u32, last: u32) {
-        let from = self
+        let merge_start = self
             .0
             .partition_point(|&(_, end)| end.saturating_add(1) < first);
-        let to = self
+        let merge_end = self
             .0
             .partition_point(|&(start, _)| start <= last.saturating_add(1));
-        let merged = self.0[from..to]
+        let merged = self.0[merge_start..merge_end]
             .iter()
             .fold((first, last), |(low, high), &(start, end)| {
                 (low.min(start), high.max(end))
             });
-        self.0.splice(from..to, [merged]);
+        self.0.splice(merge_start..merge_end, [merged]);
     }
 
     /// Returns whether the index was in the set.

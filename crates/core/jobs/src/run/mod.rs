@@ -3,6 +3,8 @@
 //! A *run* executes a job once for each *index* of its array. An *attempt* is one task for one
 //! index. Each index is in exactly one of `pending`, `retrying`, `active` and `failed`, or has
 //! succeeded, or was not selected.
+//!
+//! A *backfill* is a user's request to run past due times of a schedule.
 
 mod attempts;
 mod indexes;
@@ -42,7 +44,7 @@ pub(crate) struct Run {
     /// The principal that submitted it.
     #[serde(skip)]
     pub(crate) submitter: Option<String>,
-    /// The value of the write counter at which it was created.
+    /// Its place in the order of creation: the value of a counter that each write of job documents raises.
     pub(crate) sequence: u64,
     /// The version of the job that it runs.
     pub(crate) version: u64,
@@ -213,7 +215,8 @@ pub(crate) struct Stderr {
 }
 
 impl Run {
-    /// Its place among the runs of its job. Those of one backfill share a write, and their ids begin with the due time.
+    /// Its place among the runs of its job. The runs of one backfill have the same `sequence`, and are ordered by their
+    /// ids, which begin with the due time.
     pub(crate) fn creation_order(&self) -> (u64, &RunId) {
         (self.sequence, &self.key.id)
     }
@@ -273,12 +276,10 @@ impl Run {
         Some(match self.end?.outcome {
             Outcome::Succeeded => 0,
             Outcome::TimedOut => TIMED_OUT_STATUS,
-            _ => self
-                .first_failure
-                .as_ref()
-                .and_then(|it| it.status)
-                .unwrap_or(1)
-                .max(1),
+            _ => {
+                let task_status = self.first_failure.as_ref().and_then(|it| it.status);
+                task_status.filter(|status| *status != 0).unwrap_or(1)
+            }
         })
     }
 }

@@ -46,7 +46,7 @@ pub(crate) struct PreemptionCause {
 pub(crate) struct GangAbort {
     /// The member that caused it.
     pub(crate) cause: EndedAttempt,
-    /// Whether the next attempt uses no retry.
+    /// Whether the gang starts again without counting against the job's limit of retries.
     #[serde(rename = "is_free")]
     pub(crate) uses_no_retry: bool,
 }
@@ -67,7 +67,8 @@ impl Run {
             bytes += PREEMPTIONS_MAX * PREEMPTION_BYTES;
         }
         if spec.gang.is_some() {
-            bytes += ENDED_BYTES + CLAIM_BYTES;
+            let gang_abort_bytes = ENDED_BYTES + CLAIM_BYTES;
+            bytes += gang_abort_bytes;
         }
         if spec.bid.is_some() || self.paid.0 > 0 {
             bytes += PAYMENT_BYTES + spec.slots() as usize * DEPOSIT_BYTES;

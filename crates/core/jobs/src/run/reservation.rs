@@ -14,14 +14,15 @@ use crate::spec::is_default;
 
 // Upper bounds of the JSON of a run's parts.
 const FIXED_BYTES: usize = 700 + MESSAGE_BYTES_MAX;
-const ACTIVE_BYTES: usize = 200;
+const ACTIVE_ATTEMPT_BYTES: usize = 200;
 pub(super) const ENDED_BYTES: usize = 280 + MESSAGE_BYTES_MAX;
-const DRAINED_BYTES: usize = 280 + DRAINED_MESSAGE.len();
+const DRAINED_ATTEMPT_BYTES: usize = 280 + DRAINED_MESSAGE.len();
 const RETRY_BYTES: usize = 60;
 const PLACEMENT_ID_BYTES: usize = 180;
 const INDEX_BYTES: usize = 7;
 
-/// The limits with which a run was created. They are 0 below feature level 15.
+/// The limits with which a run was created. They are 0 if the cluster was below feature level 15,
+/// whose masters stored no limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RunLimits {
@@ -40,7 +41,8 @@ impl Run {
         self.limits != RunLimits::default()
     }
 
-    /// Gives the run this definition, and reserves the room that it can take with it.
+    /// Gives the run this definition, and reserves the room that it can take with it. Called
+    /// for a new run, and again when a user retries it.
     pub(crate) fn set_definition_and_reserve(
         &mut self,
         definition: &Definition,
@@ -51,14 +53,15 @@ impl Run {
         self.is_gang = spec.gang.is_some();
         self.user = definition.run_as().user;
         self.priority = self.origin.priority.unwrap_or(spec.priority);
-        // A run that was handed to another cluster (a peer) loses that placement below. Its
-        // attempts go too, because their task ids are those of the other cluster.
+        // A retried run may have run in another cluster (a peer). The new `peer_route` no longer names that
+        // cluster, so the attempts are forgotten, whose task ids are valid only there.
         if self.peer_placement().is_some() {
             self.forget_attempts();
         }
         self.peer_route = Route::for_job(definition).map(Box::new);
         let n_slots = spec.slots().min(self.count);
         self.limits = RunLimits {
+            // A retried run may already hold outputs up to its earlier limit.
             output_bytes: limits.output_bytes.max(self.limits.output_bytes),
             delayed_indexes: if spec.has_retries() {
                 limits.delayed_indexes.min(self.count - n_slots)
@@ -86,10 +89,10 @@ impl Run {
             self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0;
         let attempt_bytes = if has_single_attempt {
             // One attempt that a drain killed, and the final one, which is largest once it has ended.
-            DRAINED_BYTES + ENDED_BYTES
+            DRAINED_ATTEMPT_BYTES + ENDED_BYTES
         } else {
             // The running attempts, the recently ended ones, and the first failure.
-            n_slots as usize * ACTIVE_BYTES + (RECENT_MAX + 1) * ENDED_BYTES
+            n_slots as usize * ACTIVE_ATTEMPT_BYTES + (RECENT_MAX + 1) * ENDED_BYTES
         };
         // Outputs are `NAME=value` lines, kept only if other runs depend on this one. The shortest
         // line grows most in JSON: `A=` and a newline are 3 bytes, and `"A":"",` is 7.

@@ -85,6 +85,7 @@ pub struct Schedule {
     /// A name of the IANA database.
     #[serde(default = "utc")]
     pub(crate) timezone: String,
+    // A run that has launched nothing within this time times out.
     #[serde(default = "quarter_hour")]
     pub(crate) starting_deadline_seconds: u32,
     /// What a due time does while earlier runs are unfinished.
@@ -198,8 +199,10 @@ pub(crate) struct RunSpec {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(extend("x-metronome" = false))]
     pub(crate) role: String,
+    // Within a pool, the higher starts first.
     #[schemars(extend("x-metronome" = false))]
     pub(crate) priority: u8,
+    // The number of tasks of a run. With more than one, the run is an array.
     #[schemars(extend("x-metronome" = false))]
     pub(crate) count: u32,
     /// The tasks of an array that run at a time; all if absent.
@@ -234,6 +237,7 @@ pub(crate) struct RunSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-metronome" = false))]
     pub(crate) gang: Option<u32>,
+    // If one task of a gang is not running after this time, the attempt of all ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-metronome" = false))]
     pub(crate) gang_start_seconds: Option<u32>,
@@ -318,11 +322,11 @@ impl RunSpec {
                 .as_deref()
                 .map(|key| (format!("/volumes({n})/secret"), key))
         });
-        let pull = self.ucr.iter().flat_map(|it| &it.image.pull_config);
+        let pull_configs = self.ucr.iter().flat_map(|it| &it.image.pull_config);
         self.env
             .secret_uses()
             .chain(files)
-            .chain(pull.map(|it| ("/ucr/image/pullConfig/secret".to_owned(), &*it.secret)))
+            .chain(pull_configs.map(|it| ("/ucr/image/pullConfig/secret".to_owned(), &*it.secret)))
     }
 
     pub(crate) fn command(&self) -> CommandTemplate<'_> {

@@ -1,8 +1,8 @@
 //! The fields of a job that concern pools, gangs and bids, and their validation.
 //!
 //! A *pool* is a configured top-level role. A *gang* is a run whose tasks all start together. A
-//! *bid* is what a job offers for one task and hour in a pool with a price, whose lowest rate is
-//! its *floor*. A *claim* keeps room on agents for one run.
+//! *bid* is what a job offers for one task and hour in a pool with a price, and its *rate* is that bid
+//! per cpu. A pool's *floor* is the lowest rate that it accepts. A *claim* keeps room on agents for one run.
 
 use std::collections::BTreeSet;
 
@@ -167,9 +167,10 @@ fn check_bid(run: &RunSpec, state: &State, violations: &mut Violations) {
     for (pool, pricing) in &priced {
         let bid = Bid::new(run, pricing);
         if bid.rate < pricing.floor {
-            let current_bid = run.bid.map_or("is missing".to_owned(), |it| {
-                format!("is {it}, or {} for each cpu", bid.rate)
-            });
+            let current_bid = match run.bid {
+                Some(task_bid) => format!("is {task_bid}, or {} for each cpu", bid.rate),
+                None => "is missing".to_owned(),
+            };
             let minimum_bid = bid.task_bid_for_rate(pricing.floor);
             violations.add(
                 "/run/bid",

@@ -11,6 +11,9 @@ use serde_json::Value;
 
 use super::{JobSpec, Schedule, schema};
 
+/// Bounds the cost of comparing an unknown field's name with the known ones.
+const COMPARED_CHARS_MAX: usize = 64;
+
 /// Defaults from the masters' flags for fields that a job leaves out.
 #[derive(Debug, Clone, Copy)]
 pub struct Defaults<'a> {
@@ -35,7 +38,8 @@ pub fn read(body: &Value, defaults: Defaults<'_>) -> Result<JobSpec, Error> {
     if !has_pools && run.role.is_empty() {
         defaults.role.clone_into(&mut run.role);
     } else if has_pools && run.role == defaults.role {
-        // A client that reads a job and adds `pools` sends the default role back with them.
+        // `pools` takes the place of `role`. A client that reads a stored job and adds `pools` also sends back the
+        // default role that was filled in above, although it never chose that role.
         run.role.clear();
     }
     for network in &mut run.networks {
@@ -106,7 +110,7 @@ fn unknown_field(key: &str, fields: &BTreeMap<String, FieldType>) -> String {
         .to_lowercase()
         .replace(['_', '-'], "")
         .chars()
-        .take(64)
+        .take(COMPARED_CHARS_MAX)
         .collect();
     let is_similar = |name: &&str| {
         let name = name.to_lowercase();

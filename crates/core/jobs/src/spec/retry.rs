@@ -1,5 +1,7 @@
 //! The retry policy of a job: which failures are retried, how often, and after which delay.
 //!
+//! A job asks for retries with `retries`, or with `restart`, the field of the job scheduler Metronome.
+//!
 //! The delay grows by a factor with each failure: with the defaults it is 1, 2, 4, 8 seconds and so
 //! on. It stops growing at `maxLaunchDelay`.
 
@@ -100,6 +102,7 @@ impl RunSpec {
         };
         // The growth stays finite, since a delay of 0 times infinity is not a number.
         let growth = factor.powf(failures.saturating_sub(1).into()).min(f64::MAX);
+        // `maxLaunchDelay` limits only the growth: it does not shorten a first delay that is longer.
         let seconds_max = f64::from(self.max_launch_delay).max(first_delay);
         let seconds = (first_delay * growth).min(seconds_max);
         let delay = DurationMs((seconds * 1000.0) as u64);

@@ -21,27 +21,13 @@ const BID_MAX: f64 = 1e9;
 const REMOVE_AFTER_SECONDS_MIN: f64 = 60.0;
 const SCHEDULES_MAX: usize = 16;
 const YEAR_SECONDS: f64 = 365.0 * 24.0 * 3600.0;
+/// The factor that turns a delay of one second into a year.
+const BACKOFF_FACTOR_MAX: f64 = YEAR_SECONDS;
 
-/// Checks a job. `before` is its stored definition, if any. Only a cron expression that `before` lacks must have a due
-/// time after `now`.
+/// Checks a job. `before` is its stored definition, if any. A new cron expression must be due at some time after
+/// `now`; a stored one may have expired.
 pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> Result<(), Error> {
-    let mut violations = Violations::default();
-    check_run(&job.run, &mut violations);
-    // These checks apply only to a changed `run`, so that a job that an earlier release accepted
-    // can still have its schedules changed.
-    if before.is_none_or(|it| it.run != job.run) {
-        check_command_size(&job.run, &mut violations);
-        let paths = volume_paths(&job.run);
-        template::validate_secret_paths(
-            paths,
-            job.run.command().has_image,
-            "/volumes",
-            &mut violations,
-        );
-    }
-    violations
-        .into_result()
-        .map_err(|error| error.with_path_prefix("/run"))?;
+    check_run_section(job, before).map_err(|error| error.with_path_prefix("/run"))?;
     let mut violations = Violations::default();
     check_schedules(job, before, now, &mut violations);
     if job.run.remove_after_seconds.is_some() && !job.schedules.is_empty() {
@@ -64,6 +50,25 @@ pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> R
     }
     violations.into_result()?;
     check_sample_task(job)
+}
+
+/// Checks the field `run`. The paths in the error are relative to it.
+fn check_run_section(job: &JobSpec, before: Option<&JobSpec>) -> Result<(), Error> {
+    let mut violations = Violations::default();
+    check_run(&job.run, &mut violations);
+    // These checks apply only to a changed `run`, so that a job that an earlier release accepted
+    // can still have its schedules changed.
+    if before.is_none_or(|it| it.run != job.run) {
+        check_command_size(&job.run, &mut violations);
+        let paths = volume_paths(&job.run);
+        template::validate_secret_paths(
+            paths,
+            job.run.command().has_image,
+            "/volumes",
+            &mut violations,
+        );
+    }
+    violations.into_result()
 }
 
 /// Builds a task of the job, and checks its container, its files and the task as a whole.
@@ -129,15 +134,19 @@ fn check_schedules(
         let mut stored = before.into_iter().flat_map(|old| &old.schedules);
         let was_accepted_before =
             stored.any(|old| old.cron == schedule.cron && old.dialect == schedule.dialect);
-        match time_zone(&schedule.timezone)
-            .map(|zone| Timetable::new(&schedule.cron, zone, schedule.dialect))
-        {
-            Err(why) => add("timezone", why.to_string()),
-            Ok(Err(why)) => add("cron", why.to_string()),
-            Ok(Ok(table)) if !was_accepted_before && table.next(now).is_none() => {
+        let zone = match time_zone(&schedule.timezone) {
+            Ok(zone) => zone,
+            Err(why) => {
+                add("timezone", why.to_string());
+                continue;
+            }
+        };
+        match Timetable::new(&schedule.cron, zone, schedule.dialect) {
+            Err(why) => add("cron", why.to_string()),
+            Ok(table) if !was_accepted_before && table.next(now).is_none() => {
                 add("cron", format!("'{}' is never due", schedule.cron));
             }
-            Ok(Ok(_)) => {}
+            Ok(_) => {}
         }
     }
 }
@@ -286,7 +295,7 @@ fn check_numbers(run: &RunSpec, violations: &mut Violations) {
             "/retries/backoffFactor",
             retries.map(|it| it.backoff_factor),
             1.0,
-            YEAR_SECONDS,
+            BACKOFF_FACTOR_MAX,
         ),
     ] {
         match value {

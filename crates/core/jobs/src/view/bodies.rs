@@ -10,7 +10,8 @@ use crate::JobId;
 use crate::spec::schema::ADDED_RUN_FIELDS;
 use crate::spec::{Dependency, RunSpec, Schedule};
 
-/// `run` without our additions. Of `docker`, only the options that are set are listed.
+/// The schema of a job's `run`, without the fields that Regency adds to Metronome's. A response omits the unset options
+/// of `docker`, so the schema promises only `image`.
 fn run_schema(generator: &mut SchemaGenerator) -> Schema {
     let mut schema = RunSpec::json_schema(generator);
     if let Some(Value::Object(fields)) = schema.get_mut("properties") {

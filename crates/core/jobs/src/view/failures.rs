@@ -72,14 +72,14 @@ impl View<'_> {
                 .any(|step| step.is_unsuccessful())
     }
 
-    /// The due times whose newest run is a failure in a backfill.
+    /// The message about the due times that have recently failed in a backfill, and not succeeded since.
     fn backfill_failures(&self, job: &JobId) -> Option<String> {
-        let backfilled = self.catalog.finished_runs(job).filter(|run| {
+        let successes_and_failures = self.catalog.finished_runs(job).filter(|run| {
             run.origin.is_backfill
                 && (self.has_ended_well(run) || run.is_recent_backfill_failure(self.reader.now))
         });
-        // The runs come oldest first, so the map keeps the newest of each due time.
-        let newest: BTreeMap<_, _> = backfilled
+        // The runs come oldest first, so a later success replaces a failure of the same due time.
+        let newest: BTreeMap<_, _> = successes_and_failures
             .filter_map(|run| Some((run.origin.due.as_ref()?.time, run)))
             .collect();
         let mut failures = newest

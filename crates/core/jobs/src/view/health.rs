@@ -79,30 +79,32 @@ impl View<'_> {
             return Vec::new();
         }
         let runs: Vec<_> = self.catalog.orphans.iter().collect();
-        let problem = |runs: &[&(JobId, RunId)]| {
-            let (job, id) = runs[0];
-            let n_tasks = self
-                .catalog
-                .orphan_tasks(&RunKey {
-                    id: id.clone(),
-                    job: job.clone(),
-                })
-                .len();
-            let others = match runs.len() - 1 {
-                0 => String::new(),
-                n => format!(", as do {n} later run(s)"),
-            };
-            JobProblem {
-                runbook: "job-orphans",
-                job: job.clone(),
-                message: format!(
-                    "run {id} of job {job} has {n_tasks} orphan task(s) that the restored backup lacks{others}; let them end, or run 'regency job stop-orphan {job} {id}'"
-                ),
-            }
-        };
         runs.chunk_by(|(job, _), (next_job, _)| job == next_job)
-            .map(problem)
+            .map(|runs_of_job| self.orphan_problem(runs_of_job))
             .collect()
+    }
+
+    /// The problem of one job, given its runs that have orphans. It names the first run, and counts the others.
+    fn orphan_problem(&self, runs: &[&(JobId, RunId)]) -> JobProblem {
+        let (job, id) = runs[0];
+        let n_tasks = self
+            .catalog
+            .orphan_tasks(&RunKey {
+                id: id.clone(),
+                job: job.clone(),
+            })
+            .len();
+        let others = match runs.len() - 1 {
+            0 => String::new(),
+            n => format!(", as do {n} later run(s)"),
+        };
+        JobProblem {
+            runbook: "job-orphans",
+            job: job.clone(),
+            message: format!(
+                "run {id} of job {job} has {n_tasks} orphan task(s) that the restored backup lacks{others}; let them end, or run 'regency job stop-orphan {job} {id}'"
+            ),
+        }
     }
 
     pub(super) fn is_recent(&self, time: WallTime) -> bool {
@@ -131,13 +133,21 @@ impl View<'_> {
 
     /// The last end of a run that this one may have waited for.
     fn unblocked_at(&self, run: &Run) -> WallTime {
-        let workflow = || self.catalog.workflow_runs(&run.key.id);
-        // An exclusive run also waits for the earlier runs of the jobs in its workflow.
-        let earlier = workflow()
-            .filter(|_| run.origin.is_exclusive)
-            .filter_map(|it| self.catalog.finished_runs(&it.key.job).next_back());
-        let ends = workflow().chain(earlier).filter_map(|it| it.end);
-        ends.map(|it| it.wall).fold(run.created, WallTime::max)
+        let mut unblocked_at = run.created;
+        // A workflow is the runs of dependent jobs that were started together. They share one id.
+        for member in self.catalog.workflow_runs(&run.key.id) {
+            if let Some(end) = member.end {
+                unblocked_at = unblocked_at.max(end.wall);
+            }
+            // An exclusive run, as of a schedule with the policy QUEUE, also waits for earlier runs of these jobs.
+            if run.origin.is_exclusive
+                && let Some(last_run) = self.catalog.finished_runs(&member.key.job).next_back()
+                && let Some(end) = last_run.end
+            {
+                unblocked_at = unblocked_at.max(end.wall);
+            }
+        }
+        unblocked_at
     }
 
     /// Whether the reader may see the run, and it has no task only for lack of free resources.
@@ -172,9 +182,11 @@ impl View<'_> {
                 "job {job} was due at {due} and has not started; check that the masters' clocks agree and that the job store has room"
             ));
         }
-        let missed = record
-            .last_missed
-            .filter(|it| record.handled_until == Some(it.due) || self.is_recent(it.noticed))?;
+        let missed = record.last_missed?;
+        let is_latest_due_time = record.handled_until == Some(missed.due);
+        if !is_latest_due_time && !self.is_recent(missed.noticed) {
+            return None;
+        }
         Some(format!(
             "job {job} did not run at {}: {}",
             timetable.describe(missed.due).local,

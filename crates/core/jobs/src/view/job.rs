@@ -49,18 +49,18 @@ impl View<'_> {
                 .iter()
                 .any(|dependency| dependency.id == parent.job.id)
         });
-        let scheduled = workflow_jobs
+        // The schedules of another job in the workflow start this job too.
+        let other_scheduled_job = workflow_jobs
             .iter()
             .find(|it| it.job.id != *id && !it.job.schedules.is_empty());
-        let runs = catalog
-            .unfinished_runs(id)
-            .take(UNFINISHED_LISTED)
-            .chain(catalog.finished_runs(id).next_back());
+        let unfinished = catalog.unfinished_runs(id).take(UNFINISHED_LISTED);
+        let last_finished = catalog.finished_runs(id).next_back();
+        let runs = unfinished.chain(last_finished);
         Ok(JobStatus {
             summary: self.summary(definition, DUE_TIMES_LISTED),
             definition: serde_json::json!(definition.job),
             author: definition.author.clone(),
-            scheduled_by: scheduled.map(|it| self.summary(it, DUE_TIMES_LISTED)),
+            scheduled_by: other_scheduled_job.map(|it| self.summary(it, DUE_TIMES_LISTED)),
             workflow: workflow_jobs
                 .iter()
                 .map(|it| self.summary(it, NEXT_DUE_TIME_ONLY))
@@ -91,6 +91,7 @@ impl View<'_> {
                 .map(|schedule| self.schedule(&job.id, schedule, n_due))
                 .collect(),
             paused_ms: self.catalog.paused_since(&job.id).map(|it| it.0),
+            // Runs of a removed job that had the same id do not count.
             unfinished_runs: stored.map_or(0, |it| it.since_last_removal(&it.unfinished).count()),
             succeeded_runs: totals.succeeded,
             failed_runs: totals.failed,

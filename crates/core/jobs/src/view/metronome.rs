@@ -259,6 +259,7 @@ fn run_spec_json(spec: &RunSpec, embed: Embed) -> Value {
         .as_array_mut()
         .into_iter()
         .flatten();
+    // Metronome's first release calls the operator `IS` by the name `EQ`.
     for constraint in constraints.filter(|it| embed.first_release && it["operator"] == "IS") {
         constraint["operator"] = "EQ".into();
     }

@@ -40,7 +40,7 @@ pub struct Reader<'a> {
     pub conditions: LeaderKnowledge<'a>,
     /// The region of the masters.
     pub region: Option<&'a str>,
-    /// The resources that jobs take.
+    /// Whether jobs take reserved or unreserved resources, unless they say so themselves.
     pub default_roles: AcceptedRoles,
     /// Cluster time.
     pub now: ClusterTime,
@@ -55,6 +55,7 @@ struct WaitingKind {
     version: u64,
     /// The priority with which they may preempt, if they may.
     priority: Option<u8>,
+    /// Whether resources are already kept for them in a claim.
     has_claim: bool,
 }
 

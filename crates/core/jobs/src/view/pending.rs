@@ -1,9 +1,9 @@
 //! The tasks of runs that wait only for resources, for which agent groups may grow.
 //!
-//! Tasks with the same needs have the same *shape*, and are counted together. If all pools of a job
-//! have a price, its tasks count only as far as the payer's balance covers their *deposits*, the
-//! amounts due at launch, at the *floor*, a pool's lowest price: more agents would not
-//! start the others.
+//! Tasks with the same needs have the same *shape*, and are counted together.
+//!
+//! In a pool with a price, a task pays a *deposit* at its launch. More agents can lower the price only to the pool's
+//! *floor*, so tasks whose payer cannot afford even that are not counted.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -65,7 +65,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns how many waiting tasks of a run `balance` covers at the lowest floor of its pools, and deducts their
-    /// deposits.
+    /// deposits. Nothing is charged: `balance` is a copy, which keeps two runs from counting on the same credits.
     fn take_deposits(&self, run: &Run, spec: &RunSpec, balance: &mut Credits) -> usize {
         let now = self.reader.now;
         let wanted = n_tasks_wanted(spec, run, now);
@@ -73,11 +73,13 @@ impl<'a> View<'a> {
         if has_free_pool {
             return wanted;
         }
-        let deposit = |bid: &Bid| bid.deposit(bid.floor(), now).amount;
-        let bids = self
+        let deposit_at_floor = |bid: &Bid| bid.deposit(bid.floor(), now).amount;
+        let cheapest_sufficient_bid = self
             .priced_pools(spec)
-            .map(|(_, pricing)| Bid::new(spec, &pricing));
-        let Some(bid) = bids.filter(|it| it.rate >= it.floor()).min_by_key(deposit) else {
+            .map(|(_, pricing)| Bid::new(spec, &pricing))
+            .filter(|bid| bid.rate >= bid.floor())
+            .min_by_key(deposit_at_floor);
+        let Some(bid) = cheapest_sufficient_bid else {
             return 0;
         };
         let count = wanted.min(bid.n_affordable(bid.floor(), *balance));
@@ -85,7 +87,7 @@ impl<'a> View<'a> {
         if spec.gang.is_some() && count < wanted {
             return 0;
         }
-        *balance = balance.less(deposit(&bid).times(count));
+        *balance = balance.less(deposit_at_floor(&bid).times(count));
         count
     }
 

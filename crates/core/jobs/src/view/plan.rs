@@ -25,6 +25,7 @@ impl View<'_> {
         catalog.advance(after);
         let view = View::new(&catalog, self.reader);
         let mut trial = Trial::new(view.cluster_model());
+        // Limits the changed fields that the plans list in all.
         let mut field_budget = FieldBudget::default();
         let changed_jobs = applied.jobs.iter().filter(|job| job.change != "unchanged");
         let plans = changed_jobs.filter_map(|job| {
@@ -32,15 +33,14 @@ impl View<'_> {
             let old = self.catalog.definition(&id);
             let new = catalog.definition(&id)?;
 
-            // The trial looks for room for the least that starts a run: one task, or a whole gang.
+            // A what-if copy of the cluster must have room for the least that starts a run: one task, or all tasks
+            // that have to start together.
             let mut tasks = view.empty_pending_tasks(new);
             tasks.count = tasks.gang_size;
-            let obstacle = check_launch(&new.run_as())
-                .err()
-                .map(|denial| denial.to_string())
-                .or_else(|| {
-                    trial.preview_and_roll_back(&tasks, &|rival| view.may_see_rival(rival))
-                });
+            let obstacle = match check_launch(&new.run_as()) {
+                Err(denial) => Some(denial.to_string()),
+                Ok(()) => trial.preview_and_roll_back(&tasks, &|rival| view.may_see_rival(rival)),
+            };
             let mut plan = ChangePlan {
                 id: job.id.clone(),
                 action: if old.is_some() { "update" } else { "create" }.to_owned(),

@@ -1,5 +1,8 @@
 //! The work that waits in each pool, and the part of it that gets no room although the pool's
 //! guarantee covers it.
+//!
+//! A pool is a top-level role, and its guarantee is the resources that it is promised. It can lend the unused part to
+//! runs of other pools, which are preempted when it needs the room.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +14,7 @@ use regency_workload::fit::SCALARS;
 use super::View;
 use crate::planning::n_tasks_wanted;
 use crate::precondition::blocker;
+use crate::spec::RunSpec;
 use crate::{JobId, RunKey};
 
 /// Most job versions for which the planner is asked why a pool does not get its guarantee.
@@ -65,22 +69,16 @@ impl View<'_> {
             if !waits_only_for_resources {
                 continue;
             }
-            let amounts_for = |n: usize| -> Quantities {
-                let per_task = [spec.cpus, spec.mem, spec.disk, spec.gpus.into()];
-                let sums =
-                    per_task.map(|it| Milli::from_f64(it * n as f64).unwrap_or(Milli::INPUT_MAX));
-                SCALARS.map(str::to_owned).into_iter().zip(sums).collect()
-            };
             for pool in spec.roles().iter().map(|it| PoolName::from_role(it)) {
                 let backlog = backlogs.entry(pool).or_default();
                 // The least that can start: one task, or a gang, whose tasks start together.
-                let smallest = amounts_for(spec.gang.unwrap_or(1) as usize);
+                let smallest = amounts_of_tasks(spec, spec.gang.unwrap_or(1) as usize);
                 backlog.n_runs += 1;
-                backlog.amounts.add_all(&amounts_for(n_tasks));
+                backlog.amounts.add_all(&amounts_of_tasks(spec, n_tasks));
                 if is_guaranteed(state, pool.as_str(), &smallest) {
                     let job_version = backlog.guaranteed_runs.entry((&run.key.job, run.version));
                     let (_, amounts) = job_version.or_insert_with(|| (&run.key, Quantities::new()));
-                    amounts.add_all(&amounts_for(n_tasks));
+                    amounts.add_all(&amounts_of_tasks(spec, n_tasks));
                 }
             }
         }
@@ -146,6 +144,12 @@ impl View<'_> {
             format!("a job has no room{suffix}")
         })
     }
+}
+
+fn amounts_of_tasks(spec: &RunSpec, n: usize) -> Quantities {
+    let per_task = [spec.cpus, spec.mem, spec.disk, spec.gpus.into()];
+    let sums = per_task.map(|it| Milli::from_f64(it * n as f64).unwrap_or(Milli::INPUT_MAX));
+    SCALARS.map(str::to_owned).into_iter().zip(sums).collect()
 }
 
 /// Whether a pool has a guarantee, and stays within it with these further amounts.

@@ -1,11 +1,12 @@
-//! The reason why a run that waits only for resources gets none.
+//! The reason why a run that waits only for resources gets none, in words. Jobs and pools that the
+//! reader may not see are not named.
 //!
 //! A *claim* keeps room on agents for one run; an *assured* claim waits only for killed tasks to
 //! end. A *gang* is a run that needs room for all its tasks at once.
 
 use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Rival, Shape};
+use regency_state::model::Claim;
 use regency_workload::constraint::ConstraintError;
-use regency_workload::explain::agent_count_with_verb;
 
 use super::{View, WaitingKind};
 use crate::planning::{active_runs, demand};
@@ -29,37 +30,12 @@ impl<'a> View<'a> {
         let state = &self.catalog.state;
         let spec = &definition.job.run;
         let claim = state.claim(run.key.owner().as_str());
-        let priority = if run.is_preempted {
-            None
-        } else {
-            Some(run.priority)
-        };
         let mut parts = Vec::new();
         if let Some(claim) = claim {
-            let pool = PoolName::from_role(&claim.role);
-            let n_agents = claim.parts.len();
-            // "1 agent " or "3 agents ": the empty strings stand in for a verb.
-            let agents_text = agent_count_with_verb(n_agents, "", "");
-            let agents_text = agents_text.trim_end();
-            parts.push(if claim.is_assured {
-                format!("has a claim in pool '{pool}' on {agents_text}, and starts when the tasks that are being killed there have ended")
-            } else {
-                format!("is first in pool '{pool}', and has a claim on {agents_text} that keeps what becomes free there")
-            });
+            parts.push(describe_claim(claim));
         }
         if claim.is_none_or(|it| !it.is_assured) {
-            // Runs that agree in these fields share one text, which is computed once.
-            let mut cache = self.shortages.borrow_mut();
-            let kind = WaitingKind {
-                job: run.key.job.clone(),
-                version: run.version,
-                priority,
-                has_claim: claim.is_some(),
-            };
-            let shortage = cache
-                .entry(kind)
-                .or_insert_with(|| self.shortage_in_all_roles(run, definition));
-            parts.push(shortage.clone());
+            parts.push(self.cached_shortage(run, definition, claim.is_some()));
             parts.extend(
                 self.priced_pools(spec)
                     .filter_map(|(pool, pricing)| self.outbid_reason(run, spec, pool, &pricing)),
@@ -71,6 +47,27 @@ impl<'a> View<'a> {
             parts.push(format!("was preempted {}", self.preemption(last).cause));
         }
         parts.join("; ")
+    }
+
+    /// The lack of room in words. It is computed once for all runs of the same `WaitingKind`.
+    fn cached_shortage(&self, run: &Run, definition: &Definition, has_claim: bool) -> String {
+        // The priority matters only for whom a run may preempt, and a preempted run may preempt nobody.
+        let preempting_priority = if run.is_preempted {
+            None
+        } else {
+            Some(run.priority)
+        };
+        let mut cache = self.shortages.borrow_mut();
+        let kind = WaitingKind {
+            job: run.key.job.clone(),
+            version: run.version,
+            priority: preempting_priority,
+            has_claim,
+        };
+        let shortage = cache
+            .entry(kind)
+            .or_insert_with(|| self.shortage_in_all_roles(run, definition));
+        shortage.clone()
     }
 
     /// The planner's model of the state.
@@ -90,7 +87,7 @@ impl<'a> View<'a> {
     /// What keeps a run from its room in one role.
     ///
     /// # Errors
-    /// If its constraints are invalid.
+    /// If its definition cannot be read, or its constraints are invalid.
     pub(super) fn diagnose(&self, key: &RunKey, role: &str) -> Result<Diagnosis, DiagnosisError> {
         let catalog = self.catalog;
         let lookup = catalog.runs.get(key).and_then(|run| {
@@ -141,7 +138,7 @@ impl<'a> View<'a> {
     /// A cause in words, with what it means for the job.
     pub(super) fn describe_cause(&self, cause: &Cause, spec: &RunSpec) -> String {
         let text = cause.describe(&|rival| self.may_see_rival(rival));
-        let size = spec.gang.map(|it| it as usize);
+        let gang_size = spec.gang.map(|it| it as usize);
         match *cause {
             // Clients recognize this prefix as an ordinary short wait.
             Cause::Room { .. } | Cause::Offered(_) => format!("waits for an offer; {text}"),
@@ -152,7 +149,9 @@ impl<'a> View<'a> {
                 ref nearest,
                 n_fitting,
                 n_fitting_after_jobs,
-            } => match size {
+            } => match gang_size {
+                // `n_fitting` counts the tasks as if they were no gang. If all fit, what is missing is the one thing
+                // that only a gang needs: a port on which one task listens for the others.
                 Some(size) if n_fitting == size => format!(
                     "waits for a free port for its gang, on one of the agents with room for its {size} members"
                 ),
@@ -165,7 +164,7 @@ impl<'a> View<'a> {
                 ),
                 _ if n_fitting_after_jobs == 0
                     && self.uses_pools()
-                    && nearest.contains("the nearest is") =>
+                    && lacks_scalar_resource(nearest) =>
                 {
                     format!(
                         "waits for resources: {text}; it would not fit if all jobs ended, so it needs a larger agent, or what services and frameworks use"
@@ -189,6 +188,29 @@ impl<'a> View<'a> {
     }
 }
 
+fn describe_claim(claim: &Claim) -> String {
+    let pool = PoolName::from_role(&claim.role);
+    let agents = match claim.parts.len() {
+        1 => "1 agent".to_owned(),
+        n_agents => format!("{n_agents} agents"),
+    };
+    if claim.is_assured {
+        format!(
+            "has a claim in pool '{pool}' on {agents}, and starts when the tasks that are being killed there have ended"
+        )
+    } else {
+        format!(
+            "is first in pool '{pool}', and has a claim on {agents} that keeps what becomes free there"
+        )
+    }
+}
+
+/// Whether the best agent lacks cpus, mem, disk or gpus, as opposed to failing a constraint, for example. The planner
+/// gives only a text, and only this case reads like "none has 512 mem free; the nearest is node1 with 256".
+fn lacks_scalar_resource(nearest_miss: &str) -> bool {
+    nearest_miss.contains("the nearest is")
+}
+
 /// Removes the name of a pool that the reader may not see from the stored text of a preemption
 /// rule. The text names at most one other pool, and a role has no spaces.
 pub(super) fn without_hidden_pool(rule: &str, may_view: impl Fn(&str) -> bool) -> String {
@@ -196,15 +218,13 @@ pub(super) fn without_hidden_pool(rule: &str, may_view: impl Fn(&str) -> bool) -
         return rule.to_owned();
     };
     let word = rest.split(' ').next().unwrap_or_default();
-    // A long rule was cut, and lacks the closing quote.
+    // The closing quote is missing if the stored text was truncated within the name.
     let pool = word.rsplit_once('\'').map_or(word, |(pool, _)| pool);
     if may_view(pool) {
         rule.to_owned()
     } else {
-        format!(
-            "{head}pool (hidden){}",
-            rest.get(pool.len() + 1..).unwrap_or_default()
-        )
+        let after_closing_quote = rest.get(pool.len() + 1..).unwrap_or_default();
+        format!("{head}pool (hidden){after_closing_quote}")
     }
 }
 

@@ -33,7 +33,8 @@ impl View<'_> {
         for config in &configs {
             unused_guarantees.add_all(&unused_guarantee_of(state, config));
         }
-        // The borrowed resources are attributed to the lending pools in order.
+        // Only the sum of all loans is known. If 6 cpus are borrowed and two lending pools each leave 4 unused, the
+        // first is shown as lending 4 and the second 2.
         let mut unattributed_loans = self.borrowed_resources(state, &unused_guarantees, &free);
         let backlogs = self.backlogs(state, apps);
         let wanted_by_frameworks = pools_wanted_by_frameworks(state);
@@ -57,9 +58,8 @@ impl View<'_> {
                 let unavailable = unused_guarantee.less(&free);
                 raise_to_at_least(&mut unmet, &unavailable);
             }
-            let limits = config.quota.limits.iter();
             let sales = self.catalog.sales.get(name).map_or(&[][..], Vec::as_slice);
-            // In a pool with prices, runs bid for room. While none waits, the price is back at the floor.
+            // A sale is a launch at a price that runs have bid. While no run waits, the price is back at the floor.
             let price_setting_sale = if backlog.n_runs > 0 {
                 sales.last()
             } else {
@@ -68,9 +68,7 @@ impl View<'_> {
             Pool {
                 name: name.clone(),
                 guarantee: amounts(&config.quota.guarantees),
-                limit: limits
-                    .map(|(name, it)| (name.clone(), it.to_f64()))
-                    .collect(),
+                limit: limit_amounts(config),
                 weight: state.weight_of(name).to_f64(),
                 priority: policy.priority,
                 lend: policy.lend,
@@ -89,11 +87,7 @@ impl View<'_> {
                     .collect(),
                 waiting_runs: backlog.n_runs,
                 waiting: amounts(&backlog.amounts),
-                claims: state
-                    .claims()
-                    .filter(|it| PoolName::from_role(&it.role).as_str() == name)
-                    .map(|it| self.claim(state, it))
-                    .collect(),
+                claims: self.claims_in_pool(state, name),
                 sales: sales.iter().map(|it| self.sale(it)).collect(),
             }
         });
@@ -148,6 +142,15 @@ impl View<'_> {
             ));
         }
         sum
+    }
+
+    /// The resources that the planner keeps for the waiting apps and runs of a pool.
+    fn claims_in_pool(&self, state: &State, pool: &str) -> Vec<api::Claim> {
+        state
+            .claims()
+            .filter(|it| PoolName::from_role(&it.role).as_str() == pool)
+            .map(|it| self.claim(state, it))
+            .collect()
     }
 
     fn claim(&self, state: &State, claim: &Claim) -> api::Claim {
@@ -219,6 +222,13 @@ impl View<'_> {
 fn unused_guarantee_of(state: &State, config: &RoleConfig) -> Quantities {
     let used = state.consumed_quota(&config.role).without_offers();
     config.quota.guarantees.less(&used)
+}
+
+fn limit_amounts(config: &RoleConfig) -> Amounts {
+    let limits = config.quota.limits.iter();
+    limits
+        .map(|(name, it)| (name.clone(), it.to_f64()))
+        .collect()
 }
 
 fn raise_to_at_least(quantities: &mut Quantities, minimum: &Quantities) {

@@ -102,6 +102,20 @@ impl View<'_> {
                 )
             });
         };
+        self.lost_sale_reason(run, pool, pricing, &bid, effective_rate)
+    }
+
+    /// The last launch in a pool that another job won while the run waited, and what would have won it.
+    fn lost_sale_reason(
+        &self,
+        run: &Run,
+        pool: PoolName<'_>,
+        pricing: &Pricing,
+        bid: &Bid,
+        effective_rate: Milli,
+    ) -> Option<String> {
+        let now = self.reader.now;
+        let payer = run.payer();
         let since = waiting_since(self.catalog, run);
         let mut sales = self.catalog.sales.get(pool.as_str())?.iter().rev();
         let lost_sale = sales.find(|sale| {

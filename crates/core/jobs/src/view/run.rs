@@ -118,7 +118,8 @@ impl View<'_> {
             launches: run.launches,
             attempts: self.attempts(run),
             pool: run.last_claim.as_ref().map(|(pool, _)| pool.clone()),
-            // A price is won with a claim on room, and applies once that claim has been launched.
+            // `award` is set when the run wins resources with its bid, and `last_claim` when it launches on them.
+            // The price is shown only from then on.
             price: match run.award {
                 Some(award) if run.last_claim.is_some() => Some(award.price.to_f64()),
                 _ => None,

@@ -37,6 +37,11 @@ impl View<'_> {
             return (placement.n_running == 0)
                 .then(|| format!("in {}: {reason}", placement.cluster));
         }
+        self.next_attempt_reason(run)
+    }
+
+    /// The reason why the next attempt does not start, for a run that is neither blocked, ending, nor placed in a peer.
+    fn next_attempt_reason(&self, run: &Run) -> Option<String> {
         let definition = self.catalog.definition_of(run)?;
         match blocker(self.catalog, run) {
             Some(Blocker::Dependency(job)) => Some(format!("waits for {job}")),
@@ -52,6 +57,7 @@ impl View<'_> {
             Some(Blocker::AgentsAwaited) => {
                 Some("waits until the agents have reported to the restored cluster".to_owned())
             }
+            // The run only lacks a cluster that takes it, so each of its clusters gives a reason.
             None | Some(Blocker::Peer) if may_still_start_in_peer(run) => {
                 let local_reason = || {
                     self.launch_obstacle(run, definition)
@@ -59,7 +65,7 @@ impl View<'_> {
                 };
                 Some(self.reasons_by_cluster(run, definition, &local_reason))
             }
-            // `blocked_reason` and the placement in a peer, above, cover these cases.
+            // `waiting_reason` reports these cases before it calls this function.
             Some(Blocker::Held | Blocker::Orphan(_) | Blocker::Peer) => None,
             // Nothing else holds the attempt back, so what it lacks is room on an agent.
             None if self.has_due_attempt(run, definition) => {
@@ -114,7 +120,7 @@ impl View<'_> {
                 task.agent
             ));
         }
-        // The home is the cluster that placed the run here.
+        // Another cluster, its home, sent the run here, and has lost track of it through a restore.
         if let Some(home) = catalog.home_before_restore(run)
             && run.stop_request.is_none()
         {
