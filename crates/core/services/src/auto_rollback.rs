@@ -59,7 +59,8 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    // Shutdown delays postpone the deadline. Pauses at gates are added for each app in `failure_cause`.
+    // The time that old instances spend in their shutdown delays does not count against the deadline. Nor do pauses at
+    // gates, but `failure_cause` adds those for each app, so they are left out here.
     let no_pause = |_: &Definition| DurationMs(0);
     let start = deployment.began + deployment.planned_delays(catalog, no_pause);
     let (service, before, cause) = deployment.own_changes().find_map(|change| {
@@ -73,8 +74,8 @@ fn rollback<'a>(
     // Suppose version 1 serves, version 2 is broken, and version 3 fails to correct it. Undoing this deployment would
     // return to version 2. So if the deployment has only this app, the app is set to the version that still serves.
     let failed_config = service.definition()?.config;
-    let mut earlier = service.versions().filter(|it| it.config != failed_config);
-    let serving = earlier.find(|it| service.is_served_by(it));
+    let mut with_other_config = service.versions().filter(|it| it.config != failed_config);
+    let serving = with_other_config.find(|it| service.is_served_by(it));
     let has_one_app = deployment.changes.len() == 1;
     let request = match serving {
         Some(serving) if has_one_app && serving.config != before.config => Request::UpdateApp(
@@ -84,7 +85,8 @@ fn rollback<'a>(
         ),
         _ => Request::RollBack(deployment.id.clone()),
     };
-    // The author of the upgrade is preferred: one who only scaled the app since may have no right to the old version.
+    // If one user upgraded the app and another then scaled it, `deployment` is the scaling. The rollback is made in the
+    // name of the first user, since the second may have no right to run the old version.
     let upgrade = catalog
         .running_deployments()
         .find(|it| has_one_app && it.version == failed_config);

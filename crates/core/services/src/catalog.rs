@@ -54,11 +54,12 @@ pub struct Catalog {
     pub(crate) term: u64,
     /// The version that the last request wrote. Versions are taken from the wall clock.
     pub(crate) last_written_version: Version,
-    /// The newest version with which an instance was launched. After a restore it may be ahead of the last written, and of the
-    /// clock.
+    /// The newest version with which an instance was launched. After a restore from a backup, instances may run
+    /// versions that the backup lacks, so it may be ahead of `last_written_version`, and of the clock.
     pub(crate) newest_launched: Version,
     pub(crate) services: OrdMap<PathId, Arc<Service>>,
-    /// For each service, a token that is replaced at each change. Unlike the services, these can be compared.
+    /// For each service, a token that is replaced at each change. `apps_changed_since` compares these tokens, since
+    /// a `Service` cannot be compared.
     edits: OrdMap<PathId, EditToken>,
     pub(crate) groups: OrdMap<PathId, Group>,
     /// The running deployments, and those that ended within the last minute.
@@ -79,7 +80,8 @@ pub struct Catalog {
     pub(crate) every_agent_apps: OrdSet<PathId>,
     /// The host names, routes and VIPs that the newest definitions claim.
     pub(crate) names: NameRegistry,
-    /// The names claimed by old versions that still serve while the newest version is at a gate.
+    /// The names claimed by old versions that still serve while the newest version waits for its dependencies, its
+    /// `beforeDeploy` command or the promotion of its canary.
     pub(crate) names_behind_gates: NameRegistry,
     /// The service ports of the newest definitions.
     pub(crate) service_ports: ServicePorts,
@@ -161,8 +163,8 @@ impl Catalog {
         self.services.get(id).map(AsRef::as_ref)
     }
 
-    /// A value to compare with an earlier one, which changes with any definition. It consists of the version of the
-    /// last request and the number of unreadable documents.
+    /// A value that changes whenever a definition does: either a request has written a version, or the number of
+    /// unreadable documents has changed.
     #[must_use]
     pub fn revision(&self) -> (Version, usize) {
         (self.last_written_version, self.unreadable.len())
@@ -198,7 +200,8 @@ impl Catalog {
         }
     }
 
-    /// The running deployments that the caller may see, the oldest first.
+    /// The running deployments that the caller may see, the oldest first. Kills and cancellations are recorded like
+    /// deployments, but not exposed to clients.
     #[must_use]
     pub fn deployments(&self, rights: &dyn Rights) -> Vec<&Deployment> {
         let mut all: Vec<_> = self

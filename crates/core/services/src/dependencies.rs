@@ -117,7 +117,8 @@ impl<'a> DependencyGraph<'a> {
         self.max_over_dependencies(roots, |_, depth| depth + 1)
     }
 
-    /// For each of `roots`, a direct or indirect dependency that `is_wanted` selects, the deepest first.
+    /// For each of `roots`, one direct or indirect dependency that `is_wanted` selects. Within a chain of dependencies
+    /// the one farthest from the root is chosen, and among several chains the one with the greatest id.
     pub(crate) fn find_dependencies(
         &self,
         roots: impl Iterator<Item = &'a PathId>,

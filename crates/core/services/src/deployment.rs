@@ -42,7 +42,8 @@ pub struct Deployment {
     pub changes: Vec<AppChange>,
     /// `None` while it runs.
     pub end: Option<DeploymentEnd>,
-    /// Set once only the apps that successors took over are unfinished. The other apps are then unlocked.
+    /// Whether it has unlocked its apps before its end. It does so when its own work is done, and it only waits for
+    /// successors to finish the apps that they took over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_released_apps: bool,
     /// Whether each app waits only for its own dependencies. In deployments of earlier releases it waits for all earlier steps.
@@ -62,8 +63,8 @@ pub struct Deployment {
     /// Whether their persistent volumes are destroyed.
     #[serde(rename = "wipe")]
     pub(crate) wipes_volumes: bool,
-    /// False for a kill or a cancellation, which is no deployment to clients. It is recorded like one, so
-    /// that it survives the leader and its repetition is recognized.
+    /// False for a request that only kills tasks or cancels a deployment. Clients do not see that as a deployment, but
+    /// it is stored as one, so that the next leader can finish it and recognize a retry.
     #[serde(rename = "listed")]
     pub(crate) is_exposed_to_clients: bool,
     /// The apps and groups that the request named, changed or not.
@@ -82,19 +83,23 @@ pub struct Deployment {
 impl Deployment {
     /// Whether nothing is left to do.
     pub(crate) fn is_done(&self, catalog: &Catalog) -> bool {
-        let is_killed = |service: &Service, task: &TaskId| {
-            let is_stopped = service.instances.get(task).is_none_or(|it| !it.is_active());
-            let awaits_wipe =
-                || self.wipes_volumes && service.knows_volume(instance_id_of_task(task));
-            is_stopped && !awaits_wipe()
-        };
         let are_killed = |(app, tasks): (&PathId, &BTreeSet<TaskId>)| {
-            catalog
-                .services
-                .get(app)
-                .is_none_or(|service| tasks.iter().all(|task| is_killed(service, task)))
+            catalog.services.get(app).is_none_or(|service| {
+                tasks
+                    .iter()
+                    .all(|task| self.is_kill_complete(service, task))
+            })
         };
         self.current_step(catalog).is_none() && self.kills.iter().all(are_killed)
+    }
+
+    /// Whether a task of `kills` has ended or is being killed, and its volumes are destroyed if that was requested.
+    fn is_kill_complete(&self, service: &Service, task: &TaskId) -> bool {
+        if service.instances.get(task).is_some_and(|it| it.is_active()) {
+            return false;
+        }
+        let awaits_wipe = self.wipes_volumes && service.knows_volume(instance_id_of_task(task));
+        !awaits_wipe
     }
 
     /// Returns the identities that the deployment's apps run as.

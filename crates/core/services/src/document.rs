@@ -13,7 +13,7 @@
 
 use std::fmt;
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_ORPHANS, State};
 use regency_workload::document::{self, DocumentKind, SERVICES_PREFIX};
 use regency_workload::store::Store;
 use serde::Serialize;
@@ -27,20 +27,31 @@ use crate::{Deployment, Group, PathId, Version};
 /// The beginning of the keys of the versions of apps.
 pub const VERSIONS_PREFIX: &str = "services/app/";
 
+/// The feature level that introduced services.
+const FEATURE_LEVEL_SERVICES: u32 = 6;
+
 /// The kinds of documents of services, each with its prefix, its store, and the feature level that introduced it.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
-    DocumentKind::new::<Version>("services/head", Store::Services, 6),
+    DocumentKind::new::<Version>("services/head", Store::Services, FEATURE_LEVEL_SERVICES),
     DocumentKind {
         prefix: VERSIONS_PREFIX,
         store: Store::Services,
-        feature_level: 6,
+        feature_level: FEATURE_LEVEL_SERVICES,
         check: |it| Revision::decode(it).map(drop),
     },
     DocumentKind::new::<VolumeLedger>("services/volumes/", Store::Services, FEATURE_LEVEL_ORPHANS),
     DocumentKind::new::<RestoreReview>("services/review/", Store::Services, FEATURE_LEVEL_ORPHANS),
-    DocumentKind::new::<ScaledCount>("services/count/", Store::Services, 11),
-    DocumentKind::new::<Group>("services/group/", Store::Services, 6),
-    DocumentKind::new::<Deployment>("services/deployment/", Store::Services, 6),
+    DocumentKind::new::<ScaledCount>(
+        "services/count/",
+        Store::Services,
+        FEATURE_LEVEL_AUTOSCALING,
+    ),
+    DocumentKind::new::<Group>("services/group/", Store::Services, FEATURE_LEVEL_SERVICES),
+    DocumentKind::new::<Deployment>(
+        "services/deployment/",
+        Store::Services,
+        FEATURE_LEVEL_SERVICES,
+    ),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,6 +102,7 @@ impl DocumentKey {
 
 impl fmt::Display for DocumentKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A `PathId` begins with a slash, unlike the id of a deployment.
         match self {
             Self::Head => write!(f, "services/head"),
             Self::App(id, version) => write!(f, "services/app{id}@{version}"),

@@ -11,7 +11,7 @@ use regency_state::model::{Agent, Evacuation};
 use regency_workload::framework::{JOBS, SERVICES};
 use regency_workload::{MoveObstacle, every_agent};
 
-use crate::{AcceptedRoles, Catalog, Instance, PathId, Rights, shape};
+use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Rights, Service, shape};
 
 /// The apps with instances on an agent, and their number. Those on every agent move nowhere, and are left out.
 fn apps_on<'a>(catalog: &'a Catalog, agent: &Agent) -> BTreeMap<&'a PathId, usize> {
@@ -65,31 +65,40 @@ pub fn replacements<'a>(
                 app: id.to_string(),
             });
         }
-        let (on_agent, others): (Vec<_>, Vec<_>) = catalog.services[id]
-            .instances()
-            .partition(|it| it.task.agent == agent.id);
-        // `GROUP_BY rack` without a number of racks is satisfied by fewer racks too. Moving the app's last instance
-        // out of a rack would pass that constraint and still reduce the spread, so it is refused here.
-        let constraints = definition.constraints().unwrap_or_default();
-        for rule in constraints
-            .iter()
-            .filter(|it| it.is_group_by_without_count())
-        {
-            let value = on_agent.first().and_then(|it| it.host.value(&rule.field));
-            let is_last_with_value = others.iter().all(|it| it.host.value(&rule.field) != value);
-            if !others.is_empty() && is_last_with_value {
-                return Err(MoveObstacle::ReducedSpread {
-                    app: id.to_string(),
-                    constraint: rule.text.clone(),
-                });
-            }
-        }
+        check_spread(&catalog.services[id], definition, agent)?;
         let is_elsewhere = |instance: &Instance| instance.task.agent != agent.id;
         let shape =
             shape::beside_instances(catalog, definition, default_roles, region, is_elsewhere);
         all.push(shape::pending_tasks(id, shape, count));
     }
     Ok(all)
+}
+
+/// Refuses to move an app's last instance out of a rack (or other attribute value) by which it is grouped.
+/// `GROUP_BY rack` without a number of racks is satisfied by fewer racks too, so placement would not notice the loss.
+fn check_spread(
+    service: &Service,
+    definition: &Definition,
+    agent: &Agent,
+) -> Result<(), MoveObstacle> {
+    let (on_agent, others): (Vec<_>, Vec<_>) = service
+        .instances()
+        .partition(|it| it.task.agent == agent.id);
+    let constraints = definition.constraints().unwrap_or_default();
+    for rule in constraints
+        .iter()
+        .filter(|it| it.is_group_by_without_count())
+    {
+        let value = on_agent.first().and_then(|it| it.host.value(&rule.field));
+        let is_last_with_value = others.iter().all(|it| it.host.value(&rule.field) != value);
+        if !others.is_empty() && is_last_with_value {
+            return Err(MoveObstacle::ReducedSpread {
+                app: service.id.to_string(),
+                constraint: rule.text.clone(),
+            });
+        }
+    }
+    Ok(())
 }
 
 /// The work that is left on an evacuated agent, as phrases that follow "the drain waits for". Only apps that the

@@ -26,7 +26,8 @@ pub struct StreamEvent {
     pub kind: &'static str,
     /// Its JSON, on one line.
     pub data: String,
-    /// The identities of the apps that a client must be allowed to see to receive it.
+    /// The identities of the apps that a client must be allowed to see to receive it. `None` stands for an app whose
+    /// identity is unknown, which only administrators may see.
     identities: Vec<Option<RunAs>>,
 }
 
@@ -66,7 +67,7 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
         catalog: after,
         all: Vec::new(),
     };
-    let mut affected_ids = BTreeSet::new();
+    let mut affected_deployments = BTreeSet::new();
     for Difference {
         before: old,
         after: new,
@@ -79,7 +80,7 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
         }
         let service = new.or(old).and_then(|it| after.services.get(it.app()));
         // A changed instance may have advanced the deployment of its app.
-        affected_ids.extend(service.and_then(|it| it.deployment.as_ref()));
+        affected_deployments.extend(service.and_then(|it| it.deployment.as_ref()));
     }
     let written: BTreeSet<_> = differences(&before.deployments, &after.deployments)
         .filter_map(|it| Some(&it.after?.id))
@@ -89,10 +90,10 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
         let predecessors = after
             .running_deployments()
             .filter(|it| it.successors().any(|id| written.contains(id)));
-        affected_ids.extend(predecessors.map(|it| &it.id));
+        affected_deployments.extend(predecessors.map(|it| &it.id));
     }
-    affected_ids.extend(written);
-    let mut deployments: Vec<_> = affected_ids
+    affected_deployments.extend(written);
+    let mut deployments: Vec<_> = affected_deployments
         .into_iter()
         .filter_map(|id| after.deployments.get(id))
         .collect();

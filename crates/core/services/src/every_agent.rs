@@ -55,6 +55,7 @@ impl Catalog {
     /// What an instance of each `everyAgent` app needs of its agent. A new agent gets those whose constraints it matches.
     #[must_use]
     pub fn every_agent_shapes(&self, default_roles: AcceptedRoles) -> Vec<Shape<'_>> {
+        // While an upgrade waits, as at its canaries, the published version is the old one, which may lack `everyAgent`.
         let definitions = self
             .every_agent_apps
             .iter()

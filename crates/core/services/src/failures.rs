@@ -40,10 +40,10 @@ impl Failures {
         }
         self.count += 1;
         let last = self.attempts.front();
-        if last.is_none_or(|last| last.ended_at() <= instance.launched_at()) {
+        let begins_new_attempt = last.is_none_or(|last| last.ended_at() <= instance.launched_at());
+        if begins_new_attempt {
             self.attempts.push_front(Arc::clone(instance));
-            self.attempts
-                .truncate(ATTEMPTS_MAX.min(self.attempts.len()));
+            self.attempts.truncate(ATTEMPTS_MAX);
         }
     }
 

@@ -44,19 +44,24 @@ impl Service {
         let Some(newest) = self.definition().filter(|it| it.version == version) else {
             return self.stored_outcome(version);
         };
+        self.outcome_of_newest(newest, now)
+    }
+
+    fn outcome_of_newest(&self, newest: &Definition, now: WallTime) -> Option<VersionOutcome> {
         if newest.app.instances == 0 {
             // A version without instances proves nothing. If it was only scaled to 0, the earlier outcome stays.
             // `config` is the version that introduced the settings, and scaling keeps it.
-            let reuses_config = newest.config != version;
+            let reuses_config = newest.config != newest.version;
             return newest.previous_outcome.filter(|_| reuses_config);
         }
         let counts = self.counts();
         let is_complete = counts.up_to_date >= newest.app.instances as usize;
-        let is_served_by_newest = counts.up_to_date >= counts.serving.max(1);
+        let is_served_by_newest = counts.up_to_date > 0 && counts.up_to_date >= counts.serving;
         // An instance that ends after the deployment has finished does not make the version unfinished again.
         let was_deployed = self.deployment.is_none() && is_served_by_newest;
         Some(match self.status(now) {
             Status::Failing => VersionOutcome::Failed,
+            // It still waits for its dependencies, its `beforeDeploy` or its canaries.
             _ if newest.progress.is_at_gate() => VersionOutcome::Unfinished,
             _ if is_complete || was_deployed => VersionOutcome::Stable,
             _ => VersionOutcome::Unfinished,
@@ -97,8 +102,8 @@ impl Service {
     ///
     /// 1. the old version that is kept running while the newest waits, such as at its canary;
     /// 2. the newest version that serves, if it has another configuration;
-    /// 3. the last different version that was neither failed nor unfinished;
-    /// 4. the last different version.
+    /// 3. the last version with a different `app` than the newest that was neither failed nor unfinished;
+    /// 4. the last version with a different `app`.
     #[must_use]
     pub fn rollback_version(&self) -> Option<Version> {
         if let Some(version) = self.version_serving_during_gate() {

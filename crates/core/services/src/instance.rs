@@ -62,18 +62,22 @@ impl Instance {
         // An undecodable status is treated as absent.
         let status = TaskStatus::decode(task.status.clone()).unwrap_or_default();
         let reported_state = status.state();
-        let code = status
+        let readiness_code = status
             .check_status
             .and_then(|check| check.http?.status_code);
         let networks = status
             .container_status
             .into_iter()
             .flat_map(|it| it.network_infos);
-        let codes = &labels.ready_codes;
+        let has_readiness_check = !labels.ready_codes.is_empty();
         Self {
             task: Arc::clone(task),
             healthy: status.healthy,
-            ready: codes.is_empty() || codes.iter().any(|ready| Some(u32::from(*ready)) == code),
+            ready: !has_readiness_check
+                || labels
+                    .ready_codes
+                    .iter()
+                    .any(|code| Some(u32::from(*code)) == readiness_code),
             message: status.message.unwrap_or_default(),
             addresses: networks
                 .flat_map(|it| it.ip_addresses)
@@ -232,7 +236,7 @@ impl Instance {
     }
 
     /// Whether the instance exited on its own or was killed by its health check, rather than killed on request or lost
-    /// with its agent.
+    /// with its agent. An app should keep running, so even a successful exit adds to its count of failures.
     pub(crate) fn has_crashed(&self) -> bool {
         match self.task.state {
             TaskState::Killed => self.healthy == Some(false),
@@ -248,7 +252,8 @@ impl Instance {
         self.reported_state == state && self.healthy == Some(false)
     }
 
-    /// Whether it ended other than by success or on request.
+    /// Whether it ended other than by success or on request, and so is shown as the app's last failure. Unlike
+    /// `has_crashed`, this includes the loss with an agent.
     pub(crate) fn has_failed(&self) -> bool {
         match self.task.state {
             TaskState::Killed => self.healthy == Some(false),

@@ -7,7 +7,7 @@ use crate::app::App;
 use crate::instance::instance_id_of_task;
 use crate::revision::Revision;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
-use crate::{Instance, Service, Version};
+use crate::{Definition, Instance, Service, Version};
 
 impl Service {
     /// Whether a deletion of the app came after the version of an instance.
@@ -24,9 +24,10 @@ impl Service {
     /// The active instances of an app that has no definition, and that no deletion stops.
     pub(crate) fn orphans(&self) -> impl Iterator<Item = &Instance> {
         let is_undefined = self.definition().is_none() && !self.is_unreadable();
-        // For any other app, the iterator ends without visiting the instances.
-        let instances = self.instances.values().take_while(move |_| is_undefined);
+        let instances = is_undefined.then(|| self.instances.values());
         instances
+            .into_iter()
+            .flatten()
             .map(|it| &**it)
             .filter(|it| it.is_active() && !self.was_deleted_after_version_of(it))
     }
@@ -40,36 +41,52 @@ impl Service {
                 .is_none_or(|set| set.has_layout_of(app))
     }
 
-    /// An instance of another app with this id, which this app does not take over.
+    /// An orphan that still runs under the id of this app, because the app could not take it over.
     pub(crate) fn conflicting_orphan(&self) -> Option<&Instance> {
-        let definition = self.definition().filter(|_| !self.has_converged())?;
-        let is_taken_over = |instance: &Instance| match self.mounted_volumes(instance) {
-            Some(set) => self.ownership(set, &WipedInstances::new()) != Ownership::Orphan,
-            None => {
-                instance.version() >= definition.created
-                    || self
-                        .versions()
-                        .any(|it| self.could_take_over(&it.app, instance))
-            }
-        };
+        let definition = self.definition()?;
+        // A converged app has only up-to-date instances, so the search is skipped.
+        if self.has_converged() {
+            return None;
+        }
         let mut instances = self.instances.values().map(|it| &**it);
         instances.find(|it| {
-            it.is_active() && !is_taken_over(it) && !self.was_deleted_after_version_of(it)
+            it.is_active()
+                && !self.is_own_instance(definition, it)
+                && !self.was_deleted_after_version_of(it)
         })
     }
 
-    /// The configuration to count an instance under, if its agent reports it only after a user has applied the same
-    /// definition again. Under its own, older configuration it would be restarted needlessly.
+    /// Whether the app has launched the instance or taken it over. An instance with volumes belongs to their owner.
+    fn is_own_instance(&self, definition: &Definition, instance: &Instance) -> bool {
+        if let Some(volumes) = self.mounted_volumes(instance) {
+            return self.ownership(volumes, &WipedInstances::new()) != Ownership::Orphan;
+        }
+        let was_launched_by_app = instance.version() >= definition.created;
+        was_launched_by_app
+            || self
+                .versions()
+                .any(|it| self.could_take_over(&it.app, instance))
+    }
+
+    /// The later configuration that equals the one of `instance`. A configuration is named by the version that
+    /// introduced it.
+    ///
+    /// Example: version 4 of an app is missing from a restored backup, so a user applies the same definition again, as
+    /// version 5. Only then does an agent report an instance of version 4. That instance counts under configuration
+    /// 5, or it would be restarted needlessly.
     pub(crate) fn reapplied_config(&self, instance: &Instance) -> Option<Version> {
-        let mut reapplied = self.versions().filter(|definition| {
-            // The version that defined the app after the restore, or else the one that created it.
-            let applied = definition
+        let reapplied = self.versions().find(|definition| {
+            // Version 5 of the example is recorded in `confirmed_after_restore` if the backup has an older version of
+            // the app, and in `created` if the backup lacks the app.
+            let applied_version = definition
                 .confirmed_after_restore
                 .unwrap_or(definition.created);
-            definition.config == applied && definition.config > instance.version()
-        });
-        let equal = reapplied.find(|it| instance.labels.digest == Some(it.config_digest()))?;
-        (!self.was_deleted_after_version_of(instance)).then_some(equal.config)
+            let is_config_as_applied = definition.config == applied_version;
+            is_config_as_applied
+                && definition.config > instance.version()
+                && instance.labels.digest == Some(definition.config_digest())
+        })?;
+        (!self.was_deleted_after_version_of(instance)).then_some(reapplied.config)
     }
 
     fn mounted_volumes(&self, instance: &Instance) -> Option<&VolumeSet> {

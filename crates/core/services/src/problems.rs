@@ -136,7 +136,8 @@ fn stalled_deployment(
 ) -> Option<Problem> {
     let age = now.since(deployment.began);
     let unfinished_change = deployment.changes.iter().find(|it| !it.is_done(catalog));
-    // A canary's pause is deducted only if a timer ends it. One that waits for a user counts: it may be forgotten.
+    // A canary that is promoted by a timer extends the time limit. One that waits for a user does not, so that a
+    // forgotten canary is reported.
     let timed_pause = |definition: &Definition| {
         let canary = definition.app.canary;
         let seconds = canary.and_then(|it| it.promote_after_seconds);

@@ -13,7 +13,8 @@ use crate::Definition;
 #[derive(Debug, Clone)]
 pub(crate) enum Revision {
     Defined(Arc<Definition>),
-    /// Below feature level 14 a deletion is stored as null, and destroys all volumes of the apps created before it.
+    /// `None` is a deletion from below feature level 14, which is stored as null. It has no list of volumes, and
+    /// destroys all that the app had until then.
     Deleted(Option<Arc<Deletion>>),
     Unreadable,
 }
@@ -23,7 +24,8 @@ pub(crate) enum Revision {
 pub(crate) struct Deletion {
     /// The instances whose volumes go with it.
     pub(crate) destroys: BTreeSet<String>,
-    /// Whether the app goes only as a side effect. A later app of its id must then learn of the volumes that were lost.
+    /// Set if the request was no explicit deletion, such as an update of a group that omits the app. No volume is
+    /// destroyed then, and the list of the app's lost volumes is kept for a later app with the same id.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_data: bool,
 }

@@ -26,7 +26,7 @@ use crate::{Failures, Instance, PathId, RunAs, Version};
 /// The count that the autoscaler has chosen for an app.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ScaledCount {
-    /// The version whose `instances` it overrides. A later version has taken the count over.
+    /// The version whose `instances` it overrides. It does not apply to later versions, which contain their own count.
     pub(crate) version: Version,
     pub(crate) count: u32,
     /// The oldest first.
@@ -36,8 +36,9 @@ pub(crate) struct ScaledCount {
 /// Values that are computed at most once between two changes of a service.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ServiceCache {
-    /// Its JSON, for each choice of what is embedded.
+    /// Its JSON, for each combination of the three optional parts: tasks, readiness and last failure.
     pub(crate) json: [OnceLock<Arc<str>>; 8],
+    /// Whether exactly its `target_agents` have instances.
     pub(crate) covers_its_agents: OnceLock<bool>,
 }
 
@@ -46,7 +47,7 @@ pub(crate) struct ServiceCache {
 pub struct Service {
     /// The id of the app.
     pub id: PathId,
-    /// The running deployment that changes it, which is its lock.
+    /// The id of the running deployment that changes the app, and locks it against other deployments.
     pub deployment: Option<String>,
     /// The version that a rollback of that deployment returns to.
     pub(crate) rollback_target: Option<Version>,
@@ -69,7 +70,7 @@ pub struct Service {
     pub(crate) use_order: VolumeUse,
     /// The stored list of the volumes that its instances return to, and of those that were lost.
     pub(crate) ledger: Arc<VolumeLedger>,
-    /// Its comparison with the agents' reports after a restore.
+    /// After the cluster was restored from a backup: how the app in the backup compares with what the agents run.
     pub(crate) review: Option<Arc<RestoreReview>>,
     pub(crate) cache: ServiceCache,
 }
@@ -119,6 +120,7 @@ impl Service {
         }
         let mut scaled = Definition::clone(newest);
         scaled.app.instances = scaled_count.count;
+        // The fallback is an old version that keeps running until the newest can take over, so it is scaled too.
         if let Some(fallback) = &mut scaled.progress.fallback {
             fallback.instances = scaled_count.count;
         }
@@ -141,12 +143,14 @@ impl Service {
         let waits_for_unreachable = self
             .definition()
             .is_some_and(|it| it.app.waits_for_unreachable());
-        // An unreachable instance is listed until it is being killed or has been unreachable for too long (is
-        // expunged). If the app waits for the instance, it is listed until it ends.
         self.instances.values().filter(move |instance| {
-            instance.is_live_and_reachable()
-                || (instance.is_active() && !instance.is_expunged)
-                || (waits_for_unreachable && !instance.task.is_terminal())
+            if waits_for_unreachable {
+                // The app does not replace its only instance, however long the agent is unreachable.
+                return !instance.task.is_terminal();
+            }
+            // An unreachable instance counts until it is killed, or expunged for being unreachable too long.
+            let is_expected_back = || instance.is_active() && !instance.is_expunged;
+            instance.is_live_and_reachable() || is_expected_back()
         })
     }
 
@@ -186,6 +190,7 @@ impl Service {
     /// The volumes that no task uses.
     pub(crate) fn idle_volumes(&self) -> impl Iterator<Item = &Arc<VolumeSet>> {
         let users = self.instances.values().filter(|it| !it.task.is_terminal());
+        // An app without volumes is spared the walk over its instances.
         let used: BTreeSet<&str> = if self.volumes.is_empty() {
             BTreeSet::new()
         } else {

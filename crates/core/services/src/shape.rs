@@ -29,22 +29,20 @@ pub(crate) fn beside_instances<'a>(
     // Constraints that do not compile can be ignored here: the engine launches nothing of such an app.
     let constraints = definition.constraints().unwrap_or_default();
     // With `everyAgent`, placement depends on neither the other instances nor the region.
-    let service = catalog.services.get(&app.id).filter(|_| !app.every_agent);
-    let region = region.filter(|_| !app.every_agent);
+    let (service, region) = if app.every_agent {
+        (None, None)
+    } else {
+        (catalog.services.get(&app.id), region)
+    };
     // Instances of other configurations do not count, or `hostname:UNIQUE` would stop an upgrade.
     let all = service.into_iter().flat_map(|it| it.instances.values());
     let current: Vec<&Instance> = all
         .map(AsRef::as_ref)
         .filter(|it| it.runs_config_of(definition) && stays(it))
         .collect();
-    // The hosts that count as taken for constraints: those of the app's volumes, or else those of its instances.
-    let placed: Vec<&Host> = if app.has_persistent_volumes() {
-        let sets = service
-            .into_iter()
-            .flat_map(|it| it.volumes.values().filter(|set| it.owns_volumes(set)));
-        sets.filter_map(|it| catalog.hosts.get(&it.agent))
-            .map(AsRef::as_ref)
-            .collect()
+    // An instance with volumes returns to their host, so for constraints it occupies that host even without a task.
+    let occupied_hosts = if app.has_persistent_volumes() {
+        service.map_or_else(Vec::new, |it| hosts_of_volumes(catalog, it))
     } else {
         hosts_of_instances(&current, app, constraints)
     };
@@ -71,7 +69,7 @@ pub(crate) fn beside_instances<'a>(
         .persistent_volumes()
         .map(|(_, size)| Milli::from_units(size.into()));
     Shape {
-        needs: Requirements::new(task, placed.into_iter(), region),
+        needs: Requirements::new(task, occupied_hosts.into_iter(), region),
         ports: app.ports().iter().map(|port| port.host).collect(),
         volumes: app.has_persistent_volumes().then(|| VolumeNeeds {
             size: sizes.sum(),
@@ -83,18 +81,23 @@ pub(crate) fn beside_instances<'a>(
     }
 }
 
+fn hosts_of_volumes<'a>(catalog: &'a Catalog, service: &Service) -> Vec<&'a Host> {
+    let sets = service
+        .volumes
+        .values()
+        .filter(|set| service.owns_volumes(set));
+    sets.filter_map(|set| catalog.hosts.get(&set.agent))
+        .map(AsRef::as_ref)
+        .collect()
+}
+
 /// The hosts of the instances that count for the constraints of a further instance.
-///
-/// Instances on draining agents usually do not count, so that replacements can take their places. An app that must stop
-/// an instance first already knows which instance goes, so its others on draining agents do count. That is skipped with
-/// CLUSTER or GROUP_BY, which would then tie the app to the agents that it leaves.
 fn hosts_of_instances<'a>(
     instances: &[&'a Instance],
     app: &App,
     constraints: &[Constraint],
 ) -> Vec<&'a Host> {
-    let counts_draining_agents =
-        !app.allows_extra_instances() && !constraints.iter().any(Constraint::follows_placed_tasks);
+    let counts_draining_agents = constraints_count_draining_agents(app, constraints);
     instances
         .iter()
         .copied()
@@ -102,6 +105,15 @@ fn hosts_of_instances<'a>(
         .filter(|it| !it.is_on_draining_agent || (counts_draining_agents && it.is_active()))
         .map(|it| &*it.host)
         .collect()
+}
+
+/// Whether the instances on draining agents, which are about to move, still count for an app's constraints.
+fn constraints_count_draining_agents(app: &App, constraints: &[Constraint]) -> bool {
+    // With `rack:UNIQUE`, an instance that runs until it is replaced would keep its replacement out of its rack.
+    let starts_replacement_first = app.allows_extra_instances();
+    // With `hostname:CLUSTER`, the replacement would have to join it on the draining agent. GROUP_BY can do the same.
+    let follows_placed_tasks = constraints.iter().any(Constraint::follows_placed_tasks);
+    !starts_replacement_first && !follows_placed_tasks
 }
 
 /// The shape of an instance regardless of the app's other instances and of the region, as `everyAgent` needs it.

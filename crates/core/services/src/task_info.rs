@@ -82,12 +82,12 @@ impl InstanceLaunch<'_> {
         }
     }
 
-    /// The task's container; `None` if the app's `container` has only persistent volumes. Those have no host path and
-    /// are skipped here: the task gets them as resources.
+    /// The task's container; `None` if the app's `container` has only persistent volumes.
     fn container(&self, container: &Container) -> Option<v1::ContainerInfo> {
         let secrets = &self.definition.app.secrets;
         let mounts = container.volumes.iter().filter_map(|it| match &it.secret {
             Some(key) => Some(secrets.mount(key, &it.container_path)),
+            // A volume without a host path is persistent. It is skipped, because the task gets it as a resource.
             None => Some(it.mode.mount(it.host_path.as_ref()?, &it.container_path)),
         });
         let template = ContainerTemplate {
@@ -131,8 +131,11 @@ impl InstanceLaunch<'_> {
             if let Some(network) = app.networks.iter().find(|it| it.mode != NetworkMode::Host) {
                 let scope = if host.is_some() { "host" } else { "container" };
                 port_labels.insert("network-scope".to_owned(), scope.to_owned());
-                let name = network.name.clone().filter(|_| host.is_none());
-                port_labels.extend(name.map(|it| ("network-name".to_owned(), it)));
+                if host.is_none()
+                    && let Some(name) = &network.name
+                {
+                    port_labels.insert("network-name".to_owned(), name.clone());
+                }
             }
             ports.extend(port.protocols.iter().map(|protocol| v1::Port {
                 number: host.unwrap_or(port.container).into(),

@@ -9,6 +9,8 @@ use crate::{Catalog, Definition, Deployment, PathId, Rights};
 const WARNINGS_MAX: usize = 100;
 /// The least number of instances that is warned of as too many for the agents.
 const OVERSIZED_COUNT_MIN: usize = 10;
+/// An app with one instance on each host is warned of only if its count exceeds this many times the number of agents.
+const OVERSIZED_FACTOR: usize = 2;
 
 impl Catalog {
     /// The warnings of one app.
@@ -36,7 +38,8 @@ impl Catalog {
                 .map(move |text| format!("{id}: {text}"))
         });
         let mut warnings: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
-        if let n_more @ 1.. = all.count() {
+        let n_more = all.count();
+        if n_more > 0 {
             warnings.push(format!(
                 "and {n_more} more; see 'regency service status APP'"
             ));
@@ -80,7 +83,7 @@ impl Catalog {
             return None;
         }
         let n_agents = self.state.agents().count();
-        (count > 2 * n_agents).then(|| {
+        (count > OVERSIZED_FACTOR * n_agents).then(|| {
             format!("it has {count} instances with one on each host, and there are {n_agents} agents, so its deployment will not end; for one on each agent, replace 'instances' by 'everyAgent: true'")
         })
     }

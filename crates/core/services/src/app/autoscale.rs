@@ -64,6 +64,47 @@ impl fmt::Display for Autoscale {
     }
 }
 
+fn validate_cpu_target(
+    app: &App,
+    policy: &Autoscale,
+    percent: f64,
+    mut add: impl FnMut(&str, &str),
+) {
+    if percent < 1.0 {
+        add(
+            "/cpuPercent",
+            &format!("got {percent}, expected a percentage of 1 or more, such as 60"),
+        );
+    }
+    if app.cpus < 0.001 {
+        add(
+            "/cpuPercent",
+            &format!("is a share of the app's cpus, which are {}", app.cpus),
+        );
+    }
+    if policy.min == 0 && policy.max > 0 {
+        add(
+            "/min",
+            "got 0, but without instances no cpu is used; only a query can scale to zero",
+        );
+    }
+}
+
+fn validate_query_target(query: &str, target: f64, mut add: impl FnMut(&str, &str)) {
+    if query.trim().is_empty() || query.len() > QUERY_BYTES_MAX {
+        add(
+            "/query",
+            &format!(
+                "has {} bytes, expected a query of up to {QUERY_BYTES_MAX}",
+                query.len()
+            ),
+        );
+    }
+    if target <= 0.0 {
+        add("/target", &format!("got {target}, expected more than 0"));
+    }
+}
+
 pub(super) fn validate(app: &App, violations: &mut Violations) {
     let Some(policy) = &app.autoscale else { return };
     let mut add =
@@ -87,40 +128,8 @@ pub(super) fn validate(app: &App, violations: &mut Violations) {
         );
     }
     match (policy.cpu_percent, &policy.query, policy.target) {
-        (Some(percent), None, None) => {
-            if percent < 1.0 {
-                add(
-                    "/cpuPercent",
-                    &format!("got {percent}, expected a percentage of 1 or more, such as 60"),
-                );
-            }
-            if app.cpus < 0.001 {
-                add(
-                    "/cpuPercent",
-                    &format!("is a share of the app's cpus, which are {}", app.cpus),
-                );
-            }
-            if policy.min == 0 && policy.max > 0 {
-                add(
-                    "/min",
-                    "got 0, but without instances no cpu is used; only a query can scale to zero",
-                );
-            }
-        }
-        (None, Some(query), Some(target)) => {
-            if query.trim().is_empty() || query.len() > QUERY_BYTES_MAX {
-                add(
-                    "/query",
-                    &format!(
-                        "has {} bytes, expected a query of up to {QUERY_BYTES_MAX}",
-                        query.len()
-                    ),
-                );
-            }
-            if target <= 0.0 {
-                add("/target", &format!("got {target}, expected more than 0"));
-            }
-        }
+        (Some(percent), None, None) => validate_cpu_target(app, policy, percent, &mut add),
+        (None, Some(query), Some(target)) => validate_query_target(query, target, &mut add),
         _ => add("", "needs either cpuPercent, or query and target"),
     }
     for (field, seconds) in [

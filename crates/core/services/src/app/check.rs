@@ -1,5 +1,5 @@
 //! Health checks, readiness checks and general checks of a Marathon app: JSON types, defaults and validation. Agents
-//! run all kinds, whatever the protocol is called.
+//! run all of them, also those without `MESOS_` in their protocol, which Marathon would run from its own host.
 
 use regency_workload::Violations;
 use schemars::JsonSchema;
@@ -242,21 +242,7 @@ pub(super) fn validate(app: &App, violations: &mut Violations) {
         let mut add = |field: &str, message: &str| {
             violations.add(format!("/readinessChecks(0)/{field}"), message)
         };
-        validate_request(
-            Some(&check.protocol),
-            Some(&check.path),
-            "protocol",
-            &mut add,
-        );
-        if !app
-            .ports()
-            .iter()
-            .any(|it| it.name == Some(&check.port_name))
-        {
-            let message = format!("the app has no port named '{}'", check.port_name);
-            add("portName", &message);
-        }
-        validate_interval(check.interval_seconds, &mut add);
+        validate_readiness(app, check, &mut add);
     }
     if let Some(check) = &app.check {
         validate_general(app, check, violations);
@@ -278,6 +264,19 @@ fn validate_health(app: &App, check: &HealthCheck, add: AddViolation<'_>) {
     if check.ip_protocol == IpProtocol::IPv6 && (is_command || check.is_external()) {
         let message = "IPv6 needs the protocol MESOS_HTTP, MESOS_HTTPS or MESOS_TCP";
         add("ipProtocol", message);
+    }
+    validate_interval(check.interval_seconds, add);
+}
+
+fn validate_readiness(app: &App, check: &ReadinessCheck, add: AddViolation<'_>) {
+    validate_request(Some(&check.protocol), Some(&check.path), "protocol", add);
+    if !app
+        .ports()
+        .iter()
+        .any(|it| it.name == Some(&check.port_name))
+    {
+        let message = format!("the app has no port named '{}'", check.port_name);
+        add("portName", &message);
     }
     validate_interval(check.interval_seconds, add);
 }

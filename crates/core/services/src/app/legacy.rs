@@ -99,21 +99,35 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
             ports.iter().map(|port| json!({"port": port})).collect(),
         );
     }
-    let address = app.remove("ipAddress");
-    let mut mode = None;
+    translate_container_and_network(app)
+}
+
+/// Moves `ipAddress`, `docker.network` and `docker.portMappings` to `networks` and `container.portMappings`.
+fn translate_container_and_network(app: &mut Map<String, Value>) -> Result<(), Error> {
+    let ip_address = app.remove("ipAddress");
+    let mut docker_network = None;
     if let Some(Value::Object(container)) = app.get_mut("container")
         && let Some(Value::Object(docker)) = container.get_mut("docker")
     {
-        mode = docker.remove("network");
+        docker_network = docker.remove("network");
+        // An empty `pullConfig` counts as absent.
         docker.retain(|field, value| field != "pullConfig" || !is_empty(value));
         if let Some(mappings) = docker.remove("portMappings").filter(|it| !is_empty(it)) {
             set_unless_given(container, "portMappings", mappings);
         }
     }
-    // `ipAddress.discovery.ports` becomes `container.portMappings`.
-    if let Some(Value::Array(ports)) = address
-        .as_ref()
-        .and_then(|it| it.pointer("/discovery/ports"))
+    if let Some(ip_address) = &ip_address {
+        translate_discovery_ports(app, ip_address);
+    }
+    if let Some(network) = network(docker_network, ip_address)? {
+        set_unless_given(app, "networks", json!([network]));
+    }
+    Ok(())
+}
+
+/// Translates `ipAddress.discovery.ports` into `container.portMappings`.
+fn translate_discovery_ports(app: &mut Map<String, Value>, ip_address: &Value) {
+    if let Some(Value::Array(ports)) = ip_address.pointer("/discovery/ports")
         && !ports.is_empty()
         && let Value::Object(container) = app.entry("container").or_insert(json!({"type": "MESOS"}))
     {
@@ -125,10 +139,6 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
         });
         set_unless_given(container, "portMappings", mappings.collect());
     }
-    if let Some(network) = network(mode, address)? {
-        set_unless_given(app, "networks", json!([network]));
-    }
-    Ok(())
 }
 
 /// Translates `docker.network` and `ipAddress` into a network (`NetworkTranslation` in Marathon's
@@ -142,14 +152,15 @@ fn network(mode: Option<Value>, address: Option<Value>) -> Result<Option<Value>,
     let mut network = match mode {
         Some(mode) if mode == "HOST" => return Ok(Some(json!({"mode": "host"}))),
         Some(mode) if mode == "BRIDGE" => json!({"mode": "container/bridge"}),
-        Some(mode) if mode != "USER" => {
+        Some(mode) if mode == "USER" => json!({"mode": "container", "name": name}),
+        Some(mode) => {
             return Err(Error::invalid(
                 "/container/docker/network",
                 format!("is {mode}; expected HOST, BRIDGE or USER"),
             ));
         }
         None if name == "mesos-bridge" => json!({"mode": "container/bridge"}),
-        _ => json!({"mode": "container", "name": name}),
+        None => json!({"mode": "container", "name": name}),
     };
     if let Some(labels) = address.get("labels") {
         network["labels"] = labels.clone();

@@ -119,14 +119,19 @@ impl App {
     /// The cpus, mem, disk and gpus of one instance: of the main task with the sidecars, or of the largest step.
     #[must_use]
     pub fn instance_amounts(&self) -> [f64; 4] {
-        let total = |main: f64, default: f64, amount: fn(&Member) -> Option<f64>| {
-            let sidecars = self.sidecars.iter().map(|it| amount(it).unwrap_or(default));
-            let running = main + sidecars.sum::<f64>();
-            self.init.iter().filter_map(amount).fold(running, f64::max)
+        let peak = |main: f64, sidecar_default: f64, amount: fn(&Member) -> Option<f64>| {
+            let sidecars = self
+                .sidecars
+                .iter()
+                .map(|it| amount(it).unwrap_or(sidecar_default));
+            let main_with_sidecars = main + sidecars.sum::<f64>();
+            // A step without an amount has that of the main task, and so cannot be the peak.
+            let steps = self.init.iter().filter_map(amount);
+            steps.fold(main_with_sidecars, f64::max)
         };
         [
-            total(self.cpus, SIDECAR_CPUS, |it| it.cpus),
-            total(self.mem, SIDECAR_MEM, |it| it.mem),
+            peak(self.cpus, SIDECAR_CPUS, |it| it.cpus),
+            peak(self.mem, SIDECAR_MEM, |it| it.mem),
             self.disk,
             self.gpus.into(),
         ]

@@ -292,7 +292,7 @@ impl App {
         self.labels.get(MIN_UPTIME_LABEL)?.parse().ok()
     }
 
-    /// Equal for apps that differ only in their counts, canaries and shutdown delays.
+    /// A hash of the fields whose change restarts instances. It ignores the same fields as `has_config_of`.
     pub(crate) fn config_digest(&self) -> u64 {
         let config = Self {
             instances: 0,

@@ -217,6 +217,7 @@ pub(super) fn validate(app: &App, violations: &mut Violations) {
                 );
             }
         }
+        // The number that must be unique is `port` in a definition and `hostPort` in a mapping. 0 is assigned later.
         let number = if on_host {
             port.service
         } else {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use regency_workload::Violations;
 use regency_workload::json::{deserialize_with_path, object};
 use regency_workload::pattern::PatternBudget;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::typos::find_misspelt;
 use super::unreachable_strategy::{UnreachableStrategy, UnreachableTimeouts};
@@ -35,29 +35,19 @@ pub(crate) fn read(
     defaults: Defaults<'_>,
     patterns: &mut PatternBudget,
 ) -> Result<App, Error> {
-    let mut spelled = body.clone();
-    schema::APP.normalize_enum_case(&mut spelled);
-    let mut given = object(&spelled)?;
-    legacy::refuse_unsupported(body)?;
-    legacy::translate(&mut given)?;
-    given.insert("id".to_owned(), json!(id));
-    if let Some(Value::Array(dependencies)) = given.get_mut("dependencies") {
-        resolve_dependencies(dependencies, group)?;
-    }
-    if let Some(Value::Array(constraints)) = given.get_mut("constraints") {
-        quote_numbers(constraints);
-    }
+    let given = normalized_fields(body, id, group)?;
     let mut merged = base.map_or_else(|| json!({"role": defaults.role}), |base| json!(base));
     for (key, value) in &given {
         merged[key] = value.clone();
     }
-    // An explicit null removes one of these fields.
+    // An explicit null removes one of these fields. Only `body` still has its nulls.
     for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
         if let (Some(Value::Null), Some(fields)) = (body.get(field), merged.as_object_mut()) {
             fields.remove(field);
         }
     }
     let mut app: App = deserialize_with_path(&merged)?;
+    // An app that leaves the host's network does not inherit the ports that `base` had there.
     if app.network_mode() != NetworkMode::Host && !given.contains_key("portDefinitions") {
         app.port_definitions = None;
     }
@@ -79,6 +69,27 @@ pub(crate) fn read(
     violations.into_result()?;
     validate::task(&app)?;
     Ok(app)
+}
+
+/// The fields of a request in the form of a stored app. Those that are null are left out.
+fn normalized_fields(
+    body: &Value,
+    id: &PathId,
+    group: &PathId,
+) -> Result<Map<String, Value>, Error> {
+    let mut in_canonical_case = body.clone();
+    schema::APP.normalize_enum_case(&mut in_canonical_case);
+    let mut fields = object(&in_canonical_case)?;
+    legacy::refuse_unsupported(body)?;
+    legacy::translate(&mut fields)?;
+    fields.insert("id".to_owned(), json!(id));
+    if let Some(Value::Array(dependencies)) = fields.get_mut("dependencies") {
+        resolve_dependencies(dependencies, group)?;
+    }
+    if let Some(Value::Array(constraints)) = fields.get_mut("constraints") {
+        quote_numbers(constraints);
+    }
+    Ok(fields)
 }
 
 /// Makes the paths of dependencies absolute.
@@ -128,13 +139,12 @@ pub(crate) fn with_non_marathon_fields<'a>(
     stored: Option<&App>,
 ) -> Cow<'a, Value> {
     let mut body = Cow::Borrowed(body);
-    // A client may send back an app that it has read from `/v2`, which `versionInfo` shows. Unless it asked for
-    // `embed=condition`, `autoscale` was hidden from it too, and must be kept like the other fields.
-    let was_autoscale_hidden = body.get("versionInfo").is_some() && body.get("condition").is_none();
+    // A client may send back an app that it has read from `/v2`. That response has `autoscale` only with
+    // `embed=condition`. If the client never saw the field, it is kept like the others.
+    let is_copy_of_response = body.get("versionInfo").is_some();
+    let was_autoscale_hidden = is_copy_of_response && body.get("condition").is_none();
     let has_hidden_fields = |app: &&App| {
-        let sets_non_marathon_field =
-            app.uses_discovery_fields() || app.first_field_needing_applications_level().is_some();
-        sets_non_marathon_field || (was_autoscale_hidden && app.autoscale.is_some())
+        sets_non_marathon_field(app) || (was_autoscale_hidden && app.autoscale.is_some())
     };
     let Some(stored) = stored.filter(has_hidden_fields) else {
         return body;
@@ -149,6 +159,11 @@ pub(crate) fn with_non_marathon_fields<'a>(
         }
     }
     body
+}
+
+/// Whether an app sets any of [`NON_MARATHON_FIELDS`]. The two tests together cover that list.
+fn sets_non_marathon_field(app: &App) -> bool {
+    app.uses_discovery_fields() || app.first_field_needing_applications_level().is_some()
 }
 
 /// The default `minimumHealthCapacity` of an app whose upgrade stops an old instance before it starts the new one.

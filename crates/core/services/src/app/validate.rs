@@ -15,6 +15,8 @@ use crate::{Error, task_info};
 /// Adds the invalid fields of an app to `violations`.
 pub(super) fn app(app: &App, violations: &mut Violations) {
     check_command(app, violations);
+    check_environment(app, violations);
+    check_reserved_labels(app, violations);
     check_number_ranges(app, violations);
     check_time_labels(app, violations);
     check_resources(app, violations);
@@ -32,9 +34,15 @@ fn check_command(app: &App, violations: &mut Violations) {
     if !matches!(app.executor.as_str(), "" | "//cmd") {
         violations.add("/executor", "custom executors are not supported");
     }
+}
+
+fn check_environment(app: &App, violations: &mut Violations) {
     app.env.validate(violations);
     app.upstreams.validate(&app.env, violations);
     app.secrets.validate(app.secret_uses(), violations);
+}
+
+fn check_reserved_labels(app: &App, violations: &mut Violations) {
     for name in app
         .labels
         .keys()
@@ -46,6 +54,7 @@ fn check_command(app: &App, violations: &mut Violations) {
 
 fn check_number_ranges(app: &App, violations: &mut Violations) {
     const YEAR: f64 = 365.0 * 24.0 * 3600.0;
+    const BACKOFF_FACTOR_MAX: f64 = 31_536_000.0;
     let most = Milli::INPUT_MAX.to_f64();
     let upgrade = &app.upgrade_strategy;
     for (path, value, min, max) in [
@@ -59,8 +68,12 @@ fn check_number_ranges(app: &App, violations: &mut Violations) {
             3600.0,
         ),
         ("/backoffSeconds", app.backoff_seconds, 0.0, YEAR),
-        // A factor is not a time: `YEAR` is only a large bound here.
-        ("/backoffFactor", app.backoff_factor, 1.0, YEAR),
+        (
+            "/backoffFactor",
+            app.backoff_factor,
+            1.0,
+            BACKOFF_FACTOR_MAX,
+        ),
         (
             "/maxLaunchDelaySeconds",
             app.max_launch_delay_seconds,
@@ -185,7 +198,8 @@ fn check_placement(app: &App, violations: &mut Violations) {
 pub(super) fn task(app: &App) -> Result<(), Error> {
     members::validate(app)?;
     let task = task_info::sample(app);
-    // An unsupported app is stored although it never runs, so its container is not checked.
+    // An app that Marathon accepts and Regency cannot launch is still stored, so that it does not block the migration
+    // of a cluster. Its container is therefore not checked.
     if let Some(container) = &task.container
         && app.unsupported_reason().is_none()
     {

@@ -30,7 +30,8 @@ pub(super) fn failure_cause(
     let seconds = newest.app.rollback_after_seconds()?;
     let deadline = DurationMs::from_secs(seconds.into());
     // Pauses at gates do not count, and an upgrade that waits for a user's decision is never late.
-    let is_late = now.since(start + newest.progress.time_at_gates(now)) >= deadline
+    let time_spent = now.since(start + newest.progress.time_at_gates(now));
+    let is_late = time_spent >= deadline
         && !change.is_done(catalog)
         && !newest.progress.awaits_user_decision();
     let is_failing = service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
@@ -86,11 +87,14 @@ fn is_responsible_for_upgrade(
 
 /// Whether the app was only scaled since an upgrade that has not replaced all instances.
 fn is_scaled_upgrade(service: &Service, newest: &Definition) -> bool {
-    let mut others = service
+    let mut others_newest_first = service
         .versions()
         .filter(|it| it.config != newest.config)
         .peekable();
-    // After a rollback, the last version with another configuration is newer than `newest.config`.
-    let was_upgraded = others.peek().is_some_and(|it| it.version < newest.config);
-    was_upgraded && others.any(|it| service.is_served_by(it))
+    // Example: version 2 upgrades version 1, and 3 scales it. Then `config` is 2, and the other version, 1, is older.
+    // If version 3 rolls back instead, `config` is 1, and the other version, 2, is newer.
+    let was_upgraded = others_newest_first
+        .peek()
+        .is_some_and(|it| it.version < newest.config);
+    was_upgraded && others_newest_first.any(|it| service.is_served_by(it))
 }

@@ -25,8 +25,8 @@ pub struct AppHistory {
     pub samples: VecDeque<LoadSample>,
     /// The reason why the count does not follow the last of them.
     pub hold: Option<ScalingHold>,
-    /// The counts that were needed within `scaleDownDelaySeconds`, each with the time at which it last was.
-    last_needed_at: BTreeMap<u32, ClusterTime>,
+    /// The counts that `next_count` wanted within `scaleDownDelaySeconds`, each with the time at which it last was.
+    last_wanted_at: BTreeMap<u32, ClusterTime>,
     meter: CpuMeter,
 }
 
@@ -57,7 +57,8 @@ impl AppHistory {
         })
     }
 
-    /// The next count. During a deployment it does not fall below `deployment_floor`.
+    /// Returns the next count, and sets `self.hold`. The app does not shrink below `deployment_floor`: its running
+    /// instances during a deployment, and 0 otherwise.
     ///
     /// `count` is the present one, `needed` is what the load calls for, and `wanted` is `needed` limited to one step up
     /// and to the policy's bounds. An app of 2 whose load needs 20 wants 6.
@@ -73,45 +74,70 @@ impl AppHistory {
         let needed = load.total.map_or(count, |total| {
             needed_count(total / policy.target(app), count, load.n_instances)
         });
-        let is_warming = load.n_warming > 0 || load.total.is_none();
-        let measurement_hold = match load.failure {
-            Some(reason) => Some(ScalingHold::Unmeasured(reason)),
-            None if is_warming => Some(ScalingHold::WarmUp),
-            None => None,
-        };
+        let measurement_hold = measurement_hold(load);
         let step_max = count.max(STEP_MIN);
         let wanted = policy.clamp_count(needed.min(count.saturating_add(step_max)));
         let delay = DurationMs::from_secs(policy.scale_down_delay_seconds.into());
-        self.last_needed_at.retain(|_, at| now.since(*at) < delay);
-        self.last_needed_at.insert(wanted, now);
-        // Without a full measurement, or in the first round, the present count is taken as needed. That restarts the
-        // delay.
-        if measurement_hold.is_some() || self.samples.is_empty() {
-            self.last_needed_at.insert(count, now);
+        self.last_wanted_at.retain(|_, at| now.since(*at) < delay);
+        self.last_wanted_at.insert(wanted, now);
+        let is_first_round = self.samples.is_empty();
+        if measurement_hold.is_some() || is_first_round {
+            // The load may have been high while it was not measured, so the delay starts again.
+            self.last_wanted_at.insert(count, now);
         }
-        // The delay runs from the last time at which at least the present count was needed.
-        let last_needed = self.last_needed_at.range(count..).map(|(_, at)| *at).max();
-        let is_at_maximum = needed > policy.max && wanted == policy.max && policy.min < policy.max;
+
+        let can_scale = policy.min < policy.max;
+        let is_at_maximum = can_scale && needed > policy.max && wanted == policy.max;
         let is_unmeasured = matches!(measurement_hold, Some(ScalingHold::Unmeasured(_)));
         self.hold = if is_at_maximum && !is_unmeasured {
             Some(ScalingHold::AtMaximum(needed))
         } else if measurement_hold.is_some() {
             measurement_hold
-        } else if wanted >= count {
-            None
-        } else if deployment_floor >= count {
-            Some(ScalingHold::Deployment)
+        } else if wanted < count {
+            self.hold_against_shrinking(count, deployment_floor, delay, now)
         } else {
-            last_needed.map(|at| ScalingHold::Delay((at + delay).since(now).0.div_ceil(1000)))
+            None
         };
-        if wanted >= count || self.hold.is_some() {
-            return wanted.max(count);
+
+        if wanted >= count {
+            return wanted;
         }
-        // Shrink to the highest count that was needed within the delay.
-        self.last_needed_at
-            .keys()
-            .copied()
-            .fold(deployment_floor, u32::max)
+        if self.hold.is_some() {
+            return count;
+        }
+        let highest_recent_count = self.last_wanted_at.keys().copied().max().unwrap_or(0);
+        highest_recent_count.max(deployment_floor)
+    }
+
+    /// The reason why an app keeps `count` instances although its load needs fewer; `None` if it may shrink.
+    fn hold_against_shrinking(
+        &self,
+        count: u32,
+        deployment_floor: u32,
+        delay: DurationMs,
+        now: ClusterTime,
+    ) -> Option<ScalingHold> {
+        if deployment_floor >= count {
+            return Some(ScalingHold::Deployment);
+        }
+        // The delay runs from the last time at which at least the present count was needed.
+        let last_wanted = self
+            .last_wanted_at
+            .range(count..)
+            .map(|(_, at)| *at)
+            .max()?;
+        let remaining = (last_wanted + delay).since(now);
+        Some(ScalingHold::Delay(remaining.0.div_ceil(1000)))
+    }
+}
+
+/// The reason why `load` may be lower than the true load; `None` if all instances were measured.
+fn measurement_hold(load: Load) -> Option<ScalingHold> {
+    let is_warming = load.n_warming > 0 || load.total.is_none();
+    match load.failure {
+        Some(reason) => Some(ScalingHold::Unmeasured(reason)),
+        None if is_warming => Some(ScalingHold::WarmUp),
+        None => None,
     }
 }
 

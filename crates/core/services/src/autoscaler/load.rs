@@ -33,17 +33,24 @@ pub(super) struct Load {
     pub(super) total: Option<f64>,
     /// The instances that share it.
     pub(super) n_instances: usize,
-    /// The reason why a part is missing that should be there.
+    /// The reason why an instance could not be read after its warm-up, so that `total` may be too low.
     pub(super) failure: Option<String>,
-    /// The instances that are too young to be measured, or do not serve.
+    /// The instances that do not serve, plus those that lack two usable readings. One instance may count as both: only
+    /// whether this is zero matters.
     pub(super) n_warming: usize,
 }
 
 /// The cpu counters of one app's instances at the last round.
 #[derive(Debug, Default)]
 pub(super) struct CpuMeter {
-    /// For each instance, since when this leader has seen it serve, and its last reading after the warm-up.
-    instances: BTreeMap<TaskId, (ClusterTime, Option<CpuReading>)>,
+    instances: BTreeMap<TaskId, MeteredInstance>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct MeteredInstance {
+    /// When this leader first saw it serve.
+    serving_since: ClusterTime,
+    last_reading: Option<CpuReading>,
 }
 
 impl CpuMeter {
@@ -58,41 +65,54 @@ impl CpuMeter {
         let before = std::mem::take(&mut self.instances);
         let mut load = Load::default();
         for instance in service.instances().filter(|it| it.is_active()) {
+            let previous = before.get(instance.id()).copied();
             if !instance.is_serving() {
                 load.n_warming += 1;
-                // An instance that has served before is still measured: its load may be why it fails its checks.
-                if !before.contains_key(instance.id()) {
-                    continue;
-                }
             }
-            let (since, last) = before.get(instance.id()).copied().unwrap_or((now, None));
-            let is_warm = now.since(since) >= warm_up;
-            let reading = if is_warm {
-                reading(instance, readings).map(Some)
+            // An instance that has served before is still measured: its load may be why it fails its checks.
+            let has_ever_served = instance.is_serving() || previous.is_some();
+            if !has_ever_served {
+                continue;
+            }
+            let mut metered = previous.unwrap_or(MeteredInstance {
+                serving_since: now,
+                last_reading: None,
+            });
+            if now.since(metered.serving_since) < warm_up {
+                metered.last_reading = None;
+                load.n_warming += 1;
             } else {
-                Ok(None)
-            };
-            match (last, &reading) {
-                (_, Err(reason)) => {
-                    load.failure = Some(format!(
-                        "no cpu statistics from {}: {reason}",
-                        instance.hostname()
-                    ))
+                match reading(instance, readings) {
+                    Ok(new) => {
+                        load.add_instance(metered.last_reading, new);
+                        metered.last_reading = Some(new);
+                    }
+                    Err(reason) => {
+                        let host = instance.hostname();
+                        load.failure = Some(format!("no cpu statistics from {host}: {reason}"));
+                    }
                 }
-                // Without control groups, a counter falls when a process ends that no parent waits for.
-                (Some(old), Ok(Some(new)))
-                    if new.timestamp > old.timestamp && new.used >= old.used =>
-                {
-                    let cpus = (new.used - old.used) / (new.timestamp - old.timestamp);
-                    *load.total.get_or_insert_default() += cpus;
-                    load.n_instances += 1;
-                }
-                _ => load.n_warming += 1,
             }
-            self.instances
-                .insert(instance.id().clone(), (since, reading.unwrap_or(last)));
+            self.instances.insert(instance.id().clone(), metered);
         }
         load
+    }
+}
+
+impl Load {
+    /// Adds the cpus that an instance used between two readings. Without a usable pair, it counts as warming up.
+    fn add_instance(&mut self, old: Option<CpuReading>, new: CpuReading) {
+        // On an agent without control groups, the counter falls when a process ends that no parent waits for.
+        if let Some(old) = old
+            && new.timestamp > old.timestamp
+            && new.used >= old.used
+        {
+            let cpus = (new.used - old.used) / (new.timestamp - old.timestamp);
+            *self.total.get_or_insert_default() += cpus;
+            self.n_instances += 1;
+        } else {
+            self.n_warming += 1;
+        }
     }
 }
 

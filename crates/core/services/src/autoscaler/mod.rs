@@ -69,13 +69,36 @@ pub(crate) fn decisions(service: &Service, definition: &Definition) -> Vec<Scali
     stored.map(|it| it.decisions.clone()).unwrap_or_default()
 }
 
-/// The count below which an app does not shrink: during a deployment, its running instances. The others do not count,
-/// since the deployment may be waiting for room that they never get.
+/// The document with the app's new count and its last decisions.
+fn scaled_count_after(
+    service: &Service,
+    definition: &Definition,
+    decision: ScalingDecision,
+) -> ScaledCount {
+    let mut decisions = decisions(service, definition);
+    decisions.push(decision);
+    decisions.drain(..decisions.len().saturating_sub(DECISIONS_KEPT));
+    ScaledCount {
+        version: definition.version,
+        count: decision.to,
+        decisions,
+    }
+}
+
+/// The count below which an app does not shrink: during a deployment, its running instances. Instances that have yet to
+/// start may be given up, since the deployment may be waiting for room that they never get.
 fn deployment_floor(service: &Service) -> u32 {
     match service.deployment {
         Some(_) => service.counts().running as u32,
         None => 0,
     }
+}
+
+fn add_sample(history: &mut AppHistory, sample: LoadSample) {
+    history.samples.push_back(sample);
+    history
+        .samples
+        .drain(..history.samples.len().saturating_sub(SAMPLES_KEPT));
 }
 
 /// The leader's memory between rounds. No guarantee depends on it.
@@ -93,29 +116,32 @@ impl Autoscaler {
         now: ClusterTime,
         wall: WallTime,
     ) -> Vec<DocumentWrite> {
+        // After a restore from a backup, nothing is scaled until the agents have reported what they run.
         if regency_workload::restore::awaits_agents(&catalog.state) {
             return Vec::new();
         }
-        let mut before = std::mem::take(&mut self.apps);
+        // Only the histories of the apps that are handled below are kept.
+        let mut old_histories = std::mem::take(&mut self.apps);
         let mut writes = Vec::new();
-        // An app whose agents contradict a restored backup is left as it is.
+        // If the agents' reports about an app differ from the backup, that app is left as it is.
         for service in catalog
             .services
             .values()
             .filter(|it| it.backup_contradiction().is_none())
         {
             let key = || DocumentKey::Count(service.id.clone());
-            let Some((definition @ Definition { app, .. }, policy)) = policy(service) else {
+            let Some((definition, policy)) = policy(service) else {
                 // The app no longer autoscales, so its stored count is removed.
                 if service.scaled_count.is_some() {
                     writes.push(key().remove(&catalog.state));
                 }
                 continue;
             };
+            let app = &definition.app;
             let history = self
                 .apps
                 .entry(service.id.clone())
-                .or_insert(before.remove(&service.id).unwrap_or_default());
+                .or_insert(old_histories.remove(&service.id).unwrap_or_default());
             let Some(load) = history.current_load(service, policy, measurements, now) else {
                 continue;
             };
@@ -125,27 +151,18 @@ impl Autoscaler {
                 count: app.instances,
             };
             let count = history.next_count(app, policy, load, deployment_floor(service), now);
-            history.samples.push_back(sample);
-            history
-                .samples
-                .drain(..history.samples.len().saturating_sub(SAMPLES_KEPT));
+            add_sample(history, sample);
             if count != app.instances
                 && let Some(load) = sample.load
             {
-                let mut decisions = decisions(service, definition);
-                decisions.push(ScalingDecision {
+                let decision = ScalingDecision {
                     at_ms: wall.0,
                     from: app.instances,
                     to: count,
                     load,
                     target: policy.target(app),
-                });
-                decisions.drain(..decisions.len().saturating_sub(DECISIONS_KEPT));
-                let scaled = ScaledCount {
-                    version: definition.version,
-                    count,
-                    decisions,
                 };
+                let scaled = scaled_count_after(service, definition, decision);
                 writes.push(key().put(&catalog.state, &scaled, None));
             }
         }

@@ -122,6 +122,7 @@ fn excerpt(text: &str) -> String {
 
 /// See "Expression query result formats" in Prometheus' `docs/querying/api.md`.
 fn single_number(kind: &str, result: &Value) -> Result<f64, QueryError> {
+    // A sample is `[time, "number"]`. A scalar is one sample, and each series of a vector has one in `value`.
     let value = match (kind, result.as_array().map(Vec::as_slice)) {
         ("scalar", Some([_, value])) => value,
         ("vector", Some([series])) => &series["value"][1],

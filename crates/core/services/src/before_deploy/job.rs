@@ -130,6 +130,7 @@ fn environment(definition: &Definition) -> Value {
 
 /// Its secret files and host paths. Persistent volumes stay with their instances.
 fn volumes(app: &App) -> Value {
+    // A host path that begins with the name of a persistent volume, such as `data/db`, points into that volume.
     let is_persistent = |path: &String| {
         app.persistent_volumes()
             .any(|(name, _)| path.split('/').next() == Some(name))

@@ -19,7 +19,7 @@ use crate::document::DocumentKey;
 use crate::progress::BeforeDeployPhase;
 use crate::{Catalog, Error, PathId, Service};
 
-/// Most bytes of a stored cause. Even as JSON it fits into the room that a request leaves in a document.
+/// Most bytes that are stored of the cause of a failure. A request leaves enough of the app's document free for them.
 const CAUSE_BYTES_MAX: usize = 300;
 
 /// The writes that advance the phase of one app, or else clean up one job. `jobs` must not be older than `catalog`.
@@ -39,19 +39,25 @@ pub fn next_writes(
         .iter()
         .filter_map(|id| catalog.service(id))
     {
-        let mut is_waiting = false;
+        // A deployment of several apps changes them in the order of their dependencies.
+        let mut awaits_earlier_app = false;
         if let Some(id) = &service.deployment
             && let Some(deployment) = catalog.deployments.get(id)
         {
             let waits = waits_by_deployment
                 .entry(&deployment.id)
                 .or_insert_with(|| deployment.waiting_apps(catalog));
-            is_waiting = waits.contains_key(&service.id);
+            awaits_earlier_app = waits.contains_key(&service.id);
         }
-        if let Some(writes) = advance(catalog, service, jobs, is_waiting, now) {
+        if let Some(writes) = advance(catalog, service, jobs, awaits_earlier_app, now) {
             return Some(writes);
         }
     }
+    next_clean_up(catalog, jobs)
+}
+
+/// The writes for the first app whose `beforeDeploy` job must be stopped or removed.
+fn next_clean_up(catalog: &Catalog, jobs: &dyn JobRunner) -> Option<Vec<DocumentWrite>> {
     jobs.apps()
         .into_iter()
         .filter_map(|id| catalog.service(&PathId::new(id).ok()?))
@@ -59,13 +65,12 @@ pub fn next_writes(
         .find(|writes| !writes.is_empty())
 }
 
-/// The writes that move an app to its next phase, if that is due. `is_waiting` says that an earlier app of its
-/// deployment is unfinished.
+/// The writes that move an app to its next phase, if that is due.
 fn advance(
     catalog: &Catalog,
     service: &Service,
     jobs: &dyn JobRunner,
-    is_waiting: bool,
+    awaits_earlier_app: bool,
     now: ClusterTime,
 ) -> Option<Vec<DocumentWrite>> {
     let state = &catalog.state;
@@ -73,26 +78,25 @@ fn advance(
     let job = job_id(&service.id);
     let must_wait = || {
         let waits_for_dependencies =
-            is_waiting || definition.progress.awaits_dependencies_since.is_some();
+            awaits_earlier_app || definition.progress.awaits_dependencies_since.is_some();
         waits_for_dependencies || service.hold_reason().is_some() || jobs.is_busy(&job)
     };
+    let is_before_restore = |time: ClusterTime| {
+        restore::restored_at(state).is_some_and(|restored_at| time <= restored_at)
+    };
     let mut writes = Vec::new();
-    // `return None` leaves the phase as it is, whereas a `next` of `None` stores the success.
-    let next = match definition.progress.before_deploy.as_ref()? {
+    let next_phase = match definition.progress.before_deploy.as_ref()? {
         BeforeDeployPhase::Failed { .. } => return None,
         BeforeDeployPhase::Started { run, .. } => match jobs.status(&job, run) {
             RunStatus::Unfinished => return None,
+            // A success is stored by clearing the phase.
             RunStatus::Succeeded => None,
             RunStatus::Failed(cause) => Some(failure(Some(run), &cause)),
         },
-        BeforeDeployPhase::Due { since }
-            if restore::restored_at(state).is_some_and(|time| *since <= time) =>
-        {
-            Some(failure(
-                None,
-                "it was due in the restored backup, and may have run since",
-            ))
-        }
+        BeforeDeployPhase::Due { since } if is_before_restore(*since) => Some(failure(
+            None,
+            "it was due in the restored backup, and may have run since",
+        )),
         BeforeDeployPhase::Due { .. } if must_wait() => return None,
         BeforeDeployPhase::Due { .. } => {
             let order = JobOrder {
@@ -109,7 +113,10 @@ fn advance(
             })
         }
     };
-    writes.extend(service.progress_write(state, definition.progress.with_before_deploy(next, now)));
+    writes.extend(service.progress_write(
+        state,
+        definition.progress.with_before_deploy(next_phase, now),
+    ));
     // A request that was planned before this entry would copy the earlier phase into its version. Rewriting the head
     // document, which every request expects to find unchanged, makes such a request fail.
     writes.push(DocumentKey::Head.put(

@@ -14,6 +14,15 @@ use crate::service::ServiceCache;
 use crate::volume::VolumeSet;
 use crate::{PathId, Service};
 
+fn is_nothing_known_of(service: &Service) -> bool {
+    service.history.is_empty()
+        && service.scaled_count.is_none()
+        && service.instances.is_empty()
+        && service.volumes.is_empty()
+        && service.ledger.is_empty()
+        && service.review.is_none()
+}
+
 impl Catalog {
     /// Makes this the catalog of a later state. It costs nothing in a cluster without services.
     pub fn advance(&mut self, state: &State) {
@@ -22,8 +31,11 @@ impl Catalog {
         self.term = state.term().map_or(0, |it| it.term.0);
         // A cluster has ancestors if it was restored from a backup. Its agents may run apps that the backup lacks.
         let may_have_orphans = state.ancestors().next().is_some();
-        if !self.is_used() && !may_have_orphans && state.documents(SERVICES_PREFIX).next().is_none()
-        {
+        let has_nothing_to_index = !self.is_used()
+            && !may_have_orphans
+            && state.documents(SERVICES_PREFIX).next().is_none();
+        if has_nothing_to_index {
+            // Unlike `newest_state`, `self.state` stays behind, so the first app's difference includes all agents.
             return;
         }
         let before = std::mem::replace(&mut self.state, state.clone());
@@ -64,13 +76,7 @@ impl Catalog {
         {
             service.last_failure = None;
         }
-        let is_empty = service.history.is_empty()
-            && service.scaled_count.is_none()
-            && service.instances.is_empty()
-            && service.volumes.is_empty()
-            && service.ledger.is_empty()
-            && service.review.is_none();
-        if is_empty {
+        if is_nothing_known_of(service) {
             self.services.remove(id);
             self.edits.remove(id);
         } else {

@@ -21,6 +21,7 @@ impl Catalog {
         let author = document.and_then(|it| it.principal.clone());
         match DocumentKey::parse(key) {
             None => {}
+            // The head holds the version that the last request wrote.
             Some(DocumentKey::Head) => {
                 self.last_written_version = self
                     .decode_or_note_error(document)
@@ -40,6 +41,7 @@ impl Catalog {
                 self.edit_service(&id, |service| service.ledger = ledger);
             }
             Some(DocumentKey::Review(id)) => {
+                // A review compares a restored app with what runs. A damaged one holds the app until it is released.
                 let review = self
                     .decode_or_note_error(document)
                     .or_else(|| document.map(|_| RestoreReview::unreadable()));
@@ -114,11 +116,23 @@ impl Catalog {
             Some(newest) => newest.claim_names(&mut self.names),
             None => self.names.remove(id.as_str()),
         }
-        // While a rollout is held at a gate, such as a dependency, an older version serves and keeps its names.
+        // While the newest version waits at a gate, as for a dependency, an older version serves and keeps its names.
         let service = self.services.get(id);
         match service.and_then(|it| it.version(it.version_serving_during_gate()?)) {
             Some(old) => old.claim_names(&mut self.names_behind_gates),
             None => self.names_behind_gates.remove(id.as_str()),
+        }
+    }
+
+    fn unlock_apps(&mut self, id: &str, deployment: &Deployment) {
+        for change in &deployment.changes {
+            // The app may already be locked by a later deployment, whose document was read first.
+            self.edit_service(&change.app, |service| {
+                if service.deployment.as_deref() == Some(id) {
+                    service.deployment = None;
+                    service.rollback_target = None;
+                }
+            });
         }
     }
 
@@ -128,15 +142,7 @@ impl Catalog {
         if let Some(replaced) = replaced
             && replaced.end.is_none()
         {
-            for change in &replaced.changes {
-                // The app may already be locked by a later deployment, whose document was read first.
-                self.edit_service(&change.app, |service| {
-                    if service.deployment.as_ref() == Some(&id) {
-                        service.deployment = None;
-                        service.rollback_target = None;
-                    }
-                });
-            }
+            self.unlock_apps(&id, &replaced);
         }
         let Some(deployment) = deployment else { return };
         if deployment.end.is_none() {

@@ -77,8 +77,10 @@ impl Catalog {
         }))
     }
 
-    /// Parses a task that the catalog does not have yet. An *adopted* task is one that its agent reported after a
-    /// restore. It takes the configuration of an equal definition that was applied since, and so is not replaced.
+    /// Parses a task that the catalog does not have yet.
+    ///
+    /// After a restore, an agent may report a task whose version the backup lacks; the state *adopts* it. If the user has
+    /// applied the same settings again since, the instance counts as one of that new version, and is not restarted.
     fn new_instance(&self, task: &Arc<Task>) -> Option<Instance> {
         let mut instance = Instance::new(task, self.host(&task.agent))?;
         if task.is_adopted()
@@ -146,6 +148,7 @@ impl Catalog {
 /// Records the last use of an ended instance's volumes, and its failure, if it failed.
 fn record_end(service: &mut Service, ended: &Arc<Instance>) {
     if let Some(set) = service.volumes_of(ended.id()).cloned() {
+        // `note_end` also forgets the earlier instances whose volumes no longer exist.
         let has_volumes = |instance_id: &str| {
             let key = (set.role.clone(), instance_id.to_owned());
             service.volumes.contains_key(&key)

@@ -26,20 +26,29 @@ impl Catalog {
         }
     }
 
-    /// A warm-up that is over. One that seems to start a whole warm-up in the future counts too: the clock of a new leader
-    /// is then behind that of its predecessor.
+    /// The next entry of `warm_up_ends` to remove. Only two need a look: the earliest is the first to be over, and the
+    /// latest shows whether the clock went back.
     fn due_warm_up(&self) -> Option<(WallTime, TaskId)> {
-        let now = self.state.wall().0;
-        let starts_later = |instance: &Arc<Instance>| {
-            let started = instance.time_of_state(TaskState::Running);
-            started.is_some_and(|start| start.0 >= now + instance.labels.warm_up_ms())
-        };
         let earliest_and_latest = [self.warm_up_ends.get_min(), self.warm_up_ends.get_max()];
         earliest_and_latest
             .into_iter()
             .flatten()
-            .find(|(end, id)| end.0 <= now || self.instances.get(id).is_none_or(starts_later))
+            .find(|(end, id)| self.is_warm_up_over(*end, id))
             .cloned()
+    }
+
+    fn is_warm_up_over(&self, end: WallTime, id: &TaskId) -> bool {
+        let now_ms = self.state.wall().0;
+        if end.0 <= now_ms {
+            return true;
+        }
+        let Some(instance) = self.instances.get(id) else {
+            return true;
+        };
+        // If a new leader's clock is behind that of its predecessor, the instance seems to start in the future. When
+        // that is a whole warm-up or more away, the warm-up ends now instead of waiting for the clock to catch up.
+        let started = instance.time_of_state(TaskState::Running);
+        started.is_some_and(|start| start.0 >= now_ms + instance.labels.warm_up_ms())
     }
 
     pub(super) fn expunge_due_instances(&mut self, now: ClusterTime) {

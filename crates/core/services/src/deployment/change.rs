@@ -19,11 +19,12 @@ pub struct AppChange {
     pub before: Option<Version>,
     /// Its place in the order of dependencies, from 0.
     pub step: usize,
-    /// The deployment that took the app over during its warm-up, and whose outcome counts for this change. Releases
-    /// before 0.4.0 ignore the field, and end both deployments when the app serves.
+    /// The id of a later deployment that changed the app again while this one was running. This change then waits for
+    /// that deployment, and shares its outcome. Releases before 0.4.0 ignore the field, and end both deployments when
+    /// the app serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) successor: Option<String>,
-    /// Whether it took the app over before its instances served.
+    /// Whether this change is the successor of an earlier change of the app that was not done yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_takeover: bool,
 }
@@ -46,12 +47,15 @@ pub enum Action {
 }
 
 impl AppChange {
-    /// Whether a user has given the app's whole definition after a restore, and `before` is older than that. Undoing
-    /// this change would then return to the backup, or delete an app that the backup lacks.
+    /// Whether the cluster was restored from a backup, a user has since applied the app's whole definition, and
+    /// `before` is older than that. A rollback would then bring back the backup's outdated definition or, if `before`
+    /// is `None`, delete the app.
     pub(crate) fn undo_would_return_to_backup(&self, catalog: &Catalog) -> bool {
-        catalog
-            .definition(&self.app)
-            .is_some_and(|it| self.before < it.confirmed_after_restore)
+        let definition = catalog.definition(&self.app);
+        let Some(reapplied) = definition.and_then(|it| it.confirmed_after_restore) else {
+            return false;
+        };
+        self.before.is_none_or(|before| before < reapplied)
     }
 
     /// Whether the app is as it should be. Instances on unreachable agents hold nothing up.
@@ -73,14 +77,15 @@ impl AppChange {
         };
         let counts = service.counts();
         let Some(after) = service.definition() else {
-            // A deletion is done when only orphans are left, which it does not stop.
-            return counts.live_and_reachable
-                == service
-                    .orphans()
-                    .filter(|it| it.is_live_and_reachable())
-                    .count();
+            // The app is deleted. A deletion stops only instances of earlier versions; any others stay as orphans.
+            let n_orphans = service
+                .orphans()
+                .filter(|it| it.is_live_and_reachable())
+                .count();
+            return counts.live_and_reachable == n_orphans;
         };
         let wanted = after.app.instances as usize;
+        // Scaling to zero starts no instance, so it need not wait for a gate.
         let is_suspension = self.action == Action::Scale && wanted == 0;
         if after.progress.is_at_gate() && !is_suspension {
             return false;
@@ -89,10 +94,11 @@ impl AppChange {
             return service.serves_where_it_fits(catalog, after);
         }
         let before = self.before.and_then(|version| service.version(version));
-        // Scaling a failing app down does not wait for the remaining instances to become healthy.
-        let shrinks = self.action == Action::Scale
+        // Scaling a failing app down does not wait for the remaining instances to become healthy. A takeover does
+        // wait, because it also has to finish the earlier change.
+        let only_scales_down = self.action == Action::Scale
             && !self.is_takeover
             && before.is_some_and(|it| it.app.instances > after.app.instances);
-        counts.live_and_reachable <= wanted && (shrinks || counts.up_to_date == wanted)
+        counts.live_and_reachable <= wanted && (only_scales_down || counts.up_to_date == wanted)
     }
 }

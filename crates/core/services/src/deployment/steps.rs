@@ -19,6 +19,22 @@ pub(crate) struct DependencyWait<'a> {
     pub(crate) awaited_app: &'a PathId,
 }
 
+/// The waits of those `changes` for whose app `awaited_by` returns another app.
+fn waits_by_app<'a>(
+    changes: impl Iterator<Item = &'a AppChange>,
+    awaited_by: impl Fn(&PathId) -> Option<&'a PathId>,
+) -> BTreeMap<&'a PathId, DependencyWait<'a>> {
+    changes
+        .filter_map(|change| {
+            let wait = DependencyWait {
+                change,
+                awaited_app: awaited_by(&change.app)?,
+            };
+            Some((&change.app, wait))
+        })
+        .collect()
+}
+
 impl Deployment {
     /// Returns the number of steps.
     #[must_use]
@@ -29,7 +45,7 @@ impl Deployment {
     /// The first step with an app that is not yet as it should be, from 0; `None` if all are.
     #[must_use]
     pub fn current_step(&self, catalog: &Catalog) -> Option<usize> {
-        // Once its own apps are done, a deployment releases them, and waits only for those that were taken over.
+        // Once its own apps are done, a deployment unlocks them, and waits only for those that were taken over.
         let mut awaited = self
             .changes
             .iter()
@@ -54,30 +70,21 @@ impl Deployment {
             return BTreeMap::new();
         };
         let later = || self.own_changes().filter(|it| it.step > first.step);
-        let wait = |change: &'a AppChange, awaited_app: &'a PathId| {
-            (
-                &change.app,
-                DependencyWait {
-                    change,
-                    awaited_app,
-                },
-            )
-        };
         // Deployments from older feature levels lack this flag, and proceed strictly step by step. So does any
         // deployment while its first unfinished change is a deletion.
-        if self.apps_await_only_own_dependencies && first.action != Action::Stop {
+        let is_step_by_step =
+            !self.apps_await_only_own_dependencies || first.action == Action::Stop;
+        if !is_step_by_step {
             let unfinished: BTreeSet<&PathId> = unfinished.map(|it| &it.app).collect();
-            let awaited = DependencyGraph::from_catalog(catalog)
+            let search = DependencyGraph::from_catalog(catalog)
                 .find_dependencies(later().map(|it| &it.app), |app| unfinished.contains(app));
-            // Requests refuse cycles. Should damaged documents have one, the steps still give an order.
-            if let Ok(awaited) = awaited {
-                return later()
-                    .filter_map(|change| Some(wait(change, awaited[&change.app]?)))
-                    .collect();
+            // The search fails only on a cycle, which takes damaged documents. The steps then still give an order.
+            if let Ok(unfinished_dependency_of) = search {
+                return waits_by_app(later(), |app| unfinished_dependency_of[app]);
             }
         }
         // Step by step: all apps of later steps wait for the first unfinished one.
-        later().map(|change| wait(change, &first.app)).collect()
+        waits_by_app(later(), |_| Some(&first.app))
     }
 
     fn holds_up_later_steps(&self, change: &AppChange, catalog: &Catalog) -> bool {

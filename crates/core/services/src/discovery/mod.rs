@@ -45,32 +45,13 @@ impl Catalog {
         let mut problems = Vec::new();
         for (service, definition) in self.apps(rights) {
             let id = service.id.as_str();
-            let mut add = |runbook, faults: Vec<String>| {
-                let rest = match faults.len() {
-                    0 => return,
-                    1 => String::new(),
-                    n_faults => format!(
-                        "; 'regency service status {id}' lists {} more",
-                        n_faults - 1
-                    ),
-                };
-                problems.push(problem(
-                    runbook,
-                    id,
-                    format!("app {id}: {}{rest}", faults[0]),
-                ));
-            };
-            add(
-                UPSTREAM_RUNBOOK,
-                self.app_upstream_faults(definition, rights),
-            );
-            // A version without `names` may be from an earlier release, with labels meant for another tool. These are
-            // reported only if the cluster runs discovery.
+            let upstream_faults = self.app_upstream_faults(definition, rights);
+            problems.extend(summarize_faults(UPSTREAM_RUNBOOK, id, &upstream_faults));
+            // `names` records which host names and routes the app was granted. A definition from an earlier release lacks
+            // it, and its labels may be meant for another tool. These are reported only if the cluster runs discovery.
             if definition.names.is_some() || has_discovery {
-                add(
-                    ROUTE_RUNBOOK,
-                    self.publication(definition, rights.has_acls()).problems,
-                );
+                let route_faults = self.publication(definition, rights.has_acls()).problems;
+                problems.extend(summarize_faults(ROUTE_RUNBOOK, id, &route_faults));
             }
         }
         problems
@@ -79,4 +60,14 @@ impl Catalog {
     fn has_discovery(&self) -> bool {
         self.state.agents().any(|agent| agent.spec.has_discovery())
     }
+}
+
+/// One problem that quotes the first fault of the app `id` and counts the others; `None` without faults.
+fn summarize_faults(runbook: &'static str, id: &str, faults: &[String]) -> Option<Problem> {
+    let (first, others) = faults.split_first()?;
+    let rest = match others.len() {
+        0 => String::new(),
+        n_others => format!("; 'regency service status {id}' lists {n_others} more"),
+    };
+    Some(problem(runbook, id, format!("app {id}: {first}{rest}")))
 }

@@ -3,7 +3,6 @@
 //! Names are host names, virtual IPs (VIPs) and the routes of a proxy. Their *owner* is the role and user of an app.
 //! A name that already has another owner is *withheld* from the app that claims it later.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -86,20 +85,19 @@ impl Catalog {
         let may_route_all = definition.names.as_ref().is_some_and(|it| it.may_route_all);
         let app = &definition.app;
         let id = app.id.as_str();
-        let mut names = Cow::Borrowed(&self.names);
-        // The registry has the claims of the newest version, so those of an older one are tried on a copy.
-        let newest = self.definition(&app.id);
-        if newest.is_some_and(|newest| newest.version != definition.version) {
-            let routing = Arc::new(app.routing());
-            let mut withheld = self
-                .names
-                .entries_to_withhold(id, &app.name_owner(), &routing);
-            withheld.extend(definition.names.clone().unwrap_or_default().withheld);
-            names
-                .to_mut()
-                .insert(id, app.name_owner(), routing, withheld);
-        }
         let is_unrestricted = may_route_all || !has_acls;
-        names.publish(id, is_unrestricted)
+        let newest = self.definition(&app.id);
+        if newest.is_none_or(|newest| newest.version == definition.version) {
+            return self.names.publish(id, is_unrestricted);
+        }
+        // The registry has the claims of the newest version, so those of an older one are tried on a copy.
+        let routing = Arc::new(app.routing());
+        let mut withheld = self
+            .names
+            .entries_to_withhold(id, &app.name_owner(), &routing);
+        withheld.extend(definition.names.clone().unwrap_or_default().withheld);
+        let mut registry = self.names.clone();
+        registry.insert(id, app.name_owner(), routing, withheld);
+        registry.publish(id, is_unrestricted)
     }
 }

@@ -4,10 +4,11 @@
 //! jobs may call a port by its name, as their *upstream*.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use regency_workload::stable_ports::{PortTable, PortTarget};
 
-use crate::{Catalog, Definition};
+use crate::{Catalog, Definition, Service};
 
 const NEW_SCHEME: &str = "a route changes its scheme, with which the old instances are called too; \
                           to drop no request, serve it on a further port in an upgrade before";
@@ -23,21 +24,13 @@ impl Catalog {
         };
         let ports = app.tcp_ports();
         let mut lost_ports = BTreeSet::new();
-        let mut configs = BTreeSet::from_iter(service.instances().map(|it| it.labels.config));
-        configs.remove(&definition.config);
-        for earlier in service.versions() {
-            let is_newest_of_running_config = configs.remove(&earlier.config);
-            if !is_newest_of_running_config {
-                continue;
-            }
+        for earlier in other_running_versions(service, definition) {
             let routing = app.routing();
             let earlier_routing = earlier.app.routing();
             if routing.changes_scheme(&earlier_routing) {
                 warnings.insert(NEW_SCHEME.to_owned());
             }
-            let has_acls = false;
-            let has_vips = || !self.publication(definition, has_acls).vips.is_empty();
-            if earlier.app.role != app.role && has_vips() {
+            if earlier.app.role != app.role && self.publishes_vips(definition) {
                 warnings.insert(NEW_ROLE.to_owned());
             }
             if let Some((old, new)) = routing.moved_port(&earlier_routing) {
@@ -52,6 +45,7 @@ impl Catalog {
         if lost_ports.is_empty() {
             return warnings;
         }
+        // The table has a record for each port that is used as an upstream.
         for record in PortTable::read(&self.newest_state).records().values() {
             if let PortTarget::App(target) = &record.target
                 && target.app == app.id.as_str()
@@ -65,4 +59,22 @@ impl Catalog {
         }
         warnings
     }
+
+    fn publishes_vips(&self, definition: &Definition) -> bool {
+        // ACLs restrict only routes, so either value gives the same VIPs.
+        let has_acls = false;
+        !self.publication(definition, has_acls).vips.is_empty()
+    }
+}
+
+/// The newest version of each configuration that still has instances, except the configuration of `definition`.
+/// Versions share a configuration if, for example, they differ only in their number of instances.
+fn other_running_versions<'a>(
+    service: &'a Service,
+    definition: &Definition,
+) -> impl Iterator<Item = &'a Arc<Definition>> {
+    let mut configs = BTreeSet::from_iter(service.instances().map(|it| it.labels.config));
+    configs.remove(&definition.config);
+    let newest_first = service.versions();
+    newest_first.filter(move |version| configs.remove(&version.config))
 }

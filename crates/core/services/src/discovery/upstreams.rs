@@ -48,8 +48,8 @@ impl Catalog {
         self.upstream_faults(upstreams, "apply this job again", rights)
     }
 
-    /// A sentence for each upstream of an app that leads nowhere. A suspended target counts unless the app is
-    /// suspended too.
+    /// A sentence for each upstream of an app that leads nowhere. A target that is scaled to 0 is a fault too, unless
+    /// the calling app is also scaled to 0.
     pub(super) fn app_upstream_faults(
         &self,
         definition: &Definition,
@@ -126,8 +126,8 @@ impl Catalog {
 }
 
 impl Service {
-    /// The earlier names of the port `name`: ports of older versions that have its labels, and whose names the newest
-    /// version lacks.
+    /// The earlier names of the port `name`. Renames are not recorded, so they are inferred: a port of an older version
+    /// was renamed to `name` if it has the same labels, and the newest version has no port with the old name.
     #[must_use]
     pub fn former_port_names(&self, name: &str) -> BTreeSet<String> {
         let mut versions = self.versions().map(|it| it.app.tcp_ports());

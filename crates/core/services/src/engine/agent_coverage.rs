@@ -42,34 +42,33 @@ impl<'a> Reconciler<'_, 'a> {
         let catalog = self.inputs.catalog;
         let shape = shape::ignoring_other_instances(catalog, definition, self.inputs.default_roles);
         let exceeds_limit = catalog.exceeds_pool_limit_test(&shape);
+        let fits_additional_instance = |agent: &AgentId| {
+            let replaced_instance = None;
+            !exceeds_limit(replaced_instance)
+                && catalog
+                    .fit_on_agent(&shape, agent, replaced_instance)
+                    .is_ok()
+        };
         let live_by_agent = self.service.instances_by_agent();
         let mut coverage = AgentCoverage::default();
         let kept = self.one_on_each_agent(definition, targets, active, &mut coverage);
         // An upgrade stops old instances only while few agents are unavailable, and full agents normally do not count.
         // But if the new version keeps crashing, other work may fill each agent that it leaves. Those agents must
         // count, or the upgrade would stop one old instance after another.
-        let has_only_failed =
+        let is_new_version_crashing =
             self.service.failures().is_some() && !self.service.is_served_by(definition);
         for agent in targets {
             let Some(instance) = kept.get(agent).copied() else {
                 // An instance that is still ending here will leave its resources to the next.
                 let has_ending_instance = live_by_agent.contains_key(agent);
-                let replaced = None;
-                let fits_now = || {
-                    !exceeds_limit(replaced)
-                        && catalog.fit_on_agent(&shape, agent, replaced).is_ok()
-                };
-                let has_room = has_ending_instance || fits_now();
+                let has_room = has_ending_instance || fits_additional_instance(agent);
                 coverage.lacking.insert(agent.clone());
                 coverage.can_launch |= has_room;
-                coverage.n_unavailable += usize::from(has_room || has_only_failed);
+                coverage.n_unavailable += usize::from(has_room || is_new_version_crashing);
                 continue;
             };
-            let is_available = instance.is_serving()
-                && (self.has_trusted_status)(instance)
-                && !agent_just_returned(self.inputs, instance);
+            coverage.n_unavailable += usize::from(!self.is_known_to_serve(instance));
             let is_outdated = !instance.runs_config_of(definition);
-            coverage.n_unavailable += usize::from(!is_available);
             let can_replace_in_place = || {
                 (self.inputs.is_attached)(agent)
                     && live_by_agent[agent].len() == 1
@@ -113,8 +112,8 @@ impl<'a> Reconciler<'_, 'a> {
                     .agent(id)
                     .is_some_and(|agent| !has_ordinary_tasks(agent))
             };
-            // Instances of `everyAgent` apps are recognized by a suffix of their task id. One from before the app had
-            // `everyAgent` lacks that mark and counts as other work, so its agent would never become empty.
+            // A drain stops `everyAgent` instances after all other tasks, and recognizes them by a suffix of their task
+            // id. An instance from before the app had `everyAgent` lacks that suffix, so it would wait for itself.
             let is_unmarked = !regency_workload::every_agent::is_instance(&instance.task.key);
             let blocks_drain = instance.is_on_draining_agent && is_unmarked;
             let agent_matches = || {
@@ -133,6 +132,13 @@ impl<'a> Reconciler<'_, 'a> {
             }
         }
         kept
+    }
+
+    /// Whether an instance serves. Its status may be stale if its agent is disconnected, or has only just returned.
+    fn is_known_to_serve(&self, instance: &Instance) -> bool {
+        instance.is_serving()
+            && (self.has_trusted_status)(instance)
+            && !agent_just_returned(self.inputs, instance)
     }
 
     /// Whether an instance does not serve. If its agent has just returned from a partition, that is not known yet.

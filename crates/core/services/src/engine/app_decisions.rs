@@ -90,15 +90,16 @@ impl Engine {
             has_trusted_status: &has_trusted_status,
         };
         let decision = reconciler.decide();
-        // The fallback asks for instances of the old version, while the newest cannot take over yet.
+        // During an upgrade, `fallback` is a second demand, which replaces ended instances by the old version.
         for mut demand in [decision.demand, decision.fallback].into_iter().flatten() {
-            let before = earlier_queue.get(&demand.owner());
-            demand.since = before.map_or(inputs.wall, |it| it.since);
+            let previous_demand = earlier_queue.get(&demand.owner());
+            demand.since = previous_demand.map_or(inputs.wall, |it| it.since);
+            // After failed launches, the app waits for its backoff, and prefers another agent than that of the failure.
             demand.hold = demand
                 .hold
                 .or_else(|| self.backoffs.hold(&demand.definition, inputs.now));
             demand.failed_on = self.backoffs.failed_on(&demand.definition);
-            demand.add_vacancies(inputs, directives, service, before);
+            demand.add_vacancies(inputs, directives, service, previous_demand);
             // Vacancies are the resources of ending instances. The planner keeps them for the successors, even if
             // none is to launch yet.
             if demand.n_wanted() > 0 || !demand.vacancies.is_empty() {

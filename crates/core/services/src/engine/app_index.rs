@@ -109,12 +109,18 @@ impl AppIndex {
     }
 }
 
-/// Whether a round may have work with an app: with its instances, an unused volume, or one of its stored documents.
+/// Whether a round may have work with an app: with its instances, its volumes, or the review of whether a restored
+/// backup matches what the app runs.
 fn is_unsettled(service: &Service) -> bool {
-    // Orders to destroy (wipe) the volumes of instances belong to deployments, which this index does not follow.
-    let no_wiped_instances = BTreeSet::new();
     !service.has_converged()
         || service.idle_volumes().next().is_some()
         || service.is_under_restore_review()
-        || service.changed_volume_ledger(&no_wiped_instances).is_some()
+        || has_outdated_volume_ledger(service)
+}
+
+/// Whether the stored list of an app's persistent volumes, its ledger, no longer matches its volumes and instances.
+fn has_outdated_volume_ledger(service: &Service) -> bool {
+    // A deployment may also change the ledger, by wiping an instance's volumes. This index does not follow deployments.
+    let no_wiped_instances = BTreeSet::new();
+    service.changed_volume_ledger(&no_wiped_instances).is_some()
 }

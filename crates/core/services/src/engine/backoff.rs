@@ -25,8 +25,8 @@ struct Backoff {
 
 #[derive(Debug, Default)]
 pub(super) struct Backoffs {
-    /// The key is the app and its configuration, which is shared by versions that differ only in what needs no restart.
-    /// A corrected app has a new configuration, and so does not wait.
+    /// By app and the version of its configuration. Scaling keeps that version, and so the delay. A corrected command
+    /// changes it, so the app launches immediately.
     delays: BTreeMap<(PathId, Version), Backoff>,
     /// Tasks whose end was counted and is not acknowledged yet.
     counted: BTreeSet<TaskId>,
@@ -80,9 +80,9 @@ impl Backoffs {
 
     /// Counts each instance that has failed or finished, once.
     fn count_ended_instances(&mut self, service: &Service, now: ClusterTime) {
-        // A finished instance counts, or an app that exits with 0 would be launched in a tight loop. So does a kill by
-        // a health check, so that the launch queue shows it; Marathon differs (`limitWorthy` in
-        // `NotifyRateLimiterStepImpl`).
+        // A finished instance counts, or an app that exits with 0 would be launched in a tight loop.
+        // `has_failed` includes kills by a health check, so that users see these in the launch queue. Marathon does not
+        // count them (`limitWorthy` in `NotifyRateLimiterStepImpl`).
         let ended = service
             .instances
             .values()

@@ -12,6 +12,8 @@
 //! | `count` | 3 | those that need not wait for the end of another instance |
 //! | `n_launchable()` | 3 | those that are launched on offers which the app already has |
 //! | `n_requested()` | 0 | those for which it asks for new offers; 3 once the backoff ends |
+//!
+//! Users and the scaler see `n_wanted()`, which is 3 here.
 
 use std::sync::Arc;
 
@@ -67,8 +69,8 @@ pub struct Demand {
 }
 
 impl Demand {
-    /// The number of instances that users and the scaler see as waiting. That is `count`, or 1 if only the successor of
-    /// `predecessor` waits.
+    /// The number of instances that users and the scaler see as waiting. That is `count`, except in an upgrade that must
+    /// stop `predecessor` before it launches anything: `count` is 0 then, but one instance waits for room.
     #[must_use]
     pub fn n_wanted(&self) -> usize {
         self.count.max(usize::from(self.predecessor.is_some()))
@@ -87,14 +89,14 @@ impl Demand {
         }
     }
 
-    /// The number of instances that are launched if there are offers. A back-off that began after an offer does not refuse
-    /// that offer: the app would lose room for which it may have preempted.
+    /// The number of instances that are launched if there are offers. A backoff does not reduce it: the app may have
+    /// preempted other tasks to get an offer, and would lose that room by declining it.
     pub(super) fn n_launchable(&self) -> usize {
-        let is_held = matches!(
+        let hold_forbids_launch = matches!(
             self.hold,
             Some(LaunchHold::Dependency(_) | LaunchHold::BeforeDeploy | LaunchHold::Refused(_))
         );
-        if is_held || self.awaits_document_writes {
+        if hold_forbids_launch || self.awaits_document_writes {
             return 0;
         }
         // Each instance of an app with persistent volumes needs idle volumes or new ones.

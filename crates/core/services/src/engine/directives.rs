@@ -59,11 +59,14 @@ impl<'a> DeploymentDirectives<'a> {
         {
             return false;
         }
-        let is_held_after_restore = service.backup_contradiction().is_some();
+        if self.wiped_instances.contains(set.instance.as_str()) {
+            return true;
+        }
+        // Without a user's order, the data stays while the app's definition may be from an outdated backup, and while the
+        // app's deletion waits for its turn.
+        let is_backup_outdated = service.backup_contradiction().is_some();
         let deletion_waits =
             service.deletion_version().is_some() && self.dependency_waits.contains_key(&service.id);
-        let is_postponed = is_held_after_restore || deletion_waits;
-        // Wiped volumes are destroyed even in those two cases.
-        !is_postponed || self.wiped_instances.contains(set.instance.as_str())
+        !is_backup_outdated && !deletion_waits
     }
 }

@@ -39,15 +39,15 @@ impl<'a> Reconciler<'_, 'a> {
         let coverage = self.coverage(definition, &targets, active);
         // If this definition may not be launched, nothing is killed to make way for it.
         let refusal = self.launch_refusal(definition);
+        let is_on_no_target = !targets.is_empty() && coverage.lacking.len() >= targets.len();
+        let do_targets_serve = coverage.n_unavailable == 0 && !is_on_no_target;
+
         let mut kills = coverage.drained;
         if may_replace && refusal.is_none() {
             // Outdated instances that do not serve can all go at the same time.
             kills.extend(coverage.broken);
-            // A surplus instance, such as one on an agent that the constraints no longer match, stays until the
-            // instances on the target agents serve. If no target has an instance, it may be all that serves.
-            let do_all_targets_lack_instance =
-                !targets.is_empty() && coverage.lacking.len() >= targets.len();
-            let do_targets_serve = coverage.n_unavailable == 0 && !do_all_targets_lack_instance;
+            // A surplus instance, such as one on an agent that the constraints no longer match, may be all that
+            // serves. So it stays until the instances on the target agents serve.
             kills.extend(
                 coverage
                     .surplus
@@ -59,20 +59,22 @@ impl<'a> Reconciler<'_, 'a> {
         let has_other_steps = coverage.can_launch || !kills.is_empty();
         let unavailable_max = targets.len() - definition.app.upgrade_bounds().healthy_min;
         let may_stop = may_replace && !has_other_steps && coverage.n_unavailable < unavailable_max;
-        let next_to_stop = coverage.outdated.first().filter(|_| may_stop);
-        let demand = match next_to_stop {
-            // The demand is for 0 launches: the planner first has to allow the stop of the outdated instance.
-            Some(instance) => Some(Demand {
-                only_on_agents: Some(OrdSet::unit(instance.task.agent.clone())),
-                predecessor: Some(Arc::clone(&instance.task)),
-                ..self.new_demand(definition, 0, refusal)
-            }),
-            None => self
-                .demand_if_any(definition, coverage.lacking.len(), refusal)
+        let demand = if may_stop && let Some(outdated) = coverage.outdated.first() {
+            // This asks the planner to find resources for a successor, and then to allow the stop. The successor is
+            // launched by a later demand, once its agent lacks an instance.
+            let n_launches = 0;
+            Some(Demand {
+                only_on_agents: Some(OrdSet::unit(outdated.task.agent.clone())),
+                predecessor: Some(Arc::clone(&outdated.task)),
+                ..self.new_demand(definition, n_launches, refusal)
+            })
+        } else {
+            let agents_without_instance = coverage.lacking;
+            self.demand_if_any(definition, agents_without_instance.len(), refusal)
                 .map(|demand| Demand {
-                    only_on_agents: Some(coverage.lacking),
+                    only_on_agents: Some(agents_without_instance),
                     ..demand
-                }),
+                })
         };
         AppDecision {
             kills,

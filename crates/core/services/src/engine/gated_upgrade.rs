@@ -27,6 +27,7 @@ impl<'a> Reconciler<'_, 'a> {
             // The old version may be laxer, so its launches are held to the same bound.
             demand.count = demand.count.min(self.free_slots(newest, active));
         }
+        // A demand with this hold launches nothing. It shows users what the newest version waits for.
         decision.demand = self.demand_if_any(newest, newest.app.instances as usize, Some(hold));
         decision
     }
@@ -79,8 +80,7 @@ impl<'a> Reconciler<'_, 'a> {
         }
     }
 
-    /// The hold of a version that may not start yet: `Dependency` if it awaits another app, and otherwise
-    /// `BeforeDeploy`. A wait that is halted, so that only a user can end it, also gives `BeforeDeploy`.
+    /// The reason why the newest version may not start yet: another app, or its own `beforeDeploy` command.
     pub(super) fn gate_hold(&self, newest: &Definition) -> LaunchHold {
         let id = &self.service.id;
         let waits_for_dependencies = newest.progress.awaits_dependencies_since.is_some();
@@ -91,11 +91,13 @@ impl<'a> Reconciler<'_, 'a> {
             None if waits_for_dependencies => awaited_dependency(self.inputs.catalog, id),
             None => None,
         };
+        let is_halted = newest.progress.halt_reason.is_some();
         match awaited_app {
-            Some(app) if newest.progress.halt_reason.is_none() => {
-                LaunchHold::Dependency(app.clone())
-            }
-            _ => LaunchHold::BeforeDeploy,
+            // A halted version waits for a user, and no longer for the other app. It has no hold of its own: the
+            // status message for `BeforeDeploy` also reports halts.
+            Some(_) if is_halted => LaunchHold::BeforeDeploy,
+            Some(app) => LaunchHold::Dependency(app.clone()),
+            None => LaunchHold::BeforeDeploy,
         }
     }
 }

@@ -8,6 +8,9 @@ use crate::{Definition, Instance};
 
 /// Sorts from the instance to keep longest to the one to kill first. Among instances in the same condition, the app's
 /// `killSelection` decides by the order of their launches.
+///
+/// If an agent has just returned from a partition, the status of its instances may be outdated. They are killed before
+/// instances whose equal status is certain.
 pub(super) fn sort_best_first(
     definition: &Definition,
     instances: &mut [&Instance],
@@ -17,6 +20,7 @@ pub(super) fn sort_best_first(
     if definition.app.kill_selection == KillSelection::OldestFirst {
         instances.reverse();
     }
+    // The sort is stable, and `true` sorts last: not serving counts most towards an early kill.
     instances.sort_by_key(|it| {
         (
             !it.is_serving(),
@@ -26,9 +30,10 @@ pub(super) fn sort_best_first(
     });
 }
 
-/// Among the instances `to_move` off draining agents, puts one that now violates the app's constraints last.
-/// Replacements are placed as if all of `to_move` were gone, so the violation shows that a replacement has taken that
-/// instance's place.
+/// Among `to_move`, the instances on draining agents, puts one last whose replacement is already among `current`.
+///
+/// Replacements are placed as if all of `to_move` were gone. With one instance allowed per rack, a replacement may thus
+/// start in the rack of an old instance. That one then violates the constraint, which is how it is recognized here.
 pub(super) fn put_replaced_last(
     definition: &Definition,
     current: &[&Instance],

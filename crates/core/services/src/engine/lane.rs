@@ -76,14 +76,15 @@ impl Demand {
         // writes about the app are committed.
         let may_stop_predecessor = self.hold.is_none() && !self.awaits_document_writes;
         let is_for_every_agent = self.only_on_agents.is_some();
+        // Jobs are killed only for missing instances, and not to move one off a draining agent. An app that runs on
+        // every agent moves nothing: each of its launches is for an agent that lacks an instance.
+        let lacks_instances = !self.only_moves(service) || is_for_every_agent;
         regency_planner::Demand {
             owner: self.owner(),
             sequence: self.since.0,
             count: self.n_requested().saturating_sub(n_launched),
             batch_max: usize::MAX,
-            // No job is killed to move an instance off a draining agent. An app that runs on every agent moves
-            // nothing: each of its launches is for an agent that lacks an instance.
-            may_preempt: !self.only_moves(service) || is_for_every_agent,
+            may_preempt: lacks_instances,
             is_for_every_agent,
             failed_on: self.failed_on.as_ref().map(AgentId::as_str),
             restart: RestartNeeds {

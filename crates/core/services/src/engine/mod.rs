@@ -143,9 +143,8 @@ impl Engine {
         kills.extend(unclaimed.map(|it| Call::Kill(it.task)));
         self.waiting = Some(Arc::new(self.waiting_apps(inputs, volumes_to_destroy)));
         calls.extend(kills.into_iter().take(ROUND_MAX));
-        calls.extend(acknowledgements(catalog, |app| {
-            due_writes.contains_key(app)
-        }));
+        let awaits_document_writes = |app: &PathId| due_writes.contains_key(app);
+        calls.extend(acknowledgements(catalog, awaits_document_writes));
 
         let mut round = Round {
             calls,
@@ -154,6 +153,7 @@ impl Engine {
             needs_timestamp_entry: has_due_timer(inputs),
             ..Round::default()
         };
+        // An instance with `shutdownDelaySeconds` leaves the endpoints first, and is killed in a later round.
         withdrawal::withdraw_before_killing(inputs, &mut round);
         cleanup::add_writes(inputs, index, &mut round);
         self.apps = apps;

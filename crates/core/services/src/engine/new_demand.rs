@@ -23,7 +23,7 @@ impl Reconciler<'_, '_> {
         (count > 0).then(|| self.new_demand(definition, count, hold))
     }
 
-    /// A demand for `count` instances. The engine completes it later, as with its backoff and its `shape_digest`.
+    /// A demand for `count` instances. Later steps of the engine fill in the fields that are left empty here.
     pub(super) fn new_demand(
         &self,
         definition: &Arc<Definition>,
@@ -75,8 +75,8 @@ impl Reconciler<'_, '_> {
     }
 }
 
-/// The idle volumes that instances return to: those that were used last, and no more than the app lacks. The volumes of
-/// an instance whose task is ending, or whose end is not acknowledged yet, still count as used.
+/// The idle volumes on which new instances start. An app of 3 instances with 1 volume in use and 4 idle ones gets the
+/// first 2 by `resumption_rank`. A volume is in use until the end of its task is acknowledged.
 fn resumable_volumes(
     service: &Service,
     definition: &Definition,
@@ -87,6 +87,7 @@ fn resumable_volumes(
     let (used, mut idle): (Vec<_>, Vec<_>) =
         sets.partition(|it| instance_ids.contains(it.instance.as_str()));
     idle.sort_by_cached_key(|it| service.resumption_rank(it));
-    idle.truncate((definition.app.instances as usize).saturating_sub(used.len()));
+    let n_lacking = (definition.app.instances as usize).saturating_sub(used.len());
+    idle.truncate(n_lacking);
     idle
 }

@@ -122,10 +122,14 @@ impl<'a> Placement<'a> {
         // evenly, may admit a second one on an agent only after another agent got one.
         loop {
             let n_before_sweep = tasks.len();
-            let in_role = offers.offered.iter_mut();
-            for offered in in_role.filter(|it| it.accept.role == demand.definition.app.role) {
-                // An offer that has launches is filled even past `ROUND_MAX`. Accepting it gives up its rest, which
-                // the planner would have to offer again.
+            let role = &demand.definition.app.role;
+            for offered in offers
+                .offered
+                .iter_mut()
+                .filter(|it| it.accept.role == *role)
+            {
+                // A further task on an offer that has launches adds no operation, so `ROUND_MAX` does not stop it.
+                // What an ACCEPT leaves unused is given up, and the planner would have to offer it again.
                 let has_launches = !offered.accept.tasks.is_empty();
                 let exceeds_operations = self.n_operations >= ROUND_MAX && !has_launches;
                 if self.bytes >= TASK_BYTES_MAX || exceeds_operations {
@@ -149,7 +153,9 @@ impl<'a> Placement<'a> {
                 let launch_number = catalog.state.counters().generation + 1;
                 let task = launch_on(offered, demand, fit, &uuid, launch_number);
                 self.bytes += task.encoded_len();
-                self.n_operations += usize::from(!has_launches);
+                if !has_launches {
+                    self.n_operations += 1;
+                }
                 tasks.push(task.task_id.value.clone());
                 offered.accept.tasks.push(task);
                 *n_launches += 1;

@@ -47,7 +47,8 @@ pub fn demands<'a>(
 }
 
 impl WaitingApps {
-    /// The instances that apps with `everyAgent` will request on agents that became their targets after the round.
+    /// An app with `everyAgent` runs one instance on each matching agent. Returns the instances that the engine will
+    /// request in its next round, on agents that have joined or begun to match since its last one.
     fn on_new_agents<'a>(&self, catalog: &'a Catalog) -> Vec<NewAgentDemand<'a>> {
         let mut demands = Vec::new();
         for (id, earlier_targets) in &self.target_agents {

@@ -70,6 +70,7 @@ impl<'a> Reconciler<'_, 'a> {
     fn decide_by_phase(&self, active: &[&'a Instance]) -> AppDecision<'a> {
         let service = self.service;
         let dependency_wait = self.directives.dependency_waits.get(&service.id);
+        // The reason, if any, to leave the app as it is because the cluster was restored from a backup.
         let restore_hold = self.restore_hold();
         let Some(newest) = service.definition() else {
             // An app also lacks a definition if that is unreadable, or missing from a restored backup. Its instances
@@ -102,6 +103,7 @@ impl<'a> Reconciler<'_, 'a> {
             return self.decide_during_canary(newest, active);
         }
         let mut decision = self.roll_out(newest, active, InstanceScope::All);
+        // If too few instances would be healthy during the upgrade, those of the old version are kept or relaunched.
         self.replace_old_instances(newest, &counted, &mut decision);
         decision
     }
@@ -130,6 +132,7 @@ impl<'a> Reconciler<'_, 'a> {
         let mut counted = self.counted_instances(definition, active);
         counted.retain(|it| scope.contains(it));
         let n_lacking = n_lacking(definition, &counted);
+        // An app that allows a single instance kills an unreachable one as soon as its successor runs.
         let mut decision = AppDecision {
             kills: self.replaced_single_instances(definition, active),
             ..AppDecision::default()
@@ -141,13 +144,16 @@ impl<'a> Reconciler<'_, 'a> {
             decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));
             return decision;
         }
+        // The number of further instances that may exist beside the present ones.
         let n_free_slots = free_slots(definition, self.service, &counted, scope);
+
         let n_tasks = self
             .service
             .instances
             .values()
             .filter(|it| scope.contains(it))
             .count();
+        // Only with the exact count may an instance on a draining agent be stopped before its successor starts.
         let has_exact_count = n_tasks == definition.app.instances as usize;
         let step_inputs = rollout::StepInputs {
             definition,

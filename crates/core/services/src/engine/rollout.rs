@@ -60,7 +60,7 @@ pub(super) fn next_step<'a>(
         |it: &Instance| it.is_serving() && has_trusted_status(it) && !agent_just_returned(it);
     let n_healthy = active.iter().filter(|it| is_healthy(it)).count();
     let n_active = active.len();
-    let has_untrusted_status = active
+    let has_untrusted_serving_instance = active
         .iter()
         .any(|it| it.is_serving() && !has_trusted_status(it));
 
@@ -82,6 +82,7 @@ pub(super) fn next_step<'a>(
     }
     let n_launches = n_launches_needed(wanted, n_current, &to_move).min(n_free_slots);
     if current.len() > wanted {
+        // The surplus is cut from the end, so this order leaves the rest evenly spread under GROUP_BY.
         keep_groups_even(definition, &mut current);
     }
     let surplus = current.into_iter().skip(wanted);
@@ -97,7 +98,11 @@ pub(super) fn next_step<'a>(
         predecessor: None,
     };
     let unwanted_worst_first = surplus.chain(outdated).rev();
-    selector.select_unwanted(unwanted_worst_first, n_active, has_untrusted_status);
+    selector.select_unwanted(
+        unwanted_worst_first,
+        n_active,
+        has_untrusted_serving_instance,
+    );
     selector.select_moved(to_move.into_iter().rev(), n_current, has_exact_count);
     RolloutStep {
         kills: selector.kills,

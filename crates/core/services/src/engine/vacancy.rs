@@ -75,7 +75,7 @@ impl Demand {
             .map(|it| it.task.generation)
             .collect();
         for instance in service.instances.values() {
-            // During an upgrade each version may have its own demand, which gets only some of the vacancies.
+            // During an upgrade each version may have a demand, with its own share of the instances.
             if is_ending(instance) && self.inherits_resources_of.contains(instance) {
                 vacancies.push(Vacancy {
                     task: Arc::clone(&instance.task),
@@ -121,8 +121,8 @@ impl Demand {
         sets.cloned().collect()
     }
 
-    /// The vacancies that remain if each of `n_launched` launches has filled one. Those launches used offers that are
-    /// older than this demand, so they cannot have filled a vacancy with `is_new`.
+    /// The vacancies that remain after `n_launched` launches, each of which is taken to have filled one. A vacancy with
+    /// `is_new` always remains: the planner did not know it yet when it made the offers for those launches.
     pub(super) fn open_vacancies(&self, n_launched: usize) -> impl Iterator<Item = &Vacancy> {
         let earlier = self.vacancies.iter().filter(|it| !it.is_new);
         // An app with `everyAgent` names its agents. Its launch on one agent fills no vacancy on another.
@@ -144,6 +144,7 @@ fn is_ending(instance: &Instance) -> bool {
 
 /// Up to `n_max` of the vacancies. Those on active agents are preferred, and then those later in the list.
 fn best_vacancies(mut vacancies: Vec<Vacancy>, n_max: usize, state: &State) -> Vec<Vacancy> {
+    // The stable sort moves the preferred vacancies to the end, which is the part that is kept.
     vacancies.sort_by_key(|vacancy| {
         let agent = state.agent(&vacancy.task.agent);
         agent.is_some_and(|it| it.is_active())

@@ -46,8 +46,8 @@ pub(super) fn versions_beyond_limits(
     service: &Service,
     versions_max: usize,
 ) -> impl Iterator<Item = Version> {
-    // The newest version always stays. If that is a deletion, so does the one before, which identifies the owner.
-    let n_needed = if service.definition().is_none() { 2 } else { 1 };
+    // The newest version always stays. If that is a deletion, so does the last definition, which tells whose app it was.
+    let n_always_kept = if service.definition().is_none() { 2 } else { 1 };
     // The old version that keeps running while the newest cannot take over yet.
     let fallback = service.definition().and_then(|it| it.progress.fallback);
     let mut bytes = 0;
@@ -58,8 +58,10 @@ pub(super) fn versions_beyond_limits(
             || revision.definition().is_none() && has_volumes_to_destroy(service, *version);
         let is_fallback = fallback.is_some_and(|it| it.version == *version);
         let is_kept_for_rollback = service.rollback_target.is_some_and(|it| it <= *version);
-        let is_needed =
-            n_newer < n_needed || is_deletion_with_volumes() || is_fallback || is_kept_for_rollback;
+        let is_needed = n_newer < n_always_kept
+            || is_deletion_with_volumes()
+            || is_fallback
+            || is_kept_for_rollback;
         let exceeds_limits = n_newer >= versions_max || bytes > HISTORY_BYTES_MAX;
         if exceeds_limits && !is_needed {
             Some(*version)

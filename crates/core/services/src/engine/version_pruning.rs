@@ -12,38 +12,59 @@ use super::version_expiry::versions_beyond_limits;
 use crate::revision::Revision;
 use crate::{Catalog, PathId, Version};
 
-/// The versions that a nearly full store gives up, in order: those of deleted apps, then always the oldest of the app that keeps most.
+/// The versions that a nearly full store gives up. While deleted apps have any to give up, only those are returned.
+/// Otherwise the app whose spare versions take the most space loses its oldest, until there is enough room.
 pub(super) fn versions_pruned_for_room<'a>(
     inputs: RoundInputs<'_>,
     index: &'a AppIndex,
 ) -> Vec<(Version, &'a PathId)> {
     let catalog = inputs.catalog;
-    let capacity = catalog.store_capacity();
-    let usage = catalog.store_usage();
     let mut pruned = versions_of_deleted_apps(catalog, index);
     if !pruned.is_empty() {
         return pruned;
     }
     // Pruning begins at 75% and goes down to 73%, so that the next change does not cause another search.
-    let target = capacity.size.fraction(73, 100);
-    let mut used = usage.total();
+    let target = catalog.store_capacity().size.fraction(73, 100);
+    let mut used = catalog.store_usage().total();
+    let is_short_of_documents = used.documents > target.documents;
+    let mut candidates = spare_versions(inputs, index, is_short_of_documents);
+    while used.exceeds(target)
+        && let Some(candidate) = candidates.pop()
+    {
+        used = used - StoreSize::from_document(Some(candidate.bytes));
+        pruned.push((candidate.version, candidate.app));
+    }
+    pruned
+}
+
+/// The spare versions of all apps, in the order of pruning.
+///
+/// Three spare versions of 10 kB have the ranks 30, 20 and 10 kB, from the oldest. So their app loses two of them before
+/// another app loses its only spare version of 15 kB.
+fn spare_versions<'a>(
+    inputs: RoundInputs<'_>,
+    index: &'a AppIndex,
+    is_short_of_documents: bool,
+) -> BinaryHeap<PruneCandidate<'a>> {
+    let catalog = inputs.catalog;
+    let capacity = catalog.store_capacity();
     let mut candidates = BinaryHeap::new();
     for id in index
         .with_spare_versions
         .iter()
-        .filter(|id| loses_history(catalog, id, capacity))
+        .filter(|id| may_be_pruned(catalog, id, capacity))
     {
         let service = &catalog.services[id];
         let last_good = service.last_good_version(inputs.wall);
         let versions_max = 1;
         // The last good version stays as the target of a rollback, with all after it.
-        let spare = versions_beyond_limits(service, versions_max)
+        let spare_newest_first = versions_beyond_limits(service, versions_max)
             .filter(|version| last_good.is_none_or(|it| *version < it));
         let mut cumulative = StoreSize::default();
-        for version in spare {
+        for version in spare_newest_first {
             let bytes = service.version(version).map_or(0, |it| it.bytes);
             cumulative = cumulative + StoreSize::from_document(Some(bytes));
-            let rank = if used.documents > target.documents {
+            let rank = if is_short_of_documents {
                 (cumulative.documents, cumulative.bytes)
             } else {
                 (cumulative.bytes, cumulative.documents)
@@ -56,13 +77,7 @@ pub(super) fn versions_pruned_for_room<'a>(
             });
         }
     }
-    while used.exceeds(target)
-        && let Some(candidate) = candidates.pop()
-    {
-        used = used - StoreSize::from_document(Some(candidate.bytes));
-        pruned.push((candidate.version, candidate.app));
-    }
-    pruned
+    candidates
 }
 
 /// A version that may be pruned. Candidates compare by their fields in this order, and the greatest is pruned first.
@@ -84,17 +99,18 @@ fn versions_of_deleted_apps<'a>(
     let mut versions = Vec::new();
     for (_, id) in &index.deleted {
         let history = &catalog.services[id].history;
-        // A lone deletion restores nothing, and has no definition whose author could be checked.
+        // If only the record of the deletion is left, the app cannot be brought back from it, so it always goes.
         let has_only_deletion = history.len() == 1;
-        if has_only_deletion || loses_history(catalog, id, capacity) {
+        if has_only_deletion || may_be_pruned(catalog, id, capacity) {
             versions.extend(history.keys().map(|version| (*version, id)));
         }
     }
     versions
 }
 
-/// Whether old versions of an app may be pruned. The store decides that by author, and any author of the app counts.
-fn loses_history(catalog: &Catalog, app: &PathId, capacity: Capacity) -> bool {
+/// Whether old versions of an app may be pruned. The store prunes first for the authors who use more than their
+/// share of it. One such author among the app's versions is enough.
+fn may_be_pruned(catalog: &Catalog, app: &PathId, capacity: Capacity) -> bool {
     let usage = catalog.store_usage();
     let mut versions = catalog.services[app]
         .history

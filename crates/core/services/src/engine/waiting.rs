@@ -78,7 +78,7 @@ impl WaitingApps {
             .queue()
             .filter(|it| it.hold.is_none() && it.only_on_agents.is_none());
         let pending = due.filter_map(|demand| {
-            // `catalog` may be newer than the demand. A demand that launches have met since is left out.
+            // `catalog` may be newer than the demand, so the instances that were launched in between are subtracted.
             let n_launched = demand.n_launched_since(catalog);
             let n_still_waiting = demand.n_wanted().checked_sub(n_launched)?;
             let mut shape = demand.shape(catalog, region);

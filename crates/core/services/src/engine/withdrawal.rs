@@ -15,7 +15,13 @@ use crate::{Catalog, Version};
 /// Edits `round`, the decisions of one pass of the service engine: replaces the kills and stops of such apps by
 /// withdrawals, and adds a kill for up to `ROUND_MAX` withdrawn instances whose delay is over.
 pub(super) fn withdraw_before_killing(inputs: RoundInputs<'_>, round: &mut Round) {
-    let catalog = inputs.catalog;
+    replace_kills(inputs.catalog, round);
+    replace_stops(inputs.catalog, round);
+    add_due_kills(inputs, round);
+}
+
+/// Replaces kills by withdrawals, all in one transaction.
+fn replace_kills(catalog: &Catalog, round: &mut Round) {
     let mut without_claims = Transaction::default();
     for call in std::mem::take(&mut round.calls) {
         if let Call::Kill(task) = &call
@@ -29,6 +35,10 @@ pub(super) fn withdraw_before_killing(inputs: RoundInputs<'_>, round: &mut Round
     if !without_claims.withdrawals.is_empty() {
         round.withdrawals.push(without_claims);
     }
+}
+
+/// Replaces stops by withdrawals, each in one transaction with the stop's claim.
+fn replace_stops(catalog: &Catalog, round: &mut Round) {
     for stop in std::mem::take(&mut round.stops) {
         match withdrawal(catalog, &stop.task) {
             Some(withdrawal) => round.withdrawals.push(Transaction {
@@ -39,7 +49,11 @@ pub(super) fn withdraw_before_killing(inputs: RoundInputs<'_>, round: &mut Round
             None => round.stops.push(stop),
         }
     }
-    let due = catalog
+}
+
+fn add_due_kills(inputs: RoundInputs<'_>, round: &mut Round) {
+    let due = inputs
+        .catalog
         .kill_signal_times
         .iter()
         .filter(|(signal_at, task)| {
@@ -51,8 +65,8 @@ pub(super) fn withdraw_before_killing(inputs: RoundInputs<'_>, round: &mut Round
     );
 }
 
-/// Whether the signal is due before `signal_at`: the app's newest version has a shorter delay, and was written at least
-/// that long ago.
+/// Whether the signal is due before `signal_at`, because a user has lowered the delay. If an instance was withdrawn for
+/// an hour and a new version sets 10 seconds, the instance is killed 10 seconds after that version was written.
 fn is_delay_cut_short(inputs: RoundInputs<'_>, task: &TaskId, signal_at: ClusterTime) -> bool {
     let instance = inputs.catalog.instances.get(task);
     let newest = instance.and_then(|it| inputs.catalog.definition(it.app()));
@@ -60,13 +74,15 @@ fn is_delay_cut_short(inputs: RoundInputs<'_>, task: &TaskId, signal_at: Cluster
         return false;
     };
     let delay = DurationMs::from_secs(newest.app.shutdown_delay_seconds.unwrap_or(0).into());
-    // If the newest delay, begun now, would end before `signal_at`, the instance was withdrawn with a longer delay.
-    // That is true only if `now` is not before the withdrawal. `inputs.now` may be, but the time of the state never is.
+    // `inputs.now` can be earlier than the entry that withdrew the instance, and an unchanged delay would then look
+    // lowered. The time of the state is never earlier than that entry.
     let now = inputs.now.max(inputs.catalog.newest_state.now());
+    // More time remains than the whole new delay.
     let is_lowered = now + delay < signal_at;
-    // A version is the time at which it was written.
+    // A version is the wall-clock time at which it was written.
     let Version(written_at) = newest.version;
-    is_lowered && written_at.0 + delay.0 <= inputs.wall.0
+    let has_new_delay_passed = || written_at.0 + delay.0 <= inputs.wall.0;
+    is_lowered && has_new_delay_passed()
 }
 
 /// The withdrawal that precedes the kill of a task; `None` if the task is to be killed immediately, as when it is not

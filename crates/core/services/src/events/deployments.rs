@@ -10,6 +10,9 @@ use serde_json::json;
 use super::{EventCollector, run_as_of_apps};
 use crate::{Action, AppChange, Catalog, Definition, Deployment, PathId, RunAs, view};
 
+/// Marathon's event for the start of a step.
+const STEP_STARTED: &str = "deployment_info";
+
 impl EventCollector<'_> {
     /// Adds the events of a deployment since `before`: its start if it is new, then its finished steps or its end.
     pub(super) fn add_deployment_progress(&mut self, before: &Catalog, deployment: &Deployment) {
@@ -22,6 +25,7 @@ impl EventCollector<'_> {
         let n_finished_steps =
             |catalog: &Catalog| deployment.current_step(catalog).unwrap_or(steps.len());
         let identities = LazyCell::new(|| run_as_of_apps(catalog, apps()));
+        // Adds nothing for a step beyond the last one.
         let add_step_event = |events: &mut Self, kind, step: usize| {
             if let Some(changes) = steps.get(step) {
                 let plan = view::deployment::plan(deployment);
@@ -35,28 +39,33 @@ impl EventCollector<'_> {
                 self.add_app_change(before, change);
             }
             self.add_group_changes(deployment, &identities);
-            add_step_event(self, "deployment_info", 0);
+            add_step_event(self, STEP_STARTED, 0);
         }
-        let first_open_step = if is_new { 0 } else { n_finished_steps(before) };
+        let n_steps_finished_before = if is_new { 0 } else { n_finished_steps(before) };
         let Some(end) = &deployment.end else {
-            for step in first_open_step..n_finished_steps(catalog) {
-                for change in &deployment.changes {
-                    if change.step == step && change.action == Action::Stop {
-                        self.add_app_terminated(&change.app);
-                    }
-                }
+            for step in n_steps_finished_before..n_finished_steps(catalog) {
+                self.add_apps_terminated_in_step(deployment, step);
                 add_step_event(self, "deployment_step_success", step);
-                add_step_event(self, "deployment_info", step + 1);
+                add_step_event(self, STEP_STARTED, step + 1);
             }
             return;
         };
         let mut fields = json!({"id": deployment.id, "plan": view::deployment::plan(deployment)});
         if let Some(reason) = &end.failure {
-            add_step_event(self, "deployment_step_failure", first_open_step);
+            let failed_step = n_steps_finished_before;
+            add_step_event(self, "deployment_step_failure", failed_step);
             fields["reason"] = json!(reason);
             self.add("deployment_failed", apps(), fields);
         } else {
             self.add("deployment_success", apps(), fields);
+        }
+    }
+
+    fn add_apps_terminated_in_step(&mut self, deployment: &Deployment, step: usize) {
+        for change in &deployment.changes {
+            if change.step == step && change.action == Action::Stop {
+                self.add_app_terminated(&change.app);
+            }
         }
     }
 
@@ -65,8 +74,9 @@ impl EventCollector<'_> {
         let parents = deployment.changes.iter().map(|change| change.app.parent());
         let groups: BTreeSet<PathId> = parents.chain(deployment.groups.keys().cloned()).collect();
         for group in &groups {
-            // Without apps the group itself is looked up, which only administrators may see.
-            let identities = if deployment.changes.is_empty() {
+            let changes_only_groups = deployment.changes.is_empty();
+            let identities = if changes_only_groups {
+                // Without an app to take an identity from, the lookup yields `None`: only administrators get the event.
                 run_as_of_apps(self.catalog, [group])
             } else {
                 app_identities.to_vec()
@@ -85,10 +95,13 @@ impl EventCollector<'_> {
         }
         let removed = old.and_then(|it| it.app.health_checks.first());
         let added = new.and_then(|it| it.app.health_checks.first());
-        if removed != added && removed.is_some() {
+        if removed == added {
+            return;
+        }
+        if removed.is_some() {
             self.add("remove_health_check_event", [app], json!({"appId": app}));
         }
-        if removed != added && added.is_some() {
+        if added.is_some() {
             let fields =
                 json!({"appId": app, "version": new.map(|it| it.version), "healthCheck": added});
             self.add("add_health_check_event", [app], fields);

@@ -12,19 +12,31 @@ use crate::{Instance, view};
 impl EventCollector<'_> {
     /// Adds the events for a change of an instance's state, readiness or health.
     pub(super) fn add_instance_change(&mut self, old: Option<&Instance>, new: &Instance) {
-        let app = new.app();
-        let id = instance_id_of_task(new.id());
-        let version = new.version();
-        let health_changed = old.and_then(|it| it.healthy) != new.healthy;
         if old.is_none_or(|old| old.state() != new.state()) {
             self.add_state_change(new, new.state());
         } else if old.is_some_and(|old| old.ready != new.ready) {
             self.add_status_update(new, new.state());
         }
-        // The next two events depend on a new status update (a new `task_seq`), and not on a new state: the masters may
-        // learn of a task's state before they get its status.
+        // The result of a check is in the status update, which the masters may get later than the state of the task.
         let is_new_status = old.is_none_or(|old| old.task.task_seq != new.task.task_seq);
-        if is_new_status && new.is_reported_unhealthy(v1::TaskState::TaskRunning) {
+        if is_new_status {
+            self.add_failed_health_check(new);
+        }
+        let has_health_changed = old.and_then(|it| it.healthy) != new.healthy;
+        if has_health_changed
+            && new.state() == TaskState::Running
+            && let Some(alive) = new.healthy
+        {
+            self.add_health_change(new, alive);
+        }
+    }
+
+    /// Adds an event if the newest status reports a failed health check, or the kill that it caused.
+    fn add_failed_health_check(&mut self, new: &Instance) {
+        let app = new.app();
+        let id = instance_id_of_task(new.id());
+        let version = new.version();
+        if new.is_reported_unhealthy(v1::TaskState::TaskRunning) {
             let check = self
                 .catalog
                 .definition(app)
@@ -36,32 +48,33 @@ impl EventCollector<'_> {
             );
         }
         // Only the agent's kill for a failed check ends with such a status (`UpdateDraft` in `regency-agent-core`).
-        if is_new_status && new.is_reported_unhealthy(v1::TaskState::TaskKilled) {
+        if new.is_reported_unhealthy(v1::TaskState::TaskKilled) {
             let fields = json!({
                 "appId": app, "taskId": new.id(), "instanceId": id, "version": version,
                 "reason": "health check failed", "host": new.hostname(), "slaveId": new.task.agent,
             });
             self.add("unhealthy_instance_kill_event", [app], fields);
         }
-        let Some(alive) = new.healthy.filter(|_| new.state() == TaskState::Running) else {
-            return;
+    }
+
+    fn add_health_change(&mut self, new: &Instance, alive: bool) {
+        let app = new.app();
+        let id = instance_id_of_task(new.id());
+        let version = new.version();
+        let fields = HealthStatusChange {
+            app_id: app,
+            instance_id: id,
+            version,
+            alive,
         };
-        if health_changed {
-            let fields = HealthStatusChange {
-                app_id: app,
-                instance_id: id,
-                version,
-                alive,
-            };
-            self.add("health_status_changed_event", [app], fields);
-            let fields = InstanceHealthChange {
-                run_spec_id: app,
-                instance_id: id,
-                run_spec_version: version,
-                healthy: alive,
-            };
-            self.add("instance_health_changed_event", [app], fields);
-        }
+        self.add("health_status_changed_event", [app], fields);
+        let fields = InstanceHealthChange {
+            run_spec_id: app,
+            instance_id: id,
+            run_spec_version: version,
+            healthy: alive,
+        };
+        self.add("instance_health_changed_event", [app], fields);
     }
 
     /// Adds the end of an instance that has left the state. Its last status and the acknowledgement of that may have

@@ -12,8 +12,8 @@ use crate::{AcceptedRoles, Catalog, Definition, Instance, Service, shape};
 /// Most agents that a message names.
 const NAMES_MAX: usize = 5;
 
-/// Marks a gap whose cause is the quota limit of its pool. `Mismatch` has no variant for that, so this borrows
-/// `NoInstanceWanted`.
+/// Marks a gap whose cause is the quota limit of the app's pool. `Mismatch` has no variant for that, so this borrows
+/// the lowest one, which sorts such agents after all others.
 const AT_POOL_LIMIT: Mismatch = Mismatch::NoInstanceWanted;
 
 /// A target agent whose instance is missing, outdated, not serving, or not the only one.
@@ -24,11 +24,13 @@ struct Gap<'a> {
 }
 
 impl Service {
-    /// Whether the newest configuration serves wherever it has room, and on some agent if any matches.
+    /// Whether the newest configuration serves on every target agent that has room for it. False if there are target
+    /// agents and none of them has room.
     pub(crate) fn serves_where_it_fits(&self, catalog: &Catalog, definition: &Definition) -> bool {
         let gaps = self.gaps(catalog, definition);
         let serves_somewhere = gaps.len() < self.target_agents.len();
-        gaps.is_empty() || (serves_somewhere && gaps.iter().all(|gap| gap.mismatch.is_some()))
+        let no_gap_has_room = gaps.iter().all(|gap| gap.mismatch.is_some());
+        gaps.is_empty() || (serves_somewhere && no_gap_has_room)
     }
 
     /// The agents that have no room for its newest configuration, in words.
@@ -40,7 +42,7 @@ impl Service {
         let mut misses: Vec<(Mismatch, &Host)> = gaps
             .filter_map(|gap| Some((gap.mismatch?, &**catalog.hosts.get(gap.agent)?)))
             .collect();
-        // The agents that come nearest to fitting go first.
+        // A greater `Mismatch` is nearer to fitting, and goes first.
         misses.sort_by(|left, right| right.0.cmp(&left.0));
         let names: Vec<&str> = misses
             .iter()
@@ -72,6 +74,11 @@ impl Service {
         let exceeds_limit = catalog.exceeds_pool_limit_test(&shape);
         let gaps = self.target_agents.iter().filter_map(|agent| {
             let instances = by_agent.get(agent).map_or(&[][..], Vec::as_slice);
+            let is_covered =
+                matches!(instances, [only] if only.runs_config_of(definition) && only.is_serving());
+            if is_covered {
+                return None;
+            }
             let obstacle = |replaced: Option<&Instance>| {
                 if exceeds_limit(replaced) {
                     Some(AT_POOL_LIMIT)
@@ -82,9 +89,7 @@ impl Service {
             let mismatch = match instances {
                 [] => obstacle(None),
                 [old] if !old.runs_config_of(definition) => obstacle(Some(*old)),
-                // This agent is no gap.
-                [current] if current.is_serving() => return None,
-                // A gap without an obstacle: the instance does not serve yet, or there are several.
+                // Room is not the problem: the instance does not serve yet, or there are several.
                 _ => None,
             };
             Some(Gap { agent, mismatch })

@@ -56,6 +56,7 @@ pub(super) fn degraded_message(
     let id = &service.id;
     let wanted = service.definition()?.app.instances as usize;
     let counts = service.counts();
+    // An app that should run on every agent is degraded if some have no room for it. Other apps yield `None` here.
     if let Some(shortage) = service
         .agents_without_room(catalog)
         .filter(|_| counts.serving > 0)
@@ -67,10 +68,12 @@ pub(super) fn degraded_message(
         let status = service.status(catalog.state.wall());
         matches!(status, Status::Held | Status::Failing | Status::Deploying)
     };
+    // An app without any serving instance is reported as down instead.
     if counts.serving == 0 || is_complete || has_other_cause() {
         return None;
     }
     if counts.up_to_date >= wanted {
+        // Enough instances serve, but one is unhealthy. That is a problem only if it holds up the drain of an agent.
         return (counts.on_draining_agents > 0).then(|| {
             format!(
                 "app {id} cannot leave an evacuated agent while an instance fails its health \
@@ -94,7 +97,7 @@ pub(super) fn degraded_message(
     })
 }
 
-/// An app at a gate that lacks old instances, or that has no deployment to show the gate.
+/// An app that waits at a gate although its deployment has ended, or that lacks old instances while it waits.
 pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<String> {
     let id = &service.id;
     let newest = service
@@ -108,9 +111,20 @@ pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<Strin
             "app {id} is in an upgrade whose deployment has ended: {gate}"
         ));
     }
-    let old = service
-        .fallback()
-        .filter(|it| newest.progress.awaits_user_decision() && !it.app.every_agent)?;
+    old_version_shortage_message(service, newest, now)
+}
+
+/// An app whose old version has too few instances, while its upgrade is paused until a user decides.
+fn old_version_shortage_message(
+    service: &Service,
+    newest: &Definition,
+    now: ClusterTime,
+) -> Option<String> {
+    let id = &service.id;
+    let old = service.fallback()?;
+    if !newest.progress.awaits_user_decision() || old.app.every_agent {
+        return None;
+    }
     let live_and_reachable = service
         .instances()
         .filter(|it| !it.runs_config_of(newest) && it.is_live_and_reachable());

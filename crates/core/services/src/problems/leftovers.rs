@@ -26,12 +26,13 @@ pub(crate) fn orphan_message(
         ));
     }
     let mut orphans = service.volume_ownership(wiped);
-    orphans.retain(|(set, it)| {
-        *it == Ownership::Orphan && rights.may_view(service.volume_run_as(set).as_ref())
+    orphans.retain(|(set, ownership)| {
+        *ownership == Ownership::Orphan && rights.may_view(service.volume_run_as(set).as_ref())
     });
     let (first, _) = orphans.first()?;
     let remedy = match service.definition() {
         None => "apply its file to take them over",
+        // The volume would suit the app's role, user and layout, but the app uses others in its place.
         Some(it) if service.could_adopt(&it.app, first) => {
             "the app has other volumes now; keep them"
         }
@@ -53,10 +54,9 @@ pub(super) fn undestroyed_message(
     rights: &dyn Rights,
 ) -> Option<String> {
     let set = service.idle_volumes().find(|set| {
-        catalog
-            .state
-            .agent(&set.agent)
-            .is_some_and(|it| !it.is_active())
+        let agent = catalog.state.agent(&set.agent);
+        let is_agent_out_of_use = agent.is_some_and(|it| !it.is_active());
+        is_agent_out_of_use
             && service.ownership(set, wiped) == Ownership::ToBeDestroyed
             && rights.may_view(service.volume_run_as(set).as_ref())
     })?;

@@ -1,9 +1,9 @@
 //! The gates with which a new version begins: an upgrade gets `beforeDeploy` and a canary, scaling keeps the gates that
-//! the app has reached, and a rollback has none.
+//! the app has reached, and a rollback adds none.
 //!
-//! A *gate* is a step that a new version passes before it replaces the old one. A *configuration* is shared by the
-//! versions that need no restart between them. The *fallback* is the old version, whose failed instances are still
-//! replaced during the upgrade.
+//! A *gate* is a step that a new version passes before it replaces the old one: the wait for the apps that it depends
+//! on, its `beforeDeploy` job, and its canary. A *configuration* is shared by the versions that need no restart between
+//! them. The *fallback* is the old version, whose failed instances are still replaced during the upgrade.
 
 use regency_state::FEATURE_LEVEL_APPLICATIONS;
 use regency_types::ClusterTime;
@@ -20,7 +20,7 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) version: Version,
     /// The first version with the same configuration; `version` itself if the configuration is new.
     pub(crate) config: Version,
-    /// Whether the request gives `beforeDeploy`, which retries a failure.
+    /// Whether the request gives `beforeDeploy`, which runs that job again if it has failed.
     pub(crate) gives_before_deploy: bool,
     /// Whether the request gives `dependencies` or the whole app, which resumes a halted wait for dependencies.
     pub(crate) gives_dependencies: bool,
@@ -44,7 +44,7 @@ impl NewVersion<'_> {
             _ if is_new_config => self.upgrade(catalog, service),
             // The version returns to an earlier configuration.
             _ => service
-                .and_then(|it| self.rollback(catalog, it))
+                .and_then(|it| self.blocked_rollback(catalog, it))
                 .unwrap_or_default(),
         };
         if self.gives_dependencies {
@@ -56,20 +56,20 @@ impl NewVersion<'_> {
         progress
     }
 
-    /// Scaling and changes of `canary` stay at the gate that the app has reached. A restart has no gates.
+    /// Scaling, a restart and a change of `canary` add no gates, and stay at the one that the app has reached, if any.
     fn continued(&self, before: &Definition) -> Progress {
         let mut progress = before.progress.clone();
         if self.app.canary.is_none() {
             progress.canary = None;
-        } else if self.app.n_canaries() != before.app.n_canaries() {
-            progress.canary = progress.canary.map(|_| CanaryPhase::Starting);
+        } else if self.app.n_canaries() != before.app.n_canaries() && progress.canary.is_some() {
+            progress.canary = Some(CanaryPhase::Starting);
         }
-        if let Some(fallback) = &mut progress.fallback
-            && self.app.instances != before.app.instances
-            && !self.app.every_agent
-        {
+        // Scaling during an upgrade also scales the old version, which still serves.
+        let is_scaled = self.app.instances != before.app.instances && !self.app.every_agent;
+        if is_scaled && let Some(fallback) = &mut progress.fallback {
             fallback.instances = self.app.instances;
         }
+        // The deadlines start again with this version, so earlier pauses no longer extend them.
         Progress {
             paused_ms: 0,
             continued_at: progress.is_at_gate().then_some(self.now),
@@ -81,8 +81,9 @@ impl NewVersion<'_> {
     fn upgrade(&self, catalog: &Catalog, service: Option<&Service>) -> Progress {
         let fallback = service.and_then(|it| fallback(self.app, catalog, it));
         let old = fallback.and_then(|it| service?.version(it.version));
-        let has_canary = self.app.canary.is_some()
-            && old.is_some_and(|it| !it.app.is_single_instance() && !it.app.every_agent);
+        let can_run_beside_old =
+            old.is_some_and(|it| !it.app.is_single_instance() && !it.app.every_agent);
+        let has_canary = self.app.canary.is_some() && can_run_beside_old;
         let previous = service.and_then(Service::definition).map(|it| &it.progress);
         let was_waiting = previous.is_some_and(|it| it.awaits_dependencies_since.is_some());
         let has_before_deploy = self.app.before_deploy.is_some();
@@ -93,15 +94,23 @@ impl NewVersion<'_> {
             halt_reason: previous.and_then(|it| it.halt_reason.clone()),
             ..Progress::default()
         };
-        progress.fallback = fallback.filter(|fallback| {
-            progress.is_at_gate()
-                || old.is_some_and(|old| fallback.outlasts_gates(&old.app, self.app))
-        });
+        // The old version is the fallback while the new one waits at a gate. If the two can run side by side, it may
+        // also be that without a gate, until an instance of the new one serves.
+        if let Some(fallback) = fallback {
+            let is_needed_without_gate =
+                || old.is_some_and(|old| fallback.outlasts_gates(&old.app, self.app));
+            if progress.is_at_gate() || is_needed_without_gate() {
+                progress.fallback = Some(fallback);
+            }
+        }
         progress
     }
 
-    /// A rollback passes no gates, and runs nothing. So a configuration that was never free to start stays blocked.
-    fn rollback(&self, catalog: &Catalog, service: &Service) -> Option<Progress> {
+    /// The progress of a rollback to a configuration that never passed its gates; `None` for an ordinary rollback.
+    ///
+    /// Suppose v3 replaced v2 before the `beforeDeploy` of v2 ran. A rollback to v2 neither runs nor skips that job:
+    /// the app stays blocked until it is applied again. The same holds for a wait for dependencies.
+    fn blocked_rollback(&self, catalog: &Catalog, service: &Service) -> Option<Progress> {
         let mut newest_first = service
             .history
             .values()

@@ -96,19 +96,27 @@ impl Progress {
             || matches!(self.canary, Some(CanaryPhase::Serving { .. }))
     }
 
+    /// The start of the current pause, if the rollout is in one.
+    fn paused_since(&self) -> Option<ClusterTime> {
+        if let Some(BeforeDeployPhase::Started { since, .. }) = &self.before_deploy {
+            return Some(*since);
+        }
+        if let Some(CanaryPhase::Serving { since }) = self.canary {
+            return Some(since);
+        }
+        self.awaits_dependencies_since
+    }
+
     /// The time that it has spent at gates until `now`: the pauses that have ended, plus the current one.
     pub(crate) fn time_at_gates(&self, now: ClusterTime) -> DurationMs {
-        let pause_start = match (&self.before_deploy, &self.canary) {
-            (Some(BeforeDeployPhase::Started { since, .. }), _)
-            | (_, Some(CanaryPhase::Serving { since })) => *since,
-            _ => self.awaits_dependencies_since.unwrap_or(now),
-        };
+        let pause_start = self.paused_since().unwrap_or(now);
         let counted_from = self
             .continued_at
             .map_or(pause_start, |time| time.max(pause_start));
         DurationMs(self.paused_ms + now.since(counted_from).0)
     }
 
+    /// Moves `beforeDeploy` to `phase`, and adds the current pause to `paused_ms`.
     pub(crate) fn with_before_deploy(
         &self,
         phase: Option<BeforeDeployPhase>,
@@ -121,6 +129,7 @@ impl Progress {
         }
     }
 
+    /// Moves the canary to `phase`, and adds the current pause to `paused_ms`.
     pub(crate) fn with_canary(&self, phase: Option<CanaryPhase>, now: ClusterTime) -> Self {
         Self {
             canary: phase,

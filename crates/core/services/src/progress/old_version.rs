@@ -32,11 +32,13 @@ impl Service {
         let newest = self.definition()?;
         let fallback = newest.progress.fallback?;
         let old = self.version(fallback.version)?;
-        // An app that allows no additional instances must not get them through its old version.
-        let is_exclusive = newest.app.is_single_instance() || newest.app.has_persistent_volumes();
+        // If the upgrade also lowers the count of a single-instance app, or of one with volumes, the lower count
+        // applies to the old version too: such an app must never run more instances than requested.
+        let forbids_extra_instances =
+            newest.app.is_single_instance() || newest.app.has_persistent_volumes();
         let count = if old.app.is_single_instance() {
             fallback.instances.min(1)
-        } else if is_exclusive {
+        } else if forbids_extra_instances {
             fallback.instances.min(newest.app.instances)
         } else {
             fallback.instances
@@ -73,7 +75,8 @@ pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Optio
         return None;
     }
     let before = service.definition()?;
-    let fallback = if before.progress.has_gate_or_fallback() {
+    let is_last_upgrade_unfinished = before.progress.has_gate_or_fallback();
+    let fallback = if is_last_upgrade_unfinished {
         before.progress.fallback?
     } else {
         let running = running_version(service, before)?;
@@ -89,32 +92,37 @@ pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Optio
     (fallback.instances > 0).then_some(fallback)
 }
 
-/// The version that really runs: the newest that serves, or else the newest with an instance, or else `newest`. A
-/// version that never started must not become the fallback in place of one that runs.
+/// The version that really runs, or `newest` if nothing runs. If version 2 never started and version 1 still serves,
+/// an upgrade to version 3 must fall back to 1. `None` if only older versions run that may not be launched again.
+///
+/// Versions are compared by `config`, because scaling makes a new version that keeps the same instances.
 fn running_version<'a>(service: &'a Service, newest: &'a Definition) -> Option<&'a Definition> {
-    // An older version with volumes is ruled out: an instance of `newest` may have changed the data before it ended.
-    let is_eligible = |older: &Definition| {
-        !older.app.has_persistent_volumes() && !older.awaits_dependencies_or_before_deploy()
-    };
-    let serving = service.versions().find(|it| service.is_served_by(it));
-    if let Some(version) = serving
+    let newest_serving = service.versions().find(|it| service.is_served_by(it));
+    if let Some(version) = newest_serving
         && version.config != newest.config
-        && is_eligible(version)
+        && may_launch_again(version)
     {
         return Some(version);
     }
-    let configs: BTreeSet<Version> = service
+    // Otherwise an instance that does not serve is enough, and the newest version with one wins.
+    let active_configs: BTreeSet<Version> = service
         .instances()
         .filter(|it| it.is_active())
         .map(|it| it.labels.config)
         .collect();
-    if configs.is_empty() || configs.contains(&newest.config) {
+    if active_configs.is_empty() || active_configs.contains(&newest.config) {
         return Some(newest);
     }
     service
         .versions()
-        .find(|older| is_eligible(older) && configs.contains(&older.config))
+        .find(|older| may_launch_again(older) && active_configs.contains(&older.config))
         .map(AsRef::as_ref)
+}
+
+/// Whether a superseded version may get new instances. Not with volumes, whose data a newer version may have changed,
+/// and not if it was superseded before it was allowed to start.
+fn may_launch_again(older: &Definition) -> bool {
+    !older.app.has_persistent_volumes() && !older.awaits_dependencies_or_before_deploy()
 }
 
 impl Fallback {

@@ -103,6 +103,24 @@ fn n_staying(instances: &[&Instance]) -> usize {
         .count()
 }
 
+/// Whether the app asks for automatic promotion, and all its canaries have served for long enough.
+fn is_promotion_due(
+    newest: &Definition,
+    new_instances: &[&Instance],
+    is_attached: &dyn Fn(&AgentId) -> bool,
+    serving_for: DurationMs,
+) -> bool {
+    let Some(seconds) = newest.app.canary.and_then(|it| it.promote_after_seconds) else {
+        return false;
+    };
+    // An instance counts only if its agent is connected, since the status of any other may be stale.
+    let confirmed = new_instances
+        .iter()
+        .filter(|it| it.is_serving() && is_attached(&it.task.agent));
+    serving_for >= DurationMs::from_secs(seconds.into())
+        && confirmed.count() >= newest.app.n_canaries() as usize
+}
+
 /// The next progress of an app that is at its canary, if the canary changes its phase or is promoted.
 fn advance_canary(
     service: &Service,
@@ -115,15 +133,6 @@ fn advance_canary(
     let n_serving = service.counts().up_to_date;
     let n_canaries = newest.app.n_canaries() as usize;
     let are_serving = n_canaries > 0 && n_serving >= n_canaries;
-    let is_promotion_due = |since: ClusterTime| {
-        let delay = newest.app.canary.and_then(|it| it.promote_after_seconds);
-        // An instance counts only if its agent is connected, since the status of any other may be stale.
-        let confirmed = new_instances
-            .iter()
-            .filter(|it| it.is_serving() && is_attached(&it.task.agent));
-        delay.is_some_and(|seconds| now.since(since) >= DurationMs::from_secs(seconds.into()))
-            && confirmed.count() >= n_canaries
-    };
     let promoted = || Progress {
         fallback: None,
         ..newest.progress.with_canary(None, now)
@@ -137,7 +146,11 @@ fn advance_canary(
     let progress = match phase {
         CanaryPhase::Starting if are_serving => in_phase(CanaryPhase::Serving { since: now }),
         CanaryPhase::Serving { .. } if !are_serving => in_phase(CanaryPhase::Starting),
-        CanaryPhase::Serving { since } if is_promotion_due(since) => promoted(),
+        CanaryPhase::Serving { since }
+            if is_promotion_due(newest, new_instances, is_attached, now.since(since)) =>
+        {
+            promoted()
+        }
         CanaryPhase::Starting | CanaryPhase::Serving { .. } => return None,
     };
     Some(progress)

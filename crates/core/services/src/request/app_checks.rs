@@ -51,6 +51,7 @@ pub(super) fn check_takeover(
     app: &App,
     feature_level: u32,
 ) -> Result<(), Error> {
+    // Volumes that the deletion of an earlier app is about to destroy are no orphans.
     let has_orphaned_volumes = service.definition().is_none()
         && service
             .volumes

@@ -84,6 +84,15 @@ fn refuse_ignored_count(
     Ok(())
 }
 
+/// The version to which a request rolls back. Beside other fields than `id`, `version` is only echoed from a GET.
+fn rollback_version(fields: &Map<String, Value>) -> Option<&Value> {
+    let version = fields.get("version")?;
+    fields
+        .keys()
+        .all(|key| key == "version" || key == "id")
+        .then_some(version)
+}
+
 impl Draft<'_> {
     pub(super) fn create_app(&mut self, body: &Value) -> Result<(), Error> {
         let id = member_id(body, &PathId::root(), &mut BTreeSet::new())?;
@@ -131,10 +140,7 @@ impl Draft<'_> {
         // Authorize before parsing: an error may quote the existing definition.
         self.authorize_and_add_to_scope(id)?;
         let fields = regency_workload::json::object(body)?;
-        // `version` alone requests a rollback. With other fields it is only echoed from a GET.
-        if let Some(version) = fields.get("version")
-            && fields.keys().all(|key| key == "version" || key == "id")
-        {
+        if let Some(version) = rollback_version(&fields) {
             let version = deserialize_with_path(version)
                 .map_err(|error| error.with_path_prefix("/version"))?;
             return self.return_to_version(self.catalog.app_version(
@@ -174,7 +180,8 @@ impl Draft<'_> {
         if self.catalog.definition(id).is_none() {
             self.check_foreign_groups(&app)?;
         }
-        self.add_version(app, None)
+        let forced_config = None;
+        self.add_version(app, forced_config)
     }
 
     /// Whether the cluster was restored from a backup whose definition of the app may be outdated, or which lacks the
@@ -219,6 +226,7 @@ impl Draft<'_> {
             )));
         }
         // A new configuration makes all present instances outdated.
-        self.add_version(definition.app.clone(), Some(self.deployment.version))
+        let forced_config = Some(self.deployment.version);
+        self.add_version(definition.app.clone(), forced_config)
     }
 }

@@ -10,6 +10,7 @@ impl Draft<'_> {
     /// Checks that the caller may run apps with this identity. `None` requires the rights of an administrator.
     pub(super) fn authorize(&self, app: Option<&RunAs>) -> Result<(), Error> {
         self.context.rights.authorize(app)?;
+        // A request that passes no check at all writes nothing, so an empty one cannot get around the ACLs.
         self.is_authorized.set(true);
         Ok(())
     }
@@ -45,9 +46,11 @@ impl Draft<'_> {
             self.authorize_replaced_versions(&app.id)?;
             self.authorize(Some(&app.run_as()))?;
         }
+        // An app that had another role before its group got `enforceRole` may keep it.
+        let keeps_stored_role = before.is_some_and(|it| it.app.role == app.role);
         if let Some(role) = self.enforced_role(&app.id)
             && role != app.role
-            && before.is_none_or(|it| it.app.role != app.role)
+            && !keeps_stored_role
         {
             let message = format!("is '{}', but the group /{role} has enforceRole", app.role);
             return Err(Error::invalid("/role", message));

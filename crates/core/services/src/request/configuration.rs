@@ -11,11 +11,15 @@ impl Draft<'_> {
     /// The configuration for a new version: an existing one that equals `app`, so that its instances stay, or else a
     /// new one.
     pub(super) fn choose_config(&self, app: &App) -> Version {
+        let new_config = self.deployment.version;
         let Some(service) = self.catalog.service(&app.id) else {
-            return self.deployment.version;
+            return new_config;
         };
+        // After the cluster is restored from a backup, instances may run a version that the backup lacks. A user confirms
+        // the app by applying its whole definition again. The stored versions may be outdated then, so a match among
+        // the instances comes first.
         if self.apps_confirmed_after_restore.contains(&app.id)
-            && let Some(config) = reported_config(service, app)
+            && let Some(config) = config_of_matching_instance(service, app)
         {
             return config;
         }
@@ -29,12 +33,13 @@ impl Draft<'_> {
             .versions()
             .filter(|earlier| !service.was_bad(earlier.version) && earlier.app.has_config_of(app))
             .find(|earlier| service.is_served_by(earlier));
-        still_serving.map_or(self.deployment.version, |earlier| earlier.config)
+        still_serving.map_or(new_config, |earlier| earlier.config)
     }
 }
 
-/// The configuration of the newest instance that was launched from this definition, if its record was lost.
-fn reported_config(service: &Service, app: &App) -> Option<Version> {
+/// The configuration of the newest active instance that was launched with the settings of `app`. It needs no stored
+/// definition, because the labels of each task carry its configuration and a digest of its settings.
+fn config_of_matching_instance(service: &Service, app: &App) -> Option<Version> {
     let digest = Some(app.config_digest());
     let instances = service.instances.values();
     let equal = instances.filter(|it| {

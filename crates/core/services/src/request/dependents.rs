@@ -17,6 +17,7 @@ impl Draft<'_> {
     pub(super) fn make_dependents_wait(&mut self) -> Result<(), Error> {
         let is_at_gate = |id: &PathId| {
             let is_named_by_request = self.deployment.scope.contains(id);
+            // `self.apps` has the new definition of each app that the request changes, or `None` if it deletes the app.
             let definition: Option<&Definition> = match self.apps.get(id) {
                 Some(changed) => changed.as_ref(),
                 // A request may name an app without changing it.
@@ -39,9 +40,9 @@ impl Draft<'_> {
             .flatten()
             .filter(|it| it.config == it.version)
             .map(|it| &it.app.id);
-        let awaited = graph.find_dependencies(upgraded.clone(), is_at_gate)?;
+        let dependency_at_gate = graph.find_dependencies(upgraded.clone(), is_at_gate)?;
         let dependents: Vec<PathId> = upgraded
-            .filter(|id| awaited[id].is_some())
+            .filter(|id| dependency_at_gate[id].is_some())
             .cloned()
             .collect();
         for id in dependents {
@@ -82,7 +83,7 @@ impl Draft<'_> {
                     .is_some_and(|it| it.progress.awaits_dependencies_since.is_some())
         };
         let waiting: Vec<&PathId> = catalog.blocked_apps.iter().filter(is_waiting).collect();
-        let awaited = DependencyGraph::from_catalog(catalog)
+        let given_up_dependency = DependencyGraph::from_catalog(catalog)
             .find_dependencies(waiting.iter().copied(), is_given_up)?;
         // A dependent may be the app of another user. If the caller may not run both its versions, it is only halted.
         let rights = self.context.rights;
@@ -90,13 +91,15 @@ impl Draft<'_> {
             |version: &Definition| rights.is_allowed_to(rights.principal(), &version.app.run_as());
         for id in waiting {
             let service = &catalog.services[id];
-            let Some((dependency, newest)) = awaited[id].zip(service.definition()) else {
+            let Some((dependency, newest)) = given_up_dependency[id].zip(service.definition())
+            else {
                 continue;
             };
             let is_removed = self.apps[dependency].is_none();
-            if let Some(old) = service
-                .fallback()
-                .filter(|old| !is_removed && may_run(old) && may_run(newest))
+            if let Some(old) = service.fallback()
+                && !is_removed
+                && may_run(&old)
+                && may_run(newest)
             {
                 self.return_to_version(&old)?;
                 continue;

@@ -18,11 +18,12 @@ impl Draft<'_> {
     /// Claims the host names, routes and VIPs of an app, and withholds those of other owners. Scaling and rollbacks keep the
     /// rights of the labels' author, so that an administrator's request does not widen them.
     pub(super) fn grant_names(&mut self, app: &App, config: Version) -> Option<NameGrant> {
-        let reuses_stored_labels = !self.apps_with_given_labels.contains(&app.id);
-        let service = self
-            .catalog
-            .service(&app.id)
-            .filter(|_| reuses_stored_labels);
+        // A caller who sends the labels is their author, so the app's stored versions pass on no rights here.
+        let service = if self.apps_with_given_labels.contains(&app.id) {
+            None
+        } else {
+            self.catalog.service(&app.id)
+        };
         // A change within the configuration, such as scaling, keeps the whole grant.
         if let Some(before) = service
             .and_then(|it| it.definition())
@@ -65,6 +66,7 @@ impl Draft<'_> {
         ));
         self.names
             .insert(id, app.name_owner(), Arc::clone(&routing), withheld.clone());
+        // Publishing is tried with the least rights. If that has no problems, the author's rights do not matter.
         let may_route_all = false;
         let has_problems = || !self.names.publish(id, may_route_all).problems.is_empty();
         let needs_grant = routing.is_routed() || !withheld.is_empty() || has_problems();
@@ -74,18 +76,21 @@ impl Draft<'_> {
     /// Routes keep the rights of their author when another principal applies them unchanged, as from an export.
     fn route_rights(&self, app: &App) -> NameGrant {
         let rights = self.context.rights;
-        let author = rights
-            .principal()
-            .filter(|_| rights.has_acls())
-            .map(str::to_owned);
+        let caller = if rights.has_acls() {
+            rights.principal().map(str::to_owned)
+        } else {
+            None
+        };
+        let is_by_other_principal =
+            |grant: &NameGrant| grant.author.is_some() && grant.author != caller;
         let unchanged = self
             .catalog
             .definition(&app.id)
             .filter(|it| app.has_routes_of(&it.app));
         match unchanged.and_then(|it| it.names.as_ref()) {
-            Some(grant) if grant.author.is_some() && grant.author != author => grant.clone(),
+            Some(grant) if is_by_other_principal(grant) => grant.clone(),
             _ => NameGrant {
-                author,
+                author: caller,
                 may_route_all: rights.may_route_all(),
                 ..NameGrant::default()
             },

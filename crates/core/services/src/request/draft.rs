@@ -32,13 +32,17 @@ pub(super) struct Draft<'a> {
     pub(super) is_rollback: bool,
     /// Whether the request names the apps that it deletes, so that their volumes go too.
     pub(super) destroys_volumes: bool,
-    /// Apps whose stored definition is in doubt or missing after a restore, and that the request defines completely.
+    /// After the cluster is restored from a backup, agents may run an app that the backup lacks, or has in an older
+    /// version. A user settles that by sending the app's whole definition. These are the apps that this request settles.
     pub(super) apps_confirmed_after_restore: BTreeSet<PathId>,
+    /// Apps whose `labels` the request gives. Their routes get the rights of this caller, not of the earlier author.
     pub(super) apps_with_given_labels: BTreeSet<PathId>,
+    /// Apps whose `beforeDeploy` command the request gives, which retries it if it has failed.
     pub(super) apps_with_given_before_deploy: BTreeSet<PathId>,
-    /// Apps whose `dependencies` the request gives, or that it replaces whole.
+    /// Apps whose `dependencies` the request gives, or that it replaces whole. That resumes a halted wait for them.
     pub(super) apps_with_given_dependencies: BTreeSet<PathId>,
-    /// The writes that end a canary or halt a dependent, without a new version.
+    /// Changes to rollouts in progress that make no new version: the promotion of a canary, or the halt of an app that
+    /// waits for a dependency.
     pub(super) progress_writes: Vec<DocumentWrite>,
     /// The host names and routes that apps have claimed, with those of this request.
     pub(super) names: NameRegistry,
@@ -46,7 +50,8 @@ pub(super) struct Draft<'a> {
     pub(super) shared_groups: BTreeSet<PathId>,
     /// Set if the request is an automatic rollback.
     pub(super) auto_rollback_reason: Option<&'a str>,
-    /// Whether at least one authorization check has passed.
+    /// Whether at least one authorization check has passed. Otherwise nothing is written, so that a caller without
+    /// rights cannot cause a write with an empty request.
     pub(super) is_authorized: Cell<bool>,
     /// The memory that the regular expressions of its constraints have taken.
     pub(super) patterns: PatternBudget,

@@ -9,6 +9,9 @@ use super::Draft;
 use crate::app::App;
 use crate::{Error, Group, PathId, RunAs};
 
+/// Without the identity of an app to check, only administrators are authorized.
+const ADMINISTRATOR_ONLY: Option<&RunAs> = None;
+
 impl Draft<'_> {
     /// Refuses a new app that the author of a group around it could not remove. Administrators may add one, and so may
     /// those who already have an app there.
@@ -19,7 +22,9 @@ impl Draft<'_> {
         for id in app.id.ancestors().filter(|it| !it.is_root()) {
             let author = catalog.groups.get(&id).and_then(|it| it.author.as_deref());
             let is_foreign = author.is_some() && author != rights.principal();
-            if !is_foreign || self.shared_groups.contains(&id) {
+            // An earlier app of this request may have passed the checks below for the same group.
+            let is_already_allowed = self.shared_groups.contains(&id);
+            if !is_foreign || is_already_allowed {
                 continue;
             }
             let author_may_remove_app = rights.is_allowed_to(author, &run_as);
@@ -32,7 +37,7 @@ impl Draft<'_> {
             let has_own_app = members.any(|member| {
                 rights.is_allowed_to(rights.principal(), &member.app.run_as().for_stopping())
             });
-            let is_administrator = || rights.authorize(None).is_ok();
+            let is_administrator = || rights.authorize(ADMINISTRATOR_ONLY).is_ok();
             if !has_own_app && !is_administrator() {
                 return Err(Error::Forbidden(format!(
                     "{} lies in the group {id} of another principal, who could no longer change that group; choose another id, or ask an administrator to add the app",
@@ -65,7 +70,8 @@ impl Draft<'_> {
         if before.map(settings) == group.as_ref().map(settings) {
             return Ok(());
         }
-        let mut apps = BTreeMap::new();
+        // Apps that need the same rights are checked once. Removing the group needs only the right to stop them.
+        let mut members_by_rights = BTreeMap::new();
         for member in self
             .catalog
             .services_within(id)
@@ -75,17 +81,21 @@ impl Draft<'_> {
                 Some(_) => member.app.run_as(),
                 None => member.app.run_as().for_stopping(),
             };
-            apps.insert(run_as, &member.app.id);
+            members_by_rights.insert(run_as, &member.app.id);
         }
-        apps.iter()
+        members_by_rights
+            .iter()
             .try_for_each(|(run_as, app)| self.authorize_member(app, run_as))?;
         let is_own = match before {
             Some(group) => group.author == self.deployment.author,
+            // A new group is the caller's if this request also has an app in it.
             None => self.apps.keys().any(|app| app.is_within(id)),
         };
-        if apps.is_empty() && !is_own {
-            self.authorize(None)?;
+        let needs_administrator = members_by_rights.is_empty() && !is_own;
+        if needs_administrator {
+            self.authorize(ADMINISTRATOR_ONLY)?;
         }
+        // The caller's own empty group needed no check above, but a request is written only if it counts as authorized.
         self.is_authorized.set(true);
         self.deployment.groups.insert(id.clone(), before.cloned());
         self.groups.insert(id.clone(), group);

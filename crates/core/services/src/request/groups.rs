@@ -29,7 +29,8 @@ struct GroupBody {
 }
 
 /// Resolves a dependency of a group. As in Marathon, the path is relative to the group itself: for `/shop/web`,
-/// `../data` is `/shop/data`. So is `data`, since no group can depend on what it contains.
+/// `../data` is `/shop/data`. A group cannot depend on its own contents, so a path that would lead into it is relative
+/// to its parent instead: `data` is also `/shop/data`.
 fn dependency_of(group: &PathId, text: &str) -> Result<PathId, PathIdError> {
     let path = group.join(text)?;
     if path.is_within(group) {
@@ -113,9 +114,10 @@ impl Draft<'_> {
         let fields: GroupBody = deserialize_with_path(body)?;
         let is_definition =
             fields.apps.is_some() || fields.groups.is_some() || fields.dependencies.is_some();
+        // A body with only `scaleBy` scales the apps, and one with only `version` rolls them back to that version.
         match (fields.scale_by, fields.version) {
             (Some(factor), None) if !is_definition => self.scale_group(&id, factor),
-            (None, Some(version)) if !is_definition => self.restore_group(&id, version),
+            (None, Some(version)) if !is_definition => self.roll_back_group(&id, version),
             _ => self.put_group(&id, body, &mut BTreeSet::new()),
         }
     }
@@ -174,7 +176,7 @@ impl Draft<'_> {
             enforce_role,
             ..Group::default()
         };
-        // The root exists without a document.
+        // The root always exists, so it is stored only if it has dependencies.
         let needs_document = !id.is_root() || !group.dependencies.is_empty();
         self.set_group(id, needs_document.then_some(group))
     }
@@ -187,6 +189,8 @@ impl Draft<'_> {
         listed_subgroups: &BTreeSet<PathId>,
         defined_ids: &BTreeSet<PathId>,
     ) -> Result<(), Error> {
+        let replaces_apps = body.apps.is_some();
+        let replaces_subgroups = body.groups.is_some();
         let is_in_listed_subgroup = |path: &PathId| {
             listed_subgroups.contains(path)
                 || path
@@ -194,12 +198,14 @@ impl Draft<'_> {
                     .any(|group| listed_subgroups.contains(&group))
         };
         let is_in_omitted_subgroup =
-            |path: &PathId| body.groups.is_some() && !is_in_listed_subgroup(path);
+            |path: &PathId| replaces_subgroups && !is_in_listed_subgroup(path);
         let deletes_app = |app: &PathId| {
             if defined_ids.contains(app) {
-                false
-            } else if app.parent() == *id {
-                body.apps.is_some()
+                return false;
+            }
+            let is_direct_member = app.parent() == *id;
+            if is_direct_member {
+                replaces_apps
             } else {
                 is_in_omitted_subgroup(app)
             }
@@ -242,6 +248,7 @@ impl Draft<'_> {
             .filter_map(|it| it.definition())
         {
             let app = &definition.app;
+            // `for_stopping` leaves the secrets of the app out of this check.
             self.authorize_member(&app.id, &app.run_as().for_stopping())?;
             let instances = multiply_count(app.instances, factor).ceil();
             if instances > f64::from(u32::MAX) {
@@ -258,7 +265,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    fn restore_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
+    fn roll_back_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
         let earlier_apps = view::group::apps_at(self.catalog, id, version, self.context.rights)?;
         earlier_apps
             .values()

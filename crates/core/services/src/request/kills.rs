@@ -23,14 +23,7 @@ impl Draft<'_> {
     pub(super) fn kill(&mut self, tasks: &TaskSelection, mode: KillMode) -> Result<(), Error> {
         for (app, task) in self.select(tasks, mode)? {
             let service = &self.catalog.services[&app];
-            let mut sets = service
-                .volumes
-                .values()
-                .filter(|it| it.instance == instance_id_of_task(&task));
-            if mode == KillMode::Wipe
-                && service.knows_volume(instance_id_of_task(&task))
-                && !sets.any(|it| service.owns_volumes(it))
-            {
+            if mode == KillMode::Wipe && has_only_unowned_volumes(service, &task) {
                 return Err(Error::Conflict(format!(
                     "the volume of {task} does not belong to app {app}; see 'regency volume list'"
                 )));
@@ -43,14 +36,24 @@ impl Draft<'_> {
         for (id, tasks) in self.deployment.kills.clone() {
             self.authorize_and_add_to_scope(&id)?;
             if mode == KillMode::Scale {
-                let (service, definition) = self.catalog.app(&id, self.context.rights)?;
-                let killed = service
-                    .instances()
-                    .filter(|it| it.is_active() && tasks.contains(it.id()));
-                let app = &definition.app;
-                self.scale(app, app.instances.saturating_sub(killed.count() as u32))?;
+                self.scale_down_by_kills(&id, |task| tasks.contains(task))?;
             }
         }
+        Ok(())
+    }
+
+    /// Lowers an app's count by its killed active instances, so that they are not replaced.
+    fn scale_down_by_kills(
+        &mut self,
+        id: &PathId,
+        is_killed: impl Fn(&TaskId) -> bool,
+    ) -> Result<(), Error> {
+        let (service, definition) = self.catalog.app(id, self.context.rights)?;
+        let killed = service
+            .instances()
+            .filter(|it| it.is_active() && is_killed(it.id()));
+        let app = &definition.app;
+        self.scale(app, app.instances.saturating_sub(killed.count() as u32))?;
         Ok(())
     }
 
@@ -82,7 +85,7 @@ impl Draft<'_> {
     /// The tasks among `ids` that exist and that the caller may see, each with its app.
     fn existing_tasks(&self, ids: Vec<TaskId>) -> Vec<(PathId, TaskId)> {
         let catalog = self.catalog;
-        // An instance without a task is found by its volumes.
+        // An instance keeps its volumes after its task has ended. The task's id still names the instance, and so its app.
         let mut volume_owners = BTreeMap::new();
         for service in catalog.services.values() {
             for set in service.volumes.values() {
@@ -93,11 +96,11 @@ impl Draft<'_> {
         for task in ids {
             if let Some(instance) = catalog.instances.get(&task) {
                 tasks.push((instance.app().clone(), task));
-            } else if let Some(owner) = volume_owners.get(instance_id_of_task(&task))
-                && owner.volumes_of(&task).is_some()
-                && can_be_killed(owner, &task)
-            {
-                tasks.push((owner.id.clone(), task));
+            } else if let Some(owner) = volume_owners.get(instance_id_of_task(&task)) {
+                let has_volumes_in_app_role = owner.volumes_of(&task).is_some();
+                if has_volumes_in_app_role && can_be_killed(owner, &task) {
+                    tasks.push((owner.id.clone(), task));
+                }
             }
         }
         tasks.retain(|(app, _)| catalog.app(app, self.context.rights).is_ok());
@@ -124,9 +127,21 @@ fn tasks_on_host(service: &Service, host: Option<&str>, mode: KillMode) -> Vec<(
         .collect()
 }
 
-/// Whether an app has this task, or the idle volumes of its instance.
+/// Whether volumes are recorded for the task's instance, but the app owns none of them. They may be left from an
+/// earlier app with the same id, or be in another role.
+fn has_only_unowned_volumes(service: &Service, task: &TaskId) -> bool {
+    let instance = instance_id_of_task(task);
+    let mut sets = service
+        .volumes
+        .values()
+        .filter(|set| set.instance == instance);
+    service.knows_volume(instance) && !sets.any(|set| service.owns_volumes(set))
+}
+
+/// Whether an app has this task, or volumes of its instance that no task uses.
 fn can_be_killed(service: &Service, task: &TaskId) -> bool {
     let instance = service.instances.get(task);
+    // A task on an unreachable agent counts only while it is active, that is, until it is first killed.
     let has_task = instance.is_some_and(|it| it.is_live_and_reachable() || it.is_active());
     has_task
         || service

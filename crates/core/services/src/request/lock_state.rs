@@ -23,7 +23,8 @@ impl Draft<'_> {
     /// The state of the lock of `deployment`, for the request that this draft holds.
     ///
     /// Suppose that the `beforeDeploy` of `/db` has failed, and `/web` waits for `/db`. A request that changes `/db`, or
-    /// both apps, finds the lock `AtGate`.
+    /// both apps, finds the lock `AtGate`. If it also changes `/cache`, whose instances the same deployment is still
+    /// replacing, it needs `force`.
     pub(super) fn lock_of(&self, deployment: &Deployment) -> LockState {
         let catalog = self.catalog;
         let unfinished: Vec<&PathId> = deployment
@@ -43,19 +44,20 @@ impl Draft<'_> {
             return LockState::NeedsForce;
         }
         let is_in_request = |app: &PathId| self.apps.contains_key(app);
-        let mut leaves_unfinished_apps = false;
-        for app in unfinished {
-            if !is_in_request(app) {
-                leaves_unfinished_apps = true;
-                continue;
-            }
-            let waits_for_paused_app_in_request = waiting.get(app).is_some_and(|wait| {
+        let waits_for_paused_app_in_request = |app: &PathId| {
+            waiting.get(app).is_some_and(|wait| {
                 self.is_paused_at_gate(wait.awaited_app) && is_in_request(wait.awaited_app)
-            });
-            if !self.is_paused_at_gate(app) && !waits_for_paused_app_in_request {
-                return LockState::NeedsForce;
-            }
+            })
+        };
+        let interrupts_rollout = unfinished.iter().any(|&app| {
+            is_in_request(app)
+                && !self.is_paused_at_gate(app)
+                && !waits_for_paused_app_in_request(app)
+        });
+        if interrupts_rollout {
+            return LockState::NeedsForce;
         }
+        let leaves_unfinished_apps = unfinished.iter().any(|&app| !is_in_request(app));
         LockState::AtGate {
             has_other_apps: leaves_unfinished_apps
                 || is_awaited_by_earlier_deployment(catalog, deployment),

@@ -13,6 +13,13 @@ use super::Draft;
 use super::lock_state::LockState;
 use crate::{AppChange, Catalog, Deployment, Error, PathId, Version};
 
+/// What a request does about a running deployment that locks one of its apps.
+enum LockAction {
+    Refuse,
+    TakeOver,
+    Supersede,
+}
+
 impl Draft<'_> {
     /// Supersedes the deployments that lock the request's apps, takes the apps over, or fails with `Error::Locked`.
     pub(super) fn take_locks(&mut self) -> Result<(), Error> {
@@ -32,27 +39,17 @@ impl Draft<'_> {
         let mut locking = Vec::new();
         let mut predecessors = Vec::new();
         for deployment in running {
-            let is_taken_over = match self.lock_of(deployment) {
-                LockState::NeedsForce if !self.context.force => {
-                    locking.push(deployment.id.clone());
-                    continue;
+            match self.action_on_lock(deployment) {
+                LockAction::Refuse => locking.push(deployment.id.clone()),
+                LockAction::TakeOver => predecessors.push(Deployment::clone(deployment)),
+                LockAction::Supersede if must_continue.contains(&deployment.id) => {
+                    // The apps are only taken over, but overriding the lock needs the same rights as superseding.
+                    self.authorize_ending(deployment)?;
+                    predecessors.push(Deployment::clone(deployment));
                 }
-                LockState::NeedsForce => false,
-                LockState::NoLongerNeeded => !self.context.force,
-                // Not even `force` supersedes a deployment with other apps, since those that depend on the app at the gate
-                // would then start. Only an automatic rollback does.
-                LockState::AtGate { has_other_apps } => {
-                    has_other_apps && self.auto_rollback_reason.is_none()
+                LockAction::Supersede => {
+                    self.abandon_deployment(deployment, reason.clone())?;
                 }
-            };
-            if is_taken_over {
-                predecessors.push(Deployment::clone(deployment));
-            } else if must_continue.contains(&deployment.id) {
-                // The request still overrides the lock, so it needs the same rights as for superseding.
-                self.authorize_ending(deployment)?;
-                predecessors.push(Deployment::clone(deployment));
-            } else {
-                self.abandon_deployment(deployment, reason.clone())?;
             }
         }
         if !locking.is_empty() {
@@ -61,6 +58,23 @@ impl Draft<'_> {
         self.take_over(predecessors);
         // Each changed deployment is one more write, and all must fit in one log entry.
         self.check_write_count()
+    }
+
+    fn action_on_lock(&self, deployment: &Deployment) -> LockAction {
+        let is_auto_rollback = self.auto_rollback_reason.is_some();
+        match self.lock_of(deployment) {
+            LockState::NeedsForce | LockState::NoLongerNeeded if self.context.force => {
+                LockAction::Supersede
+            }
+            LockState::NeedsForce => LockAction::Refuse,
+            LockState::NoLongerNeeded => LockAction::TakeOver,
+            // If the deployment ended, its other apps would start without waiting for the app at the gate. So not even
+            // `force` supersedes it.
+            LockState::AtGate { has_other_apps } if has_other_apps && !is_auto_rollback => {
+                LockAction::TakeOver
+            }
+            LockState::AtGate { .. } => LockAction::Supersede,
+        }
     }
 
     /// The ids of the deployments that `force` must not end.
@@ -84,7 +98,8 @@ impl Draft<'_> {
                 .into_keys()
                 .any(is_named_unchanged)
         };
-        // After one correction of `db`, `web` may be starting. A second correction must not fail its deployment.
+        // Once the corrected `db` serves, `web` no longer waits, but may still be starting. A second correction of `db`
+        // must not fail the first deployment either.
         let was_corrected = |deployment: &Deployment| {
             deployment.successors().next().is_some()
                 && deployment

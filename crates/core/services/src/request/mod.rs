@@ -153,14 +153,16 @@ impl Request {
     /// Unless the request changes one app whose newest version has the number `expected`. An app that does not exist
     /// has the number 0.
     pub fn check_version(&self, catalog: &Catalog, expected: &str) -> Result<(), Error> {
-        let (Self::UpdateApp(id, ..) | Self::Promote(id), Ok(expected)) =
-            (self, expected.parse::<u32>())
-        else {
-            return Err(Error::invalid(
+        let invalid = || {
+            Error::invalid(
                 "ifVersion",
                 format!("got '{expected:.20}', expected a number, in a change of one app"),
-            ));
+            )
         };
+        let (Self::UpdateApp(id, ..) | Self::Promote(id)) = self else {
+            return Err(invalid());
+        };
+        let expected: u32 = expected.parse().map_err(|_| invalid())?;
         match catalog.version_number(id) {
             actual if actual == expected => Ok(()),
             actual => Err(Error::Conflict(format!(

@@ -1,8 +1,12 @@
 //! The addition of an app's new version to the `Draft`, which collects the changes of one request.
 //!
 //! Versions that need no restart between them, as after scaling, share a *configuration*, which is identified by the
-//! first of them. After a restore from a backup, a request that gives an app's whole definition *confirms* that
-//! definition as current.
+//! first of them.
+//!
+//! After a restore from a backup, agents may run a newer version of an app than the stored one. A user settles that by
+//! sending the app's whole definition, which *confirms* it as current.
+
+use std::sync::Arc;
 
 use regency_api::plan::VersionOutcome;
 use regency_state::FEATURE_LEVEL_AUTOSCALING;
@@ -14,6 +18,16 @@ use super::draft::Draft;
 use crate::app::App;
 use crate::progress::NewVersion;
 use crate::{Definition, Error, PathId, Service, Version};
+
+/// Whether `app` equals the app that is stored for `definition`.
+fn has_stored_app(definition: &Arc<Definition>, app: &App) -> bool {
+    if app.every_agent {
+        // The catalog shows the number of agents as the count, while the document has 1.
+        definition.with_instances(1).app == *app
+    } else {
+        definition.app == *app
+    }
+}
 
 impl Draft<'_> {
     /// Makes `app` the newest definition, unless nothing would change. If `config` is given, the instances of all
@@ -54,13 +68,7 @@ impl Draft<'_> {
         let progress = new_version.progress(catalog);
         if let Some(before) = before {
             self.check_volumes(&before.app, &app)?;
-            // With `everyAgent`, the catalog shows the number of agents, while the document has 1.
-            let stored = if app.every_agent {
-                &before.with_instances(1)
-            } else {
-                before
-            };
-            let is_unchanged = stored.app == app
+            let is_unchanged = has_stored_app(before, &app)
                 && before.progress.before_deploy == progress.before_deploy
                 && before.progress.halt_reason == progress.halt_reason
                 && before.config == config
@@ -139,7 +147,8 @@ impl Draft<'_> {
         }
     }
 
-    /// With `autoscale`, `instances` is only the first count, and never lowers that of an app that exists.
+    /// Sets the count of an app with `autoscale`. The `instances` of the request is only a starting value: applying the
+    /// same file again must not undo what the autoscaler has done.
     fn keep_autoscaled_count(&self, app: &mut App) -> Result<(), Error> {
         let Some(policy) = &app.autoscale else {
             return Ok(());

@@ -34,13 +34,15 @@ impl Draft<'_> {
             ));
         }
         let mut progress = definition.progress.with_canary(None, self.context.now);
-        // The fallback stays only if no new instance serves yet. Otherwise it is dropped here, since the engine would
-        // spend a round of this app on that.
-        let is_unproven = phase == CanaryPhase::Starting && n_serving == 0;
+        // A forced promotion may come before any new instance serves. An old version that served then stays the
+        // fallback. In all other cases the fallback ends with this write, which saves the engine a write of its own.
+        let is_new_version_unproven = phase == CanaryPhase::Starting && n_serving == 0;
         let has_old_version_served = progress.fallback.is_some_and(|it| it.has_served);
-        if !(is_unproven && has_old_version_served) {
+        let keeps_fallback = is_new_version_unproven && has_old_version_served;
+        if !keeps_fallback {
             progress.fallback = None;
         }
+        // This request is recorded like a deployment, but clients see only the deployment of the upgrade.
         self.deployment.is_exposed_to_clients = false;
         self.progress_writes
             .extend(service.progress_write(&self.catalog.state, progress));

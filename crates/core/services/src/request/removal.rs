@@ -22,9 +22,9 @@ impl Draft<'_> {
         self.delete(id)
     }
 
-    /// Deletes what is left of an app that has no definition after a restore from a backup, but keeps its volumes.
-    /// Either agents still run its instances (*orphans*), or it is *held* because their reports contradict the backup.
-    /// Fails with `unknown_app` if the caller can see neither.
+    /// Deletes what is left of an app without a definition, but keeps its volumes. If an app was created after a backup,
+    /// for example, the restored cluster lacks its definition while agents still run its instances, as *orphans*.
+    /// Fails with `unknown_app` if nothing is left that the caller may see.
     fn delete_undefined_app(&mut self, id: &PathId, unknown_app: Error) -> Result<(), Error> {
         let rights = self.context.rights;
         let undefined = self
@@ -34,12 +34,12 @@ impl Draft<'_> {
             .filter(|it| it.definition().is_none());
         // The ACLs need the identity that the app runs as, which normally comes from its definition.
         let orphan_run_as = undefined.and_then(|it| Some(it.orphans().next()?.run_as()));
-        let held_run_as = || {
-            let held = undefined.filter(|it| it.backup_contradiction().is_some())?;
-            held.run_as()
+        let run_as_if_backup_is_outdated = || {
+            let service = undefined.filter(|it| it.backup_contradiction().is_some())?;
+            service.run_as()
         };
         let run_as = orphan_run_as
-            .or_else(held_run_as)
+            .or_else(run_as_if_backup_is_outdated)
             .filter(|it| rights.may_view(Some(it)))
             .ok_or(unknown_app)?;
         self.authorize(Some(&run_as.for_stopping()))?;
@@ -95,8 +95,8 @@ impl Draft<'_> {
                 "an instance uses the volume {name}; {remedy}"
             )));
         }
-        // The request is recorded as a kill that wipes the volume's instance. A kill names a task, and an instance
-        // without one goes by the task id of its first launch.
+        // Volumes are destroyed by a deployment that kills their instance with `wipes_volumes`. Its list of kills takes
+        // task ids, but only the instance's id within them selects the volumes, so any launch number will do.
         let first_launch = 1;
         let task = TaskId::new(task_id(&found.volume.name, first_launch))
             .map_err(|error| Error::invalid("volume", error.to_string()))?;
@@ -107,6 +107,7 @@ impl Draft<'_> {
         Ok(())
     }
 
+    /// Adds the deletion of an app to this request. Its volumes stay, unless `destroys_volumes` is set.
     pub(super) fn delete(&mut self, id: &PathId) -> Result<(), Error> {
         if self.catalog.definition(id).is_some() {
             self.authorize_and_add_to_scope(id)?;

@@ -6,10 +6,11 @@
 use regency_api::short_id;
 
 use super::draft::Draft;
-use crate::{Definition, Deployment, Error};
+use crate::{Definition, Deployment, Error, Version};
 
 impl<'a> Draft<'a> {
     pub(super) fn cancel(&mut self, id: &str) -> Result<(), Error> {
+        // `self.deployment` records this request itself. Clients see no new deployment for a cancellation.
         self.deployment.is_exposed_to_clients = false;
         self.abandon_deployment(self.running_deployment(id)?, "canceled".to_owned())
     }
@@ -39,6 +40,7 @@ impl<'a> Draft<'a> {
                 )));
             }
             let Some(version) = change.before else {
+                // The deployment created this app.
                 self.delete(&change.app)?;
                 continue;
             };
@@ -58,40 +60,50 @@ impl<'a> Draft<'a> {
     /// Returns to an earlier version, with the instances and volumes that are left of it.
     pub(super) fn return_to_version(&mut self, earlier: &Definition) -> Result<(), Error> {
         let id = &earlier.app.id;
-        let mut instances = self
-            .catalog
-            .services
-            .get(id)
-            .into_iter()
-            .flat_map(|it| it.instances());
-        let has_instances = instances.any(|it| it.is_active() && it.runs_config_of(earlier));
-        // Instances of an equal definition need no restart.
-        let equal = self
-            .catalog
-            .definition(id)
-            .filter(|it| !has_instances && it.app.has_config_of(&earlier.app));
+        let config = self.config_to_return_to(earlier);
         let mut app = earlier.app.clone();
-        // If the app was scaled while its upgrade was paused, that count was meant for the old version, which served.
-        if let Some(newest) = self.catalog.definition(id)
-            && newest.progress.is_at_gate()
-            && let Some(fallback) = newest.progress.fallback
-            && fallback.version == earlier.version
+        if let Some(instances) = self.count_during_paused_upgrade_from(earlier)
             && !app.is_single_instance()
         {
-            app.instances = fallback.instances;
+            app.instances = instances;
         }
-        self.add_version(app, Some(equal.map_or(earlier.config, |it| it.config)))?;
+        self.add_version(app, Some(config))?;
         // Undoing a deletion continues the earlier app, so that it owns its volumes again.
-        if self.catalog.definition(id).is_none()
-            && let Some(Some(restored)) = self.apps.get_mut(id)
-        {
+        let undoes_deletion = self.catalog.definition(id).is_none();
+        if undoes_deletion && let Some(Some(restored)) = self.apps.get_mut(id) {
             restored.created = earlier.created;
             restored.number = earlier.number.map(|it| it + 1);
         }
         Ok(())
     }
 
-    /// Gives up a deployment.
+    /// The configuration whose instances survive a return to `earlier`; all others are replaced.
+    ///
+    /// Usually that is the one of `earlier`. But suppose that v2 only restarted v1, and has replaced all its instances.
+    /// They already have the settings of v1, so a return to v1 takes the configuration of v2, and restarts nothing.
+    fn config_to_return_to(&self, earlier: &Definition) -> Version {
+        let id = &earlier.app.id;
+        let service = self.catalog.services.get(id);
+        let mut instances = service.into_iter().flat_map(|it| it.instances());
+        let earlier_still_runs = instances.any(|it| it.is_active() && it.runs_config_of(earlier));
+        match self.catalog.definition(id) {
+            Some(newest) if !earlier_still_runs && newest.app.has_config_of(&earlier.app) => {
+                newest.config
+            }
+            _ => earlier.config,
+        }
+    }
+
+    /// The number of instances with which `earlier` serves while its upgrade is paused, as for a canary. If the app
+    /// was scaled from 3 to 5 during the pause, a rollback keeps 5. `None` if there is no such upgrade.
+    fn count_during_paused_upgrade_from(&self, earlier: &Definition) -> Option<u32> {
+        let newest = self.catalog.definition(&earlier.app.id)?;
+        let serving = newest.progress.fallback?;
+        (newest.progress.is_at_gate() && serving.version == earlier.version)
+            .then_some(serving.instances)
+    }
+
+    /// Ends a deployment unfinished. An automatic rollback records its own reason in place of `reason`.
     pub(super) fn abandon_deployment(
         &mut self,
         deployment: &'a Deployment,

@@ -20,11 +20,14 @@ impl Draft<'_> {
         self.roll_back_or_halt_dependents()?;
         self.make_dependents_wait()?;
         self.deployment.changes = dependencies::changes(&self)?;
+        // Without this flag an app waits for all apps of earlier steps, the only order that older masters know. A
+        // deployment of one step has nothing to wait for, and needs no flag.
         self.deployment.apps_await_only_own_dependencies = self.deployment.n_steps() > 1
             && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;
         self.take_locks()?;
         if !self.is_authorized.get() {
-            // The request named nothing, so no right was checked. A caller without rights must not cause a write.
+            // A failed authorization has already returned an error. Here the request touched no app or group, so no
+            // right was checked at all. A caller without rights must not cause a write.
             return Ok(Plan {
                 deployment: self.deployment,
                 writes: Vec::new(),
@@ -42,8 +45,8 @@ impl Draft<'_> {
         })
     }
 
-    /// Whether the request only stops, scales down, promotes or removes. Such a request needs no free deployment
-    /// slot, and has a higher limit in the document store.
+    /// Whether the request only stops, scales down, promotes a canary or removes. Such a request needs no free
+    /// deployment slot, and has a higher limit in the document store.
     pub(super) fn is_reduction(&self) -> bool {
         let is_scaled_down = |after: &Definition| {
             let before = self.catalog.definition(&after.app.id);
@@ -75,11 +78,11 @@ impl Draft<'_> {
             *by_author.entry(deployment.author.as_deref()).or_default() += 1;
         }
         let max = self.context.deployments_max;
-        let replaces_one = !self.abandoned_deployments.is_empty()
+        let frees_a_slot = !self.abandoned_deployments.is_empty()
             || self.predecessors.iter().any(Deployment::is_handed_over);
-        let corrects_one = self.context.force && !self.predecessors.is_empty();
-        if replaces_one
-            || corrects_one
+        let overrides_running_deployment = self.context.force && !self.predecessors.is_empty();
+        if frees_a_slot
+            || overrides_running_deployment
             || self.is_reduction()
             || has_free_slot(&by_author, &self.context.rights.principal(), max)
         {
@@ -91,7 +94,8 @@ impl Draft<'_> {
         )))
     }
 
-    /// The writes of the head document, the new deployment, the apps, the groups and the other deployments that change.
+    /// The writes of the last written version (`Head`), the new deployment, the apps, the groups and the other
+    /// deployments that change.
     fn writes(&self) -> Vec<DocumentWrite> {
         let state = &self.catalog.state;
         let version = self.deployment.version;
@@ -106,13 +110,13 @@ impl Draft<'_> {
         ];
         for (id, definition) in &self.apps {
             let key = DocumentKey::App(id.clone(), version);
-            writes.push(match definition {
-                // A deletion lists the volumes that it destroys. Below this feature level it is stored as null.
-                None if self.catalog.feature_level >= FEATURE_LEVEL_ORPHANS => {
-                    key.put(state, &self.deletion(id), author)
-                }
-                _ => key.put(state, definition, author),
-            });
+            // A deletion lists the volumes that it destroys. Below this feature level it is stored as null.
+            let is_deletion = definition.is_none();
+            if is_deletion && self.catalog.feature_level >= FEATURE_LEVEL_ORPHANS {
+                writes.push(key.put(state, &self.deletion(id), author));
+            } else {
+                writes.push(key.put(state, definition, author));
+            }
         }
         for (id, group) in &self.groups {
             let key = DocumentKey::Group(id.clone());
@@ -124,6 +128,13 @@ impl Draft<'_> {
                 None => key.remove(state),
             });
         }
+        self.add_writes_of_other_deployments(&mut writes);
+        writes
+    }
+
+    /// Ends the abandoned deployments as failed, and stores the changed predecessors.
+    fn add_writes_of_other_deployments(&self, writes: &mut Vec<DocumentWrite>) {
+        let state = &self.catalog.state;
         for (deployment, reason) in self.abandoned_deployments.values() {
             let end = Some(DeploymentEnd {
                 at: self.context.now,
@@ -140,6 +151,5 @@ impl Draft<'_> {
             let key = DocumentKey::Deployment(predecessor.id.clone());
             writes.push(key.put(state, predecessor, predecessor.author.as_deref()));
         }
-        writes
     }
 }

@@ -17,6 +17,10 @@ use crate::{Definition, Error, PathId};
 /// added later.
 const RESERVED_BYTES: usize = 1024;
 
+/// Writes of an entry that apps and groups cannot use: the head document, which every request rewrites, the request's
+/// deployment, and the end of one other deployment. A rollback needs the third to end the deployment that it undoes.
+const RESERVED_WRITES: usize = 3;
+
 const ENTRY_ADVICE: &str = "split the request, or raise --max-proposal-bytes on all masters";
 
 impl Draft<'_> {
@@ -76,6 +80,7 @@ impl Draft<'_> {
             _ if is_rewrite => None,
             // The progress that this version inherits may already fill a part of `RESERVED_BYTES`.
             Some(DocumentKey::App(id, _)) if self.continues_rollout(&id) => None,
+            // Other new documents, such as a version of an app, keep the limit of the first feature level at all levels.
             _ => Some((DocumentLimits::FIRST.document_bytes, "make it smaller")),
         }
     }
@@ -107,11 +112,10 @@ impl Draft<'_> {
 
     /// Checks that the number of writes fits in one entry.
     pub(super) fn check_write_count(&self) -> Result<(), Error> {
-        // Three writes are set aside: the head document, which every request rewrites, its deployment, and the end of one
-        // other deployment. The request that rolls this deployment back needs the third.
-        let max = self.limits().writes - 3;
-        let n_deployments = self.abandoned_deployments.len() + self.predecessors.len();
-        let n_further_deployments = n_deployments.saturating_sub(1);
+        let max = self.limits().writes - RESERVED_WRITES;
+        // The request rewrites each deployment that it ends or takes apps from. `RESERVED_WRITES` covers one of them.
+        let n_superseded = self.abandoned_deployments.len() + self.predecessors.len();
+        let n_further_deployments = n_superseded.saturating_sub(1);
         let n_writes = self.apps.len()
             + self.groups.len()
             + self.progress_writes.len()

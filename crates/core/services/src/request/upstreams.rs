@@ -19,22 +19,25 @@ impl Draft<'_> {
         let mut bound = Vec::new();
         for definition in self.apps.values().flatten() {
             let app = &definition.app;
-            if let Some(upstreams) = self.upstreams_of_config(definition) {
+            if let Some(upstreams) = self.already_bound_upstreams(definition) {
                 bound.push(upstreams);
                 continue;
             }
-            let before = self.catalog.definition(&app.id).map(|it| &it.upstreams);
-            let own_role = rights.has_acls().then_some(app.role.as_str());
-            let role_of = |target: &str| {
-                self.role_of(target)
-                    .unwrap_or_else(|| role_of_missing_app(state, target, before, own_role))
+            // A stable port is tied to the role of the called app, so that another team cannot take over that app's id.
+            // If the called app does not exist, the role is that of the earlier binding or, with ACLs, the caller's.
+            let bound_before = self.catalog.definition(&app.id).map(|it| &it.upstreams);
+            let calling_role = rights.has_acls().then_some(app.role.as_str());
+            let role_of_target = |target: &str| {
+                self.role_of(target).unwrap_or_else(|| {
+                    role_of_missing_app(state, target, bound_before, calling_role)
+                })
             };
             let table = table.get_or_insert_with(|| PortTable::read(state));
             bound.push(table.bind(
                 &app.upstreams,
                 self.context.stable_ports,
                 rights.principal(),
-                role_of,
+                role_of_target,
             )?);
         }
         for (definition, upstreams) in self.apps.values_mut().flatten().zip(bound) {
@@ -45,7 +48,7 @@ impl Draft<'_> {
 
     /// The bound upstreams of a stored version or an instance with the same configuration; `None` if they are yet to
     /// be bound.
-    fn upstreams_of_config(&self, definition: &Definition) -> Option<BoundUpstreams> {
+    fn already_bound_upstreams(&self, definition: &Definition) -> Option<BoundUpstreams> {
         if definition.app.upstreams.is_empty() {
             return Some(BoundUpstreams::new());
         }

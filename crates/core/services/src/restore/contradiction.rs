@@ -1,8 +1,8 @@
 //! The search for a *contradiction*: a report of the agents which shows that an app was changed after the restored
-//! backup.
+//! backup. Such an app is held: nothing of it is launched or killed until a user decides.
 //!
-//! A `RestoreReview` has the app's version and number of instances in the backup. The *former* instances were launched
-//! before the restore. `awaits_agents` is true while the cluster still waits for agents to report their tasks.
+//! A `RestoreReview` has the app's version, configuration and number of instances in the backup. `awaits_agents` is
+//! true while the cluster still waits for agents to report their tasks.
 
 use regency_state::State;
 use regency_types::AgentId;
@@ -12,7 +12,7 @@ use super::{RestoreReview, boot_of, is_reported_active};
 use crate::app::App;
 use crate::{Instance, Service, Version};
 
-/// The report of the agents that holds an app.
+/// The reason that an app is held after a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Contradiction {
@@ -29,9 +29,8 @@ pub(crate) enum Contradiction {
 }
 
 impl RestoreReview {
-    /// The contradiction that holds the app now. One that was found earlier stays, with exceptions: a report of
-    /// another version replaces a lesser one, the count of `MoreInstances` can rise, and `AllEnded` is judged again
-    /// when an instance is reported.
+    /// The contradiction that holds the app now: another version, or else more instances, or else ended instances.
+    /// The first two stay once found, even if their instances end. `AllEnded` stays until an instance is reported.
     pub(super) fn find_contradiction(
         &self,
         state: &State,
@@ -39,11 +38,7 @@ impl RestoreReview {
         awaits_agents: bool,
     ) -> Option<Contradiction> {
         let Some(app) = service.definition().map(|it| &it.app) else {
-            let has_leftovers = service.deletion_version().is_some() && !awaits_agents;
-            if self.contradiction.is_none() && has_leftovers {
-                return Some(Contradiction::NotRemoved);
-            }
-            return self.contradiction;
+            return self.contradiction_of_undefined_app(service, awaits_agents);
         };
         let earlier = self.contradiction;
         if let Some(Contradiction::OtherVersion(_) | Contradiction::Unreadable) = earlier {
@@ -62,12 +57,33 @@ impl RestoreReview {
         if earlier == Some(Contradiction::AllEnded) && n_reported == 0 {
             return earlier;
         }
-        if !awaits_agents
-            && self.has_ended_unexplained(state, service, app.has_persistent_volumes())
-        {
-            return Some(Contradiction::AllEnded);
-        }
-        None
+        // An app whose instances have all ended was probably stopped after the backup.
+        let seems_stopped =
+            !awaits_agents && self.have_instances_ended_unexpectedly(state, service, app);
+        seems_stopped.then_some(Contradiction::AllEnded)
+    }
+
+    fn have_instances_ended_unexpectedly(
+        &self,
+        state: &State,
+        service: &Service,
+        app: &App,
+    ) -> bool {
+        let has_volumes = app.has_persistent_volumes();
+        self.expects_running_instances(state, has_volumes)
+            && self.have_all_instances_ended(state, service, has_volumes)
+    }
+
+    /// The review of a removed app is deleted when its last instance and volume are gone. So if the review outlasts
+    /// the wait for agents, they still have some.
+    fn contradiction_of_undefined_app(
+        &self,
+        service: &Service,
+        awaits_agents: bool,
+    ) -> Option<Contradiction> {
+        let has_leftovers = service.deletion_version().is_some() && !awaits_agents;
+        self.contradiction
+            .or(has_leftovers.then_some(Contradiction::NotRemoved))
     }
 
     /// Whether the app was scaled up after the backup: more instances are reported than the backup or the definition
@@ -82,37 +98,46 @@ impl RestoreReview {
         has_too_many && newer.any(Instance::is_active)
     }
 
-    /// Whether all instances of the backup have ended, which suggests that the app was stopped after it. A reboot of
-    /// their machines explains that too, but is not trusted for an app with volumes.
-    fn has_ended_unexplained(&self, state: &State, service: &Service, has_volumes: bool) -> bool {
-        let has_same_boot =
-            |agent: &AgentId, boot: &String| boot_of(state, agent).as_ref() == Some(boot);
-        let is_unexplained = self
-            .agent_boot_ids
+    /// Whether an instance of the backup should still run. `agent_boot_ids` has the agents of those instances, until
+    /// one is found running. A reboot of an agent excuses the end of its instances, except in an app with volumes.
+    fn expects_running_instances(&self, state: &State, has_volumes: bool) -> bool {
+        if has_volumes {
+            return !self.agent_boot_ids.is_empty();
+        }
+        self.agent_boot_ids
             .iter()
-            .any(|(agent, boot)| has_volumes || has_same_boot(agent, boot));
+            .any(|(agent, boot_in_backup)| boot_of(state, agent).as_ref() == Some(boot_in_backup))
+    }
+
+    fn have_all_instances_ended(
+        &self,
+        state: &State,
+        service: &Service,
+        has_volumes: bool,
+    ) -> bool {
         let is_unreported =
             |agent: &AgentId| state.agent(agent).is_some_and(|it| it.awaits_inventory);
         // With volumes, once one agent has reported, the instances on unreported agents count as ended. Otherwise an
         // absent agent would prevent the hold, and the backup's version would start on the data of the others.
-        let ignores_unreported = has_volumes && !self.agent_boot_ids.keys().all(is_unreported);
-        let have_ended = service.instances.values().all(|instance| {
+        let has_any_agent_reported = || !self.agent_boot_ids.keys().all(is_unreported);
+        let ignores_unreported = has_volumes && has_any_agent_reported();
+        service.instances.values().all(|instance| {
             instance.task.is_terminal()
                 || (ignores_unreported && is_unreported(&instance.task.agent))
-        });
-        have_ended && is_unexplained
+        })
     }
 
     /// The newest version after the backup that runs with another configuration, or that has written to a volume.
     fn other_version(&self, service: &Service) -> Option<Version> {
         let app = &service.definition()?.app;
-        let changed = self.former_instances(service).filter(|it| {
+        // An instance that has ended counts only if it may have left data on a volume.
+        let reconfigured = self.former_instances(service).filter(|it| {
             it.labels.config != self.config && (it.is_active() || app.has_persistent_volumes())
         });
-        let sets = service.volumes.values().filter(|it| it.role == app.role);
-        let newest = changed
+        let volumes = service.volumes.values().filter(|it| it.role == app.role);
+        let newest = reconfigured
             .map(Instance::version)
-            .chain(sets.map(|it| it.created))
+            .chain(volumes.map(|it| it.created))
             .max();
         newest.filter(|it| *it > self.version)
     }
@@ -125,7 +150,7 @@ impl RestoreReview {
         current.filter(|it| is_reported_active(state, it)).count() as u32
     }
 
-    /// The instances that this cluster did not launch.
+    /// The instances that were launched before the restore: those known only from agents, and those of the backup.
     fn former_instances<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Instance> {
         let instances = service.instances.values().map(|it| &**it);
         instances

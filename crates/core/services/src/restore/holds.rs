@@ -63,7 +63,8 @@ impl Service {
     pub(crate) fn is_under_restore_review(&self) -> bool {
         let review = self.review.as_ref();
         review.is_some_and(|review| {
-            // The review keeps the boot ids of the app's agents only until an instance is found running.
+            // If no instance is reported, the boot ids of its agents tell a reboot from an app that was stopped after
+            // the backup. A running instance settles that question, and clears them.
             let awaits_running_instance = !review.agent_boot_ids.is_empty();
             awaits_running_instance || review.contradiction.is_some() || review.is_superseded(self)
         })

@@ -48,19 +48,19 @@ impl Counts {
     fn adjust(&mut self, instance: &Instance, delta: isize) {
         let is_staged = matches!(instance.state(), TaskState::Staging | TaskState::Starting);
         let runs = instance.state() == TaskState::Running;
-        let adjust = |count: &mut usize, applies: bool| {
+        let add_delta_if = |count: &mut usize, applies: bool| {
             *count = count.strict_add_signed(delta * isize::from(applies));
         };
-        adjust(&mut self.staged, is_staged);
-        adjust(&mut self.running, runs);
-        adjust(&mut self.healthy, runs && instance.healthy == Some(true));
-        adjust(&mut self.unhealthy, runs && instance.healthy == Some(false));
-        adjust(&mut self.serving, instance.is_serving());
-        adjust(
+        add_delta_if(&mut self.staged, is_staged);
+        add_delta_if(&mut self.running, runs);
+        add_delta_if(&mut self.healthy, runs && instance.healthy == Some(true));
+        add_delta_if(&mut self.unhealthy, runs && instance.healthy == Some(false));
+        add_delta_if(&mut self.serving, instance.is_serving());
+        add_delta_if(
             &mut self.live_and_reachable,
             instance.is_live_and_reachable(),
         );
-        adjust(
+        add_delta_if(
             &mut self.on_draining_agents,
             instance.is_on_draining_agent && instance.is_active(),
         );

@@ -28,7 +28,8 @@ pub struct Definition {
     pub config: Version,
     /// The version that created the app.
     pub created: Version,
-    /// See [`crate::Service::version_number`]. Earlier releases lack and ignore this field and the next two.
+    /// Its number among the app's versions; see [`crate::Service::version_number`].
+    /// Earlier releases lack and ignore this field and the next two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) number: Option<u32>,
     /// The outcome of the version that it replaced.
@@ -37,14 +38,15 @@ pub struct Definition {
     /// Set if an automatic rollback wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_reason: Option<String>,
-    /// The last version in which a user gave the whole app after a restore, and so confirmed it as current.
+    /// After the cluster is restored from a backup, its apps may be outdated. This is the last version in which a user
+    /// then sent the whole app again, and so confirmed it as current.
     #[serde(rename = "confirmed", default, skip_serializing_if = "Option::is_none")]
     pub(crate) confirmed_after_restore: Option<Version>,
-    /// Its upstreams with their stable ports. Versions of one configuration have the same.
+    /// The ports of other apps that its tasks connect to. Versions of one configuration have the same.
     #[serde(default, skip_serializing_if = "BoundUpstreams::is_empty")]
     pub upstreams: BoundUpstreams,
-    /// The decision on its host names and routes. Absent if it has no labels for routes and no name was withheld, and
-    /// in versions of earlier releases.
+    /// The result of checking the host names that the app asks for: which had another owner, and whether the user was
+    /// allowed to publish any route. `None` if it has no routes and got all its names, or an earlier release wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) names: Option<NameGrant>,
     /// The steps that its rollout has yet to pass, such as `beforeDeploy` or a canary.

@@ -131,10 +131,11 @@ impl Service {
             let running = self
                 .instances()
                 .filter(|it| it.runs_config_of(definition) && it.passes_checks());
-            !definition.progress.is_at_gate()
-                && app.health_checks.is_empty()
+            let has_only_default_uptime = app.health_checks.is_empty()
                 && app.readiness_checks.is_empty()
-                && app.min_uptime_seconds().is_none()
+                && app.min_uptime_seconds().is_none();
+            !definition.progress.is_at_gate()
+                && has_only_default_uptime
                 && running.count() >= app.instances as usize
         })
     }

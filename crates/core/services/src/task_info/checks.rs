@@ -29,7 +29,8 @@ impl InstanceLaunch<'_> {
         })
     }
 
-    /// The readiness check, or else the app's `check`.
+    /// The one check of a Mesos task whose result is only reported, and never kills it. It carries the app's readiness
+    /// check, or else the app's field `check`.
     pub(super) fn general_check(&self) -> Option<v1::CheckInfo> {
         let app = &self.definition.app;
         let readiness = app.readiness_checks.first();
@@ -83,12 +84,16 @@ impl InstanceLaunch<'_> {
         let Some(number) = check.port else {
             return self.inner_port(check.port_index);
         };
-        // An external check names a port of the agent. Translate it, unless the container has that number too.
-        let is_host_port = || check.is_external() && ports.iter().all(|it| it.container != number);
-        match ports.iter().position(|it| it.host == Some(number)) {
-            Some(index) if is_host_port() => self.inner_port(Some(index)),
-            _ => number.into(),
+        // An external check names a port of the agent, but runs in the task's network. So if host port 31000 is mapped
+        // to container port 80, a check of 31000 goes to 80.
+        let is_container_port = ports.iter().any(|it| it.container == number);
+        if check.is_external()
+            && !is_container_port
+            && let Some(index) = ports.iter().position(|it| it.host == Some(number))
+        {
+            return self.inner_port(Some(index));
         }
+        number.into()
     }
 
     fn health_check(&self, check: &HealthCheck) -> v1::HealthCheck {
@@ -151,6 +156,17 @@ impl InstanceLaunch<'_> {
         }
     }
 
+    /// The port of an HTTP or TCP check: given by number or by index, or else the app's first.
+    fn target_port(&self, check: &Check) -> u32 {
+        let Some(target) = check.target() else {
+            return 0;
+        };
+        match target.port {
+            Some(number) => number.into(),
+            None => self.inner_port(Some(target.port_index.unwrap_or(0))),
+        }
+    }
+
     fn plain_check(&self, check: &Check) -> v1::CheckInfo {
         let mut info = v1::CheckInfo {
             delay_seconds: Some(check.delay_seconds.into()),
@@ -158,13 +174,9 @@ impl InstanceLaunch<'_> {
             timeout_seconds: Some(check.timeout_seconds.into()),
             ..v1::CheckInfo::default()
         };
-        // A command check has no target, and its port is unused. A target that names no port means the app's first.
-        let port = check.target().map_or(0, |target| {
-            let indexed = || self.inner_port(target.port_index.or(Some(0)));
-            target.port.map_or_else(indexed, u32::from)
-        });
         if let Some(http) = &check.http {
             info.set_type(check_info::Type::Http);
+            let port = self.target_port(check);
             let path = http.path.clone();
             info.http = Some(check_info::Http { port, path });
         } else if let Some(exec) = &check.exec {
@@ -173,6 +185,7 @@ impl InstanceLaunch<'_> {
             info.command = Some(check_info::Command { command });
         } else {
             info.set_type(check_info::Type::Tcp);
+            let port = self.target_port(check);
             info.tcp = Some(check_info::Tcp { port });
         }
         info

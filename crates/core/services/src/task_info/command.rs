@@ -53,7 +53,7 @@ impl InstanceLaunch<'_> {
             if name.len().max(value.len()) <= LABEL_BYTES_MAX && !value.contains('\0') {
                 // The label `a--b` is set as `A__B`, as in earlier releases, and as `A_B`, as in Marathon.
                 let legacy_name = variable_name(name);
-                let marathon_name = label_variable_name(name);
+                let marathon_name = collapsed_variable_name(name);
                 set(&format!("MARATHON_APP_LABEL_{legacy_name}"), value);
                 set(&format!("MARATHON_APP_LABEL_{marathon_name}"), value);
                 names.push(marathon_name);
@@ -71,6 +71,7 @@ impl InstanceLaunch<'_> {
         for (index, (port, host_port)) in app.ports().iter().zip(self.host_ports).enumerate() {
             let number = host_port.unwrap_or(port.container);
             let has_container_port = port.container != 0;
+            // `service` is the app's cluster-wide port, which load balancers listen on.
             let declared = if has_container_port {
                 port.container
             } else {
@@ -108,9 +109,9 @@ fn variable_name(text: &str) -> String {
 
 /// Like `variable_name`, but a run of characters that a name cannot have becomes one underscore (`labelsToEnvVars` in
 /// Marathon's `TaskBuilder.scala`).
-fn label_variable_name(text: &str) -> String {
-    let is_other = |it: &char| !it.is_ascii_alphanumeric() && *it != '_';
+fn collapsed_variable_name(text: &str) -> String {
+    let is_illegal = |it: &char| !it.is_ascii_alphanumeric() && *it != '_';
     let mut characters: Vec<char> = text.chars().collect();
-    characters.dedup_by(|a, b| is_other(a) && is_other(b));
+    characters.dedup_by(|a, b| is_illegal(a) && is_illegal(b));
     variable_name(&String::from_iter(characters))
 }

@@ -44,7 +44,10 @@ pub(super) fn extension(app: &App) -> Option<Box<TaskExtension>> {
 /// least what the instance requests, since the masters refuse a lower limit.
 pub(super) fn instance_limit(app: &App, resource: &str, main: f64) -> f64 {
     // Both lists of amounts begin with `[cpus, mem]`.
-    let index = usize::from(resource == "mem");
+    let index = match resource {
+        "mem" => 1,
+        _ => 0,
+    };
     let sidecars = app.sidecars.iter().map(|it| it.sidecar_amounts()[index]);
     (main + sidecars.sum::<f64>()).max(app.instance_amounts()[index])
 }

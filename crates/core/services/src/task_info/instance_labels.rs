@@ -40,9 +40,10 @@ impl InstanceLabels {
         let definition = launch.definition;
         let checks = definition.app.readiness_checks.iter();
         let app = &definition.app;
-        let is_unchecked_upgrade = definition.config != definition.created
-            && app.health_checks.is_empty()
-            && app.readiness_checks.is_empty();
+        // The first configuration has the version that created the app.
+        let is_upgrade = definition.config != definition.created;
+        let is_unchecked_upgrade =
+            is_upgrade && app.health_checks.is_empty() && app.readiness_checks.is_empty();
         let warm_up = app
             .min_uptime_seconds()
             .or(is_unchecked_upgrade.then_some(UPGRADE_WARM_UP_SECONDS));
@@ -88,6 +89,7 @@ impl InstanceLabels {
                 .find(|it| it.key.strip_prefix(LABEL_PREFIX) == Some(name));
             found?.value.as_deref()
         };
+        // A missing label is an empty list; a malformed one is `None`.
         let numbers = |name| {
             let words = label(name).into_iter().flat_map(|list| list.split(','));
             words

@@ -22,7 +22,8 @@ pub struct Embed {
     pub last_failure: bool,
     /// `taskStats`, if set. The value is the current time, from which the ages of tasks are computed.
     pub stats: Option<WallTime>,
-    /// `condition` and the other fields that Marathon lacks, if set. The value is the current time.
+    /// `condition`, if set; the value is the current time. Marathon's clients never ask for it, so it also selects the
+    /// other fields that Marathon lacks.
     pub condition: Option<WallTime>,
 }
 

@@ -147,7 +147,8 @@ pub struct TaskFailure<'a> {
 }
 
 impl TaskFailure<'_> {
-    /// The init step or sidecar that its agent names as the cause.
+    /// The name of the init step or sidecar that caused the failure. The agent begins the message with it, as in
+    /// `Sidecar 'proxy' …`.
     #[must_use]
     pub fn member(&self) -> Option<&str> {
         let rest = ["Init step '", "Sidecar '"]

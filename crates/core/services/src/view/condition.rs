@@ -18,6 +18,7 @@ impl Service {
         if progress.halt_reason.is_some() {
             return Some(RolloutGate::Halted);
         }
+        // A failed `beforeDeploy` is shown even while the version also waits for its dependencies.
         if progress.awaits_dependencies_since.is_some()
             && progress.before_deploy_failure().is_none()
         {
@@ -57,6 +58,11 @@ pub(super) fn condition<'a>(
     let counts = service.counts();
     let failures = service.failures();
     let attempts = failures.iter().flat_map(|it| &it.attempts);
+    let awaited_app = if newest.progress.awaits_dependencies_since.is_some() {
+        awaited_dependency(catalog, &service.id)
+    } else {
+        None
+    };
     AppCondition {
         status: service.status(now).name().into(),
         serving: counts.serving,
@@ -70,11 +76,7 @@ pub(super) fn condition<'a>(
         failures: attempts.map(|it| task::failure(it)).collect(),
         obstacle: service.obstacle(),
         gate: service.gate(),
-        awaited_app: newest
-            .progress
-            .awaits_dependencies_since
-            .and_then(|_| awaited_dependency(catalog, &service.id))
-            .map(ToString::to_string),
+        awaited_app: awaited_app.map(ToString::to_string),
         before_deploy_job: newest
             .progress
             .before_deploy

@@ -36,14 +36,17 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
         .current_step(catalog)
         .filter(|_| deployment.end.is_none());
     let waiting = deployment.waiting_apps(catalog);
-    // An app of a later step is under way too, if none of its own dependencies holds it up.
-    let is_ahead = |change: &AppChange| {
+    // Steps order the apps by their dependencies. If each app waits only for its own dependencies, and not for the whole
+    // step before it, an app of a later step may be under way already.
+    let has_started_early = |change: &AppChange| {
         deployment.apps_await_only_own_dependencies
             && !waiting.contains_key(&change.app)
             && !change.is_done(catalog)
     };
     let is_current = |change: &&AppChange| {
-        current.is_some_and(|step| change.step == step || (change.step > step && is_ahead(change)))
+        current.is_some_and(|step| {
+            change.step == step || (change.step > step && has_started_early(change))
+        })
     };
     let actions = deployment.changes.iter().filter(is_current).map(|change| {
         let service = catalog.service(&change.app);

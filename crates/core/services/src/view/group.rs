@@ -86,14 +86,17 @@ pub(crate) fn apps_at<'a>(
     }
     let mut apps = BTreeMap::new();
     for service in catalog.services_within(id) {
-        let mut kept = service.history.values().filter_map(|it| it.definition());
+        let existed_at_version = || {
+            let mut definitions = service.history.values().filter_map(|it| it.definition());
+            definitions.any(|it| it.created <= version)
+        };
         // The app's last revision at or before `version`.
         match service.history.get_prev(&version) {
             Some((_, revision)) => {
                 apps.extend(revision.definition().map(|it| (service.id.clone(), &**it)))
             }
-            // The app existed at that version, but its definition of that time is no longer kept.
-            None if kept.any(|it| it.created <= version) => return Err(not_kept()),
+            // The app's definition of that time is no longer kept.
+            None if existed_at_version() => return Err(not_kept()),
             None => {}
         }
     }
@@ -117,27 +120,9 @@ fn tree<'a>(
     groups: BTreeSet<PathId>,
     apps: impl Iterator<Item = (&'a Definition, Value)>,
 ) -> Value {
-    let encode = |id: &PathId, members: GroupMembers| {
-        let stored = catalog.groups.get(id);
-        let dependencies = stored.map_or(&[][..], |it| &it.dependencies);
-        let enforce_role = stored.is_some_and(|it| it.enforce_role).then_some(true);
-        // The members are moved in afterwards, since encoding would copy them at each level.
-        let mut json = json!(AppGroup {
-            id,
-            version: members.version,
-            dependencies,
-            pods: &[],
-            enforce_role,
-            apps: Vec::new(),
-            groups: Vec::new()
-        });
-        json["apps"] = members.apps.into();
-        json["groups"] = members.groups.into_iter().rev().collect();
-        json
-    };
-    let mut all: BTreeMap<PathId, GroupMembers> = BTreeMap::new();
+    let mut by_group: BTreeMap<PathId, GroupMembers> = BTreeMap::new();
     for (definition, json) in apps {
-        let members = all.entry(definition.app.id.parent()).or_default();
+        let members = by_group.entry(definition.app.id.parent()).or_default();
         members.apps.push(json);
         members.version = members.version.max(definition.version);
     }
@@ -147,18 +132,38 @@ fn tree<'a>(
         .rev()
         .filter(|id| *id != top && id.is_within(top))
     {
-        let mut members = all.remove(id).unwrap_or_default();
+        let mut members = by_group.remove(id).unwrap_or_default();
         let own_version = catalog.groups.get(id).map(|group| group.version);
         members.version = members.version.max(own_version.unwrap_or_default());
-        let parent = all.entry(id.parent()).or_default();
+        let parent = by_group.entry(id.parent()).or_default();
         parent.version = parent.version.max(members.version);
-        parent.groups.push(encode(id, members));
+        parent.groups.push(group_json(catalog, id, members));
     }
-    encode(
+    group_json(
+        catalog,
         top,
         GroupMembers {
             version,
-            ..all.remove(top).unwrap_or_default()
+            ..by_group.remove(top).unwrap_or_default()
         },
     )
+}
+
+fn group_json(catalog: &Catalog, id: &PathId, members: GroupMembers) -> Value {
+    let stored = catalog.groups.get(id);
+    let dependencies = stored.map_or(&[][..], |it| &it.dependencies);
+    let enforce_role = stored.is_some_and(|it| it.enforce_role).then_some(true);
+    // The members are moved in afterwards, since encoding would copy them at each level.
+    let mut json = json!(AppGroup {
+        id,
+        version: members.version,
+        dependencies,
+        pods: &[],
+        enforce_role,
+        apps: Vec::new(),
+        groups: Vec::new()
+    });
+    json["apps"] = members.apps.into();
+    json["groups"] = members.groups.into_iter().rev().collect();
+    json
 }

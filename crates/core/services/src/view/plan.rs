@@ -45,7 +45,8 @@ pub fn changes(
 ) -> Vec<ChangePlan> {
     let mut cluster =
         Cluster::for_status_queries(&after.state, &after.hosts, context.conditions, context.runs);
-    // A claim keeps room for its owner. Those of the changed apps are left out, so that these may use their room.
+    // A claim is the planner's record that keeps resources for a waiting app or run. The claims of the changed apps are
+    // left out, so that their new instances may use those resources.
     let changed: BTreeSet<Owner> = deployment
         .changes
         .iter()
@@ -56,8 +57,9 @@ pub fn changes(
     let mut trial = Trial::new(cluster);
     let may_see = |rival: Rival<'_>| super::queue::may_see(after, rights, rival);
     let mut all = Vec::new();
+    // These two bound the work for the whole request: comparing fields, and evaluating regular expressions.
     let mut field_budget = FieldBudget::default();
-    let mut patterns = PatternBudget::default();
+    let mut pattern_budget = PatternBudget::default();
     let wiped = after.wiped_instances();
     for service in deployment
         .changes
@@ -72,12 +74,14 @@ pub fn changes(
             (None, Some(_)) => "create",
             (Some(_), Some(_)) => "update",
         };
-        let visible_old = old.filter(|it| rights.may_view(Some(&it.app.run_as())));
-        let mut fields = Vec::new();
-        if let (Some(old), Some(new)) = (visible_old, new) {
-            fields = field_budget.compare(&old.app, &new.app);
-            fields.extend(author_change(old.author.as_deref(), new.author.as_deref()));
-        }
+        let fields = match (old, new) {
+            (Some(old), Some(new)) if rights.may_view(Some(&old.app.run_as())) => {
+                let mut fields = field_budget.compare(&old.app, &new.app);
+                fields.extend(author_change(old.author.as_deref(), new.author.as_deref()));
+                fields
+            }
+            _ => Vec::new(),
+        };
         let mut plan = ChangePlan {
             id: service.id.to_string(),
             action: action.to_owned(),
@@ -90,10 +94,10 @@ pub fn changes(
             warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
             volumes: super::volume::changes(service, &wiped, rights),
         };
-        // Trying a placement evaluates the regular expressions in constraints, whose cost per request is limited. When
-        // a group is scaled or rolled back, they come from stored apps, so the check of the request has not seen them.
+        // The patterns in a request's body were already limited when it was read. But scaling or rolling back a group
+        // brings in the constraints of stored apps, so the limit is checked here too.
         let are_patterns_too_costly =
-            new.is_some_and(|it| patterns.charge(&it.app.constraints, "").is_err());
+            new.is_some_and(|it| pattern_budget.charge(&it.app.constraints, "").is_err());
         plan.obstacle = if are_patterns_too_costly {
             (plan.starts > 0).then(|| "not tried, because the request is too large".to_owned())
         } else {
@@ -113,7 +117,8 @@ pub fn changes(
     all
 }
 
-/// The effect of a wipe. It changes no definition, but replaces instances and destroys their volumes.
+/// The effect of a request that kills instances and wipes (destroys) their volumes. It changes no definition, so each
+/// killed instance is replaced.
 fn wipe_plans(
     catalog: &Catalog,
     deployment: &Deployment,

@@ -88,13 +88,12 @@ impl<'a> QueueView<'a> {
                     .diagnose(self.catalog, self.region, &mut self.cluster)
                     .cause;
                 let reason = cause.describe(&|rival| may_see(self.catalog, self.rights, rival));
-                // A count of 0 means that the app lacks no instance, but must stop an old one before its successor
-                // starts.
-                match demand.count {
-                    0 => format!(
-                        "the old instance keeps running until its successor has room: {reason}"
-                    ),
-                    _ => reason,
+                // An app that lacks no instance is in the queue only to replace one, which must stop first.
+                let is_only_replacing = demand.count == 0;
+                if is_only_replacing {
+                    format!("the old instance keeps running until its successor has room: {reason}")
+                } else {
+                    reason
                 }
             }
         }

@@ -15,19 +15,10 @@ use crate::{Catalog, Definition, Deployment, Instance, PathId, Service};
 /// The tasks of an app. An instance that has volumes and no task is listed as finished, as in Marathon.
 pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     let definition = service.definition().map(|it| &**it);
-    // A running instance that should get no traffic yet may be shown as starting. Traefik reads readiness only during
-    // a deployment (`pkg/provider/marathon/readiness.go`), and neither autoscaling nor an evacuation starts one.
-    let hides_unready = definition
-        .is_some_and(|it| it.app.autoscale.is_some() || it.app.shutdown_delay_seconds.is_some())
-        || service.counts().on_draining_agents > 0;
+    let shows_unready_as_starting = needs_readiness_in_state(service);
     let tasks = service.instances().map(move |instance| {
         let mut json = task(instance, definition);
-        let is_unready = || {
-            instance.state() == TaskState::Running
-                && !service.takes_traffic(instance)
-                && instance.healthy != Some(false)
-        };
-        if hides_unready && is_unready() {
+        if shows_unready_as_starting && is_running_but_unready(service, instance) {
             json["state"] = TaskState::Starting.name().into();
         }
         json
@@ -37,6 +28,26 @@ pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
             .idle_volumes()
             .filter_map(move |it| idle_instance(service, it)),
     )
+}
+
+/// Whether an instance that is not ready must be listed as starting, so that proxies send it no traffic.
+///
+/// Traefik reads the results of readiness checks only during a deployment (`pkg/provider/marathon/readiness.go`).
+/// Autoscaling and drains launch instances outside deployments, so only the state can tell Traefik to wait.
+///
+/// An app with a shutdown delay needs this too: its new instances get time to warm up even without checks.
+fn needs_readiness_in_state(service: &Service) -> bool {
+    let definition = service.definition();
+    definition
+        .is_some_and(|it| it.app.autoscale.is_some() || it.app.shutdown_delay_seconds.is_some())
+        || service.counts().on_draining_agents > 0
+}
+
+/// An unhealthy instance does not count: its JSON already shows the failed health check.
+fn is_running_but_unready(service: &Service, instance: &Instance) -> bool {
+    instance.state() == TaskState::Running
+        && !service.takes_traffic(instance)
+        && instance.healthy != Some(false)
 }
 
 /// The tasks that a request named to be killed.

@@ -70,33 +70,32 @@ pub(crate) fn app_volumes<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<
             });
         }
         // A lost volume that has come back is idle, and was listed above.
-        for lost in service
-            .ledger
-            .lost
-            .iter()
-            .filter(|it| !idle.contains(&it.instance))
-        {
-            let volume = Volume {
-                name: lost.instance.clone(),
-                app: Some(service.id.to_string()),
-                role: service
-                    .definition()
-                    .map(|it| it.app.role.clone())
-                    .unwrap_or_default(),
-                hostname: lost.hostname.clone(),
-                state: VolumeState::Lost,
-                ..Volume::default()
-            };
-            all.push(AppVolume {
-                service,
-                // Seeing a volume, like stopping its app, needs no right to the app's secrets.
-                run_as: service.run_as().map(RunAs::for_stopping),
-                volume,
-            });
-        }
+        let lost = service.ledger.lost.iter();
+        let still_lost = lost.filter(|it| !idle.contains(&it.instance));
+        all.extend(still_lost.map(|it| lost_volume(service, &it.instance, &it.hostname)));
     }
     all.retain(|it| rights.may_view(it.run_as.as_ref()));
     all
+}
+
+fn lost_volume<'a>(service: &'a Service, instance: &str, hostname: &str) -> AppVolume<'a> {
+    let volume = Volume {
+        name: instance.to_owned(),
+        app: Some(service.id.to_string()),
+        role: service
+            .definition()
+            .map(|it| it.app.role.clone())
+            .unwrap_or_default(),
+        hostname: hostname.to_owned(),
+        state: VolumeState::Lost,
+        ..Volume::default()
+    };
+    AppVolume {
+        service,
+        // Seeing a volume, like stopping its app, needs no right to the app's secrets.
+        run_as: service.run_as().map(RunAs::for_stopping),
+        volume,
+    }
 }
 
 /// The persistent volumes on an agent that belong to no app.

@@ -20,7 +20,7 @@ use crate::app::App;
 use crate::instance::task_id;
 use crate::{Definition, PathId, Version};
 
-// The keys of those labels.
+// The keys of a reservation's labels.
 const APP: &str = "regency.service.app";
 const CREATED: &str = "regency.service.created";
 const INSTANCE: &str = "regency.service.instance";
@@ -136,10 +136,10 @@ pub(crate) fn new_volumes(
             .into(),
         ..Reservation::dynamic(&app.role, None)
     });
-    let volume = |(n, (path, size)): (usize, (&str, u32))| {
+    let volume = |position: usize, path: &str, size: u32| {
         let disk = DiskInfo {
             persistence: Some(Persistence {
-                id: format!("{instance}.{n}"),
+                id: format!("{instance}.{position}"),
                 principal: None,
             }),
             volume: Some(Volume {
@@ -149,13 +149,14 @@ pub(crate) fn new_volumes(
             }),
             source: None,
         };
-        (
-            ResourceKey {
-                disk: Some(Box::new(disk)),
-                ..reserved.clone()
-            },
-            Value::units(size.into()),
-        )
+        let key = ResourceKey {
+            disk: Some(Box::new(disk)),
+            ..reserved.clone()
+        };
+        (key, Value::units(size.into()))
     };
-    app.persistent_volumes().enumerate().map(volume).collect()
+    app.persistent_volumes()
+        .enumerate()
+        .map(|(position, (path, size))| volume(position, path, size))
+        .collect()
 }

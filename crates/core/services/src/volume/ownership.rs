@@ -53,23 +53,27 @@ impl Service {
         let Some(definition) = self.definition() else {
             return all;
         };
-        // An app that has all its volumes adopts no orphan, since its own data may be newer. The exception is an
-        // orphan of a later app on which an instance is active.
+        // An app that has all its volumes adopts no orphan, since its own data may be newer. One that is scaled to
+        // zero adopts only if it has no volume at all.
         let lacks_volumes = n_owned < definition.app.instances.max(1) as usize;
-        let is_newer_and_used = |set: &VolumeSet| {
-            let mut active = self.instances.values().filter(|it| it.is_active());
-            set.created > definition.created
-                && active.any(|it| instance_id_of_task(it.id()) == set.instance)
-        };
         for (set, ownership) in &mut all {
             if *ownership == Ownership::Orphan
-                && (lacks_volumes || is_newer_and_used(set))
+                && (lacks_volumes || self.is_used_by_later_app(set, definition.created))
                 && self.could_adopt(&definition.app, set)
             {
                 *ownership = Ownership::Adoptable;
             }
         }
         all
+    }
+
+    /// Whether an instance runs on a volume of a later app than the one that the version `created` began.
+    ///
+    /// Suppose `/db` is backed up, deleted and created again, and then the backup is restored. The first `/db` is back,
+    /// and takes over the volumes on which the instances of the second still run, even if it has enough of its own.
+    fn is_used_by_later_app(&self, set: &VolumeSet, created: Version) -> bool {
+        let mut active = self.instances.values().filter(|it| it.is_active());
+        set.created > created && active.any(|it| instance_id_of_task(it.id()) == set.instance)
     }
 
     /// The ownership of one volume. Unlike `volume_ownership`, it reports an adoptable volume as an orphan.
@@ -93,23 +97,12 @@ impl Service {
 
     /// Whether a volume is the app's, also while it is being wiped.
     pub(crate) fn owns_volumes(&self, set: &VolumeSet) -> bool {
-        self.ownership(set, &WipedInstances::new()) == Ownership::Owned
+        let no_wipes = WipedInstances::new();
+        self.ownership(set, &no_wipes) == Ownership::Owned
     }
 
     /// The version of the deletion that destroys a volume, unless a rollback has undone it.
     pub(crate) fn deletion_of(&self, set: &VolumeSet) -> Option<Version> {
-        let may_be_undone = |deleted: Version| {
-            let mut later = self
-                .history
-                .range((Bound::Excluded(deleted), Bound::Unbounded));
-            later.any(|(_, revision)| match revision {
-                // A later version continues an app from before the deletion, so it is a rollback.
-                Revision::Defined(definition) => definition.created < deleted,
-                Revision::Deleted(_) => false,
-                // This version may be a rollback, so the data is kept.
-                Revision::Unreadable => true,
-            })
-        };
         self.history.iter().find_map(|(version, revision)| {
             let is_named = match revision {
                 Revision::Deleted(Some(deletion)) => deletion.destroys.contains(&set.instance),
@@ -117,11 +110,25 @@ impl Service {
                 Revision::Deleted(None) => set.created < *version,
                 Revision::Defined(_) | Revision::Unreadable => false,
             };
-            (is_named && !may_be_undone(*version)).then_some(*version)
+            (is_named && !self.may_be_rolled_back(*version)).then_some(*version)
         })
     }
 
-    /// Whether an app has the role, user and layout of a volume. If no record names the user, the role decides.
+    /// Whether a later version may have undone the deletion with the version `deleted`.
+    fn may_be_rolled_back(&self, deleted: Version) -> bool {
+        let mut later = self
+            .history
+            .range((Bound::Excluded(deleted), Bound::Unbounded));
+        later.any(|(_, revision)| match revision {
+            // A later version continues an app from before the deletion, so it is a rollback.
+            Revision::Defined(definition) => definition.created < deleted,
+            Revision::Deleted(_) => false,
+            // This version may be a rollback, so the data is kept.
+            Revision::Unreadable => true,
+        })
+    }
+
+    /// Whether an app has the role, user and layout of a volume. If the volume's user is unknown, any matches.
     pub(crate) fn could_adopt(&self, app: &App, set: &VolumeSet) -> bool {
         set.has_layout_of(app)
             && self
@@ -129,9 +136,12 @@ impl Service {
                 .is_none_or(|it| it.user == app.run_as().user)
     }
 
-    /// The identity that last had a volume, if it is known.
+    /// The user and role that last had a volume; `None` if the user is unknown.
     pub(crate) fn volume_run_as(&self, set: &VolumeSet) -> Option<RunAs> {
-        let owner = self.definition().filter(|_| self.owns_volumes(set));
+        let user_of_owning_app = self
+            .definition()
+            .filter(|_| self.owns_volumes(set))
+            .map(|it| it.app.run_as().user);
         let user_of_instance = || {
             let mut instances = self.instances.values();
             let instance = instances.find(|it| instance_id_of_task(it.id()) == set.instance)?;
@@ -142,12 +152,12 @@ impl Service {
             let former = versions.find(|it| it.created == set.created)?;
             Some(former.app.run_as().user)
         };
-        let user = owner
-            .map(|it| it.app.run_as().user)
+        let user = user_of_owning_app
             .or_else(user_of_instance)
-            .or_else(user_of_former_app);
+            .or_else(user_of_former_app)
+            .or_else(|| set.user.clone())?;
         Some(RunAs {
-            user: user.or_else(|| set.user.clone())?,
+            user,
             roles: vec![set.role.clone()],
             has_volumes: true,
             secrets: Vec::new(),

@@ -76,9 +76,34 @@ impl<'a> PlannedRollout<'a> {
             self.vacate_stopped(trial);
             return None;
         };
-        let pending = |count: usize| self.new_instances(new, count, n_volumes);
 
-        // Three things must fit while the old instances still run.
+        let obstacle_beside_old =
+            self.obstacle_beside_old_instances(trial, new, n_volumes, may_see);
+
+        // All new instances must be allowed, and must fit once the old ones have stopped.
+        self.vacate_stopped(trial);
+        if let Some(reason) = new.app.unsupported_reason() {
+            return Some(reason.to_owned());
+        }
+        if self.n_starts() > 0
+            && let Err(denial) = check_launch(&new.app.run_as())
+        {
+            return Some(denial.to_string());
+        }
+        let all_new = self.new_instances(new, self.n_starts(), n_volumes);
+        trial.preview(&all_new, may_see).or(obstacle_beside_old)
+    }
+
+    /// Tries each thing that must fit while the old instances still run: the first new instance, the task of
+    /// `beforeDeploy`, and the canaries. The trial is unchanged afterwards.
+    fn obstacle_beside_old_instances(
+        &self,
+        trial: &mut Trial<'a>,
+        new: &'a Definition,
+        n_volumes: usize,
+        may_see: &dyn Fn(Rival<'_>) -> bool,
+    ) -> Option<String> {
+        let pending = |count: usize| self.new_instances(new, count, n_volumes);
         let first_instance_obstacle = if self.must_start_before_stopping(new) {
             trial.preview_and_roll_back(&pending(1), may_see)
         } else {
@@ -93,24 +118,9 @@ impl<'a> PlannedRollout<'a> {
             .canary
             .and_then(|_| trial.preview_and_roll_back(&pending(n_new_canaries), may_see))
             .map(|cause| format!("the canaries do not fit beside the old instances: {cause}"));
-
-        // All new instances must be allowed, and must fit once the old ones have stopped.
-        self.vacate_stopped(trial);
-        if let Some(reason) = new.app.unsupported_reason() {
-            return Some(reason.to_owned());
-        }
-        if self.n_starts() > 0
-            && let Err(denial) = check_launch(&new.app.run_as())
-        {
-            return Some(denial.to_string());
-        }
-        trial
-            .preview(&pending(self.n_starts()), may_see)
-            .or(before_deploy_obstacle)
-            .or(canary_obstacle)
-            .or_else(|| {
-                first_instance_obstacle.map(|cause| format!("{NO_ROOM_BESIDE_OLD}: {cause}"))
-            })
+        before_deploy_obstacle.or(canary_obstacle).or_else(|| {
+            first_instance_obstacle.map(|cause| format!("{NO_ROOM_BESIDE_OLD}: {cause}"))
+        })
     }
 
     /// Whether instances are replaced, and `minimumHealthCapacity` lets no old one stop before a new one has started.
@@ -118,6 +128,7 @@ impl<'a> PlannedRollout<'a> {
         let replaces_instances = self.n_starts() > 0 && !self.stopped.is_empty();
         let n_active = self.kept.len() + self.stopped.len();
         let has_no_spare = !new.app.every_agent && n_active <= new.app.upgrade_bounds().healthy_min;
+        // An old instance that fails its checks adds no healthy capacity, so it could stop first.
         replaces_instances && has_no_spare && self.stopped.iter().all(|it| it.passes_checks())
     }
 
@@ -137,6 +148,7 @@ impl<'a> PlannedRollout<'a> {
         let service = self.service;
         let default_roles = self.context.default_roles;
         let region = self.context.region;
+        // This selects only among the instances that already have the new configuration.
         let all_stay = |_: &Instance| true;
         let mut shape = shape::beside_instances(self.catalog, new, default_roles, region, all_stay);
         if let Some(volumes) = &mut shape.volumes {

@@ -1,7 +1,8 @@
 //! The order of the volumes in an app's *ledger*, the stored list of its persistent volumes.
 //!
 //! An app with n instances uses the first n volumes; the others are *spares*, whose data may be stale. So the volumes
-//! in use are kept at the front, and an instance returns to the current data after a crash.
+//! in use are kept at the front, and an instance returns to the current data after a crash. If it is unknown
+//! which volumes were used last, the ledger notes that its order is a guess.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use crate::{Instance, Service};
 
 impl Service {
     /// The sort key by which idle volumes are used again, the least first: the position in the ledger, then the
-    /// latest use, then the newest app.
+    /// latest use. Last, if the app was deleted and created again, the volumes of the later app go first.
     pub(crate) fn resumption_rank(&self, set: &VolumeSet) -> impl Ord + use<> {
         let position = self
             .ledger
@@ -28,52 +29,56 @@ impl Service {
         )
     }
 
-    /// Adds the volumes that the ledger lacks, and moves those in use to its front.
+    /// Adds the volumes that the ledger lacks, and moves those in use to its front. `owned` are the volumes that the
+    /// app owns or adopts, and `n_wanted` is its number of instances.
     pub(super) fn record_volumes(
         &self,
         ledger: &mut VolumeLedger,
-        kept: &[&VolumeSet],
-        wanted: usize,
+        owned: &[&VolumeSet],
+        n_wanted: usize,
     ) {
         let instances = self.instances.values().map(|it| &**it);
         let mut users: Vec<&Instance> = instances.filter(|it| uses_its_volume(it)).collect();
         let used = instance_ids(&users, |_| true);
-        users.retain(|it| !self.is_abandoned_launch(it));
-        self.append_unlisted(ledger, kept, &used, wanted);
+        self.append_unlisted(ledger, owned, &used, n_wanted);
         // A lost volume that is back and in use is no longer lost.
         let is_in_use = |entry: &LedgerEntry| {
-            let is_back = kept.iter().any(|set| set.instance == entry.instance);
+            let is_back = owned.iter().any(|set| set.instance == entry.instance);
             is_back && used.contains(entry.instance.as_str())
         };
         ledger.lost.retain(|entry| !is_in_use(entry));
-        ledger.order_by_use(&users, wanted);
+        users.retain(|it| !self.is_abandoned_launch(it));
+        ledger.order_by_use(&users, n_wanted);
     }
 
-    /// Appends those of the `kept` volumes that the ledger lacks. `used` names the instances whose volumes are in use,
-    /// and `wanted` is the app's number of instances.
+    /// Appends the `owned` volumes that the ledger lacks. `used` names the instances whose volumes are in use.
     fn append_unlisted(
         &self,
         ledger: &mut VolumeLedger,
-        kept: &[&VolumeSet],
+        owned: &[&VolumeSet],
         used: &BTreeSet<&str>,
-        wanted: usize,
+        n_wanted: usize,
     ) {
         let is_idle = |set: &VolumeSet| !used.contains(set.instance.as_str());
         let listed: BTreeSet<_> = ledger.volumes.iter().map(|it| &it.instance).collect();
-        let mut added: Vec<_> = kept
+        let mut added: Vec<_> = owned
             .iter()
             .filter(|it| !listed.contains(&it.instance))
             .collect();
         added.sort_by_cached_key(|it| self.resumption_rank(it));
         added.truncate(ENTRIES_MAX.saturating_sub(listed.len()));
-        let has_unranked = added
+        let is_last_use_unknown = added
             .iter()
             .any(|it| is_idle(it) && self.use_order.rank(&it.instance).is_none());
-        // The order is a guess if an instance may get a volume whose last use is unknown. That matters only while the
-        // app has spare volumes.
-        let may_resume_unranked = has_unranked && used.len() < wanted.max(1);
-        let has_spares = kept.len() > wanted.max(1);
-        ledger.is_order_guessed = (ledger.is_order_guessed || may_resume_unranked) && has_spares;
+        let n_needed = n_wanted.max(1);
+        let needs_idle_volume = used.len() < n_needed;
+        let has_spares = owned.len() > n_needed;
+        if !has_spares {
+            // Every volume gets an instance, so their order does not matter.
+            ledger.is_order_guessed = false;
+        } else if needs_idle_volume && is_last_use_unknown {
+            ledger.is_order_guessed = true;
+        }
         ledger
             .volumes
             .extend(added.into_iter().map(|set| LedgerEntry::from(*set)));
@@ -85,15 +90,19 @@ impl Service {
         let awaits_first_check = instance.labels.has_health_check && instance.healthy.is_none();
         let is_starting = match instance.task.state {
             TaskState::Staging | TaskState::Starting => true,
-            // Without a status it was adopted after a restore, and may have served for long.
+            // A running task without a status update was found on its agent after a restore from a backup. It has no
+            // check result either, but may have served for long.
             TaskState::Running => awaits_first_check && !instance.task.status.is_empty(),
             _ => false,
         };
-        is_starting
-            && self.version(instance.version()).is_some()
-            && self
-                .definition()
-                .is_some_and(|it| it.config != instance.labels.config)
+        if !is_starting {
+            return false;
+        }
+        let is_version_in_history = self.version(instance.version()).is_some();
+        let is_config_replaced = self
+            .definition()
+            .is_some_and(|current| current.config != instance.labels.config);
+        is_version_in_history && is_config_replaced
     }
 }
 
@@ -102,19 +111,24 @@ impl VolumeLedger {
     /// volumes of unreachable instances are not moved: after a restore, a running instance may have replaced them.
     fn order_by_use(&mut self, users: &[&Instance], n_wanted: usize) {
         let running = instance_ids(users, Instance::is_live_and_reachable);
-        let reachable = instance_ids(users, |user| user.task.state != TaskState::Unreachable);
+        let running_or_ended =
+            instance_ids(users, |user| user.task.state != TaskState::Unreachable);
         // An instance first seen after its end, as after a restore, does not show whether its volume was used last.
         let never_seen_running = instance_ids(users, |user| {
             user.task.is_terminal() && user.time_of_state(TaskState::Running).is_none()
         });
-        let mut spares = self.volumes.iter().skip(n_wanted.max(reachable.len()));
+        let mut spares = self
+            .volumes
+            .iter()
+            .skip(n_wanted.max(running_or_ended.len()));
         self.is_order_guessed |= spares.any(|it| never_seen_running.contains(it.instance.as_str()));
-        self.move_to_front(&reachable, n_wanted);
+        // The later move wins, so the volume of an ended instance cannot make that of a running one a spare.
+        self.move_to_front(&running_or_ended, n_wanted);
         self.move_to_front(&running, n_wanted);
     }
 
     /// Moves the volumes of these instances to the front, if one of them is a spare of an app with `n_wanted` instances.
-    /// The order among the others does not matter, so a restart writes nothing.
+    /// Otherwise the order stays, so that the restart of an instance causes no write of the ledger.
     pub(super) fn move_to_front(&mut self, instances: &BTreeSet<&str>, n_wanted: usize) {
         let is_moved = |entry: &LedgerEntry| instances.contains(entry.instance.as_str());
         let mut spares = self.volumes.iter().skip(n_wanted.max(instances.len()));

@@ -81,8 +81,10 @@ impl Service {
             .collect();
     }
 
-    /// Records the orphans of an app that has no definition. Those in use go into `volumes`, so that an app that adopts
-    /// them returns to them. Idle ones go into `newer_orphans`, so that it is reported if they disappear.
+    /// Records the volumes of an app that has no definition, such as one that was created after a restored backup.
+    ///
+    /// Those in use go to the front of `volumes`, from where the app's instances take theirs once it is defined again.
+    /// Idle ones go into `newer_orphans`, the list of orphans whose loss is reported.
     fn record_orphans(&self, ledger: &mut VolumeLedger, sets: &[(&VolumeSet, Ownership)]) {
         let running: BTreeSet<_> = self
             .instances
@@ -112,8 +114,10 @@ impl Service {
         }
     }
 
-    /// The ledger with the unlisted volumes in use added at its front; `None` if nothing changes. This needs no
-    /// report of other agents, so a restored cluster can notice a loss while it still waits for them.
+    /// The ledger with the unlisted volumes in use added at its front; `None` if nothing changes.
+    ///
+    /// Unlike `changed_volume_ledger`, this takes no absent volume for lost, so it can run while a restored cluster still
+    /// waits for some agents. If one of the added volumes disappears during that wait, its loss is noticed later.
     pub(crate) fn ledger_with_volumes_in_use(
         &self,
         wiped: &WipedInstances<'_>,
