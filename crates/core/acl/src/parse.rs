@@ -82,6 +82,37 @@ fn permissive(value: &Value) -> Result<bool, Problem> {
     given.ok_or_else(|| problem(PERMISSIVE, format!("is {value}; write true or false")))
 }
 
+/// The positions of a list's entries by each principal that they name, which saves comparing every pair of entries.
+/// The key `None` has the entries of the types `ANY` and `NONE`, which match everybody.
+#[derive(Default)]
+struct PrincipalIndex(BTreeMap<Option<String>, Vec<usize>>);
+
+impl PrincipalIndex {
+    fn keys_of(entry: &Entry) -> Vec<Option<String>> {
+        match &entry.principals {
+            Entity::Some { names, .. } => names.iter().cloned().map(Some).collect(),
+            Entity::Any | Entity::None => vec![None],
+        }
+    }
+
+    fn insert(&mut self, principals: Vec<Option<String>>, position: usize) {
+        for principal in principals {
+            self.0.entry(principal).or_default().push(position);
+        }
+    }
+
+    /// The entries that may match all of `principals`: those that name the first, and those that match everybody.
+    fn candidates_to_cover(&self, principals: &[Option<String>]) -> impl Iterator<Item = usize> {
+        let naming_first = principals.first().and_then(|first| self.0.get(first));
+        let matching_everybody = self.0.get(&None::<String>);
+        naming_first
+            .into_iter()
+            .chain(matching_everybody)
+            .flatten()
+            .copied()
+    }
+}
+
 /// The reader of lists, which collects the warnings.
 #[derive(Default)]
 struct ListReader {
@@ -106,31 +137,21 @@ impl ListReader {
             }
         };
         let mut entries: Vec<Entry> = Vec::with_capacity(given.len());
-        // The positions of the entries so far, by each principal that they name; `None` stands for
-        // `ANY` and `NONE`. This index saves comparing every pair of entries.
-        let mut positions: BTreeMap<Option<String>, Vec<usize>> = BTreeMap::new();
+        let mut index = PrincipalIndex::default();
         for (position, value) in given.iter().enumerate() {
             let at = format!("{action}[{position}]");
             let n_warnings = self.warnings.len();
             let entry = self.read_entry(&at, action, value)?;
-            let principals = match &entry.principals {
-                Entity::Some { names, .. } => names.iter().cloned().map(Some).collect(),
-                Entity::Any | Entity::None => vec![None],
-            };
-            // An entry that covers this one must name its first principal, or match everybody.
-            let keys = principals.first().into_iter().chain([&None]);
-            let covering_position = keys
-                .filter_map(|key| positions.get(key))
-                .flatten()
-                .find(|earlier| entries[**earlier].covers(&entry));
+            let principals = PrincipalIndex::keys_of(&entry);
+            let covering_position = index
+                .candidates_to_cover(&principals)
+                .find(|earlier| entries[*earlier].covers(&entry));
             // Only the first matching entry applies, so a covered one is dead. One warning for an entry is enough.
             let has_other_warning = self.warnings.len() > n_warnings;
             if !has_other_warning && let Some(first) = covering_position {
                 self.warn(&at, format!("never applies, because {action}[{first}] matches first; move it before that entry or remove it"));
             }
-            for principal in principals {
-                positions.entry(principal).or_default().push(position);
-            }
+            index.insert(principals, position);
             entries.push(entry);
         }
         Ok(entries)
@@ -143,6 +164,7 @@ impl ListReader {
             .into_iter()
             .flat_map(|members| members.keys());
         if let Some(unknown) = given.find(|key| !keys.contains(&key.as_str())) {
+            // Beside a missing key, the unknown one is probably its misspelling.
             match keys.iter().find(|key| value[key].is_null()) {
                 Some(missing) => {
                     let what = format!("is missing; did you mean it by {unknown:?}?");
@@ -200,6 +222,7 @@ impl ListReader {
                     ),
                 );
             }
+            // The type is given, but is no string.
             None if !kind.is_null() => {
                 return Err(problem(at, format!("type is {kind}; write {ENTITY_FORMS}")));
             }
@@ -269,6 +292,7 @@ fn values<'a>(at: &str, value: &'a Value) -> Result<Vec<&'a str>, Problem> {
     })
 }
 
+/// Builds an entity of the type SOME. A role or secret `a/%` stands for all below `a`, and is stored as the parent `a/`.
 fn entity_with_values(
     at: &str,
     object_kind: ObjectKind,

@@ -17,9 +17,11 @@ const RECORDS_MAX: usize = 1024;
 pub struct DeferredRecords(Vec<Record>);
 
 impl DeferredRecords {
-    /// Takes the records of a step, and returns all that must be durable before its actions.
+    /// Takes the records of a step, and returns all that must be durable before its actions: nothing if they can
+    /// wait, and otherwise the deferred records followed by these.
     pub fn due(&mut self, mut records: Vec<Record>, actions: &[Action]) -> Vec<Record> {
-        // An acknowledgement yields two records: the number of its command, and the acknowledgement itself.
+        // Only the masters' acknowledgements of status updates are deferred. Each yields two records: the number of
+        // its command, and the acknowledgement itself.
         let can_wait = actions.is_empty()
             && records
                 .chunks(2)

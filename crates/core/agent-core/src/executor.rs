@@ -21,7 +21,7 @@ pub type InstanceId = LaunchId;
 pub enum ExecutorPhase {
     /// The launch is checkpointed. Its command has certainly not run.
     Intended,
-    /// It is built in, and takes tasks.
+    /// A built-in executor, which has no process to start, takes tasks.
     Ready,
     /// Its shim process is checkpointed and may have been ordered to run the command.
     Started(ProcessRef),
@@ -54,7 +54,7 @@ pub struct Executor {
     pub was_handed_a_task: bool,
     /// Whether the executor's framework is gone, so that the executor is no longer reported.
     pub is_framework_gone: bool,
-    /// Number of the report of its end; 0 before.
+    /// Number of the report that tells the masters of the executor's end; 0 until it has ended.
     pub report_seq: u64,
 }
 
@@ -105,7 +105,7 @@ pub enum ExecutorEvent {
     Launch(LaunchId),
     /// Run these tasks, which are one group.
     LaunchGroup(Vec<LaunchId>),
-    /// End this task.
+    /// End this task, with this grace period if one is given.
     Kill(LaunchId, Option<DurationMs>),
     /// An update is durable here and need not be repeated.
     Acknowledged(TaskId, UpdateUuid),

@@ -6,17 +6,19 @@
 //!
 //! Invariants:
 //!
-//! * A launch generation is started at most once, across any crashes: its intent is durable before anything is started,
-//!   and an intent found after a crash is never started. A task with members continues instead.
-//! * The members of a task start in order, each at most once, and have all ended before its terminal update.
+//! * Each launch of a task is started at most once, across any crashes: the intent to start it is checkpointed first,
+//!   and a launch of which only that intent is found after a crash is never started.
+//! * A task may have *members*: init steps and sidecars. They start in order, each at most once, and have all ended
+//!   before the task's terminal update. After a crash, the start of such a task continues from its checkpoint.
 //! * Every checkpointed launch ends in exactly one terminal update.
 //! * An update is dropped only when it is acknowledged, or when its framework is removed.
 //! * The tasks of a group are started together or not at all. If one ends in a state other than TASK_FINISHED, the rest
 //!   are killed (unless they run in a custom executor, which decides itself).
 //! * A task is delivered to its executor at most once, unless the executor reports that it does not know the task. An
 //!   executor is started at most once.
-//! * `report_seq` never decreases, and a report is durable before it is sent. Only the end of a task is also reported
-//!   during a [`CheckpointOutage`].
+//! * The agent's reports of task states to the master have numbers (`report_seq`) that never decrease. A report is
+//!   durable before it is sent, except that the end of a task is reported even while checkpoints fail
+//!   ([`CheckpointOutage`]).
 //! * Messages of a term lower than the highest one that the agent ever attached under are ignored.
 //!
 //! The crate deliberately knows nothing of protobuf, sockets or processes.

@@ -1,7 +1,7 @@
 //! The messages between an agent and the leading master, as plain data.
 //!
 //! A *launch* is one run of a task id. An *attachment* is the agent's stream to one leader. A *resync* lists all that
-//! the agent runs; an *inventory* is a resync with the descriptions of the tasks, which a restored cluster may lack.
+//! the agent runs; an *inventory* is a resync with the `TaskInfo` of each task, which a restored cluster may lack.
 //! The agent's *epoch* identifies its checkpoint directory.
 
 use bytes::Bytes;
@@ -36,7 +36,7 @@ pub enum MasterMessage {
     Attached {
         /// The id this agent has or got.
         agent_id: AgentId,
-        /// Reports at or below are committed.
+        /// The number of the last report that the masters have committed.
         applied_report_seq: u64,
         /// Expect a ping this often.
         ping_interval: DurationMs,
@@ -56,7 +56,7 @@ pub enum MasterMessage {
     },
     /// Work, in ascending order.
     Commands(Vec<NumberedCommand>),
-    /// Reports at or below are committed.
+    /// The reports up to this number are committed.
     ReportsCommitted(u64),
     /// Sign of life.
     Ping {
@@ -72,7 +72,7 @@ pub enum MasterMessage {
     },
     /// Requests a full list of tasks and executors.
     ResyncRequest {
-        /// Whether to include the descriptions of the tasks.
+        /// Whether to include the `TaskInfo` of each task.
         inventory: bool,
     },
     /// This agent was removed; the text gives the reason.
@@ -302,7 +302,7 @@ pub enum AgentMessage {
         command_seq: u64,
         /// One report for each launch. They are not numbered: their `report_seq` is 0.
         tasks: Vec<Report>,
-        /// Whether the reports include the descriptions of the tasks.
+        /// Whether the reports include the `TaskInfo` of each task.
         inventory: bool,
         /// Executors that have not ended, each with its encoded `mesos.v1.ExecutorInfo`.
         executors: Vec<(InstanceId, Bytes)>,
@@ -324,7 +324,7 @@ pub struct Report {
     pub executor_pid: Option<u32>,
     /// The executor that runs it; `None` for a task with a command.
     pub executor: Option<InstanceId>,
-    /// Further details of the container, as in [`crate::Input::Described`].
+    /// An encoded `mesos.v1.TaskStatus` with only the details of the container; see [`crate::Input::Described`].
     pub description: Bytes,
     /// The oldest unacknowledged update; none only in a [`AgentMessage::Resync`].
     pub oldest_unacknowledged_update: Option<Update>,

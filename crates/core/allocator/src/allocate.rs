@@ -54,7 +54,7 @@ pub(crate) struct ExhaustedRoles {
     pub(crate) n_roles: usize,
 }
 
-/// A framework in one of its roles.
+/// The framework and role of a client. The index of a subscription is that of its client.
 pub(crate) struct Subscription<'a> {
     pub(crate) framework: usize,
     pub(crate) role: &'a FrameworkRole,
@@ -223,14 +223,14 @@ impl<'a> AllocationRun<'a> {
         };
         serve(&mut visit);
         let granted = visit.granted;
-        let last = granted.last().map(|(_, offer)| offer.clone());
+        let last_offer = granted.last().map(|(_, offer)| offer.clone());
         self.remainders.insert(agent, remainder);
         for (client, offer) in granted {
             self.tree
                 .record_allocation(client, &self.context.names.amounts_from_resources(&offer));
             self.add_to_plans(client, agent, offer);
         }
-        last
+        last_offer
     }
 
     /// Records an offer, or adds it to the one that the client already has on this agent.

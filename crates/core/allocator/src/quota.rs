@@ -26,8 +26,8 @@ use crate::view::ClusterView;
 /// The amount that may be taken of each scalar, by the index of its name; unlimited when `None`.
 type Budget = Vec<Option<i64>>;
 
-/// A minimum offer size: alternatives of which an offer must meet one, by the index of the scalar's name. An empty list
-/// allows any size.
+/// The alternatives of which an offer must meet one, such as 1 cpu, or 32 of mem with 64 of disk. Each lists pairs of a
+/// scalar's number and its least amount. An empty list allows any size.
 pub(crate) type MinimumOfferSize = Vec<Vec<(usize, i64)>>;
 
 #[derive(Debug)]
@@ -187,9 +187,7 @@ impl Quotas {
             .expect("what was shrunk is contained in what it was shrunk from");
         let mut consumed = quota.consumed.clone();
         consumed.add_resources(names, &guaranteed);
-        // The guarantee is now met for each scalar in `rest`, so only the guarantees of other roles
-        // count. Serving it lowered headroom and requirement alike, which leaves the surplus
-        // unchanged.
+        // `guaranteed` comes out of what was held back for this role, so the whole surplus is left for `rest`.
         let mut budget = self.surplus(None);
         narrow_to_limits(&mut budget, &quota.limits, &consumed);
         let beyond_guarantee = take_within_budget(&rest, names, &mut budget);
@@ -206,9 +204,9 @@ impl Quotas {
         if self.quotas.is_empty() {
             return offerable.clone();
         }
-        let own = self.covering_quota(role);
-        let mut budget = self.surplus(own);
-        if let Some(quota) = own {
+        let covering = self.covering_quota(role);
+        let mut budget = self.surplus(covering);
+        if let Some(quota) = covering {
             narrow_to_limits(&mut budget, &quota.limits, &quota.consumed);
         }
         if budget.iter().all(Option::is_none) {
@@ -284,21 +282,21 @@ impl Quotas {
     }
 
     /// Returns the amounts that can be allocated without using the headroom that guarantees need.
-    fn surplus(&self, own: Option<&Quota>) -> Budget {
+    fn surplus(&self, exempt: Option<&Quota>) -> Budget {
         (0..self.required_headroom.iter().count())
-            .map(|number| self.surplus_of(number, own))
+            .map(|number| self.surplus_of(number, exempt))
             .collect()
     }
 
-    /// Returns the surplus of one scalar for a role that the quota `own` covers; that quota's unmet guarantee is not
-    /// held back from it. `None` means unlimited: no other guarantee lacks this scalar.
-    fn surplus_of(&self, number: usize, own: Option<&Quota>) -> Option<i64> {
+    /// Returns the surplus of one scalar. `exempt` is the quota of the asking role, whose unmet guarantee is not held
+    /// back. `None` means unlimited: no other guarantee lacks this scalar.
+    fn surplus_of(&self, number: usize, exempt: Option<&Quota>) -> Option<i64> {
         let required_headroom = self.required_headroom.get(number);
         if required_headroom <= 0 {
             return None;
         }
-        let own_unmet = own.map_or(0, |quota| quota.unmet_guarantee_of(number));
-        let required_by_others = required_headroom.saturating_sub(own_unmet);
+        let exempt_unmet = exempt.map_or(0, |quota| quota.unmet_guarantee_of(number));
+        let required_by_others = required_headroom.saturating_sub(exempt_unmet);
         if required_by_others <= 0 {
             return None;
         }

@@ -1,14 +1,18 @@
 //! The DRF sorter: a tree of roles and frameworks, in the order in which they are served.
 //!
-//! Roles nest by their paths, and the frameworks of a role hang below a leaf of that role, next to its child roles.
-//! Siblings are served by descending priority, ascending share, fewer allocations, and then by name; a node's share
-//! covers its whole subtree. An inactive client still counts towards the shares above it, but is never visited.
+//! A *client* is a framework in one of its roles. Roles nest by their paths. The clients of a role hang below an extra
+//! node `.`, the role's *leaf*, so that together they compete with its child roles:
+//!
+//! ```text
+//! root - eng -+- eng/. - the clients in eng
+//!             +- eng/web - eng/web/. - the clients in eng/web
+//! ```
+//!
+//! Siblings are served by descending priority, ascending share, fewer allocations, and then by name. Under dominant
+//! resource fairness (DRF), a node's share is the largest fraction of any resource that its subtree holds, divided by
+//! its weight. An inactive client still counts towards the shares above it, but is never visited.
 //!
 //! Each node keeps its children in an ordered set, so an allocation moves only the nodes on one path to the root.
-//!
-//! DRF is dominant resource fairness: the *share* of a node is its largest fraction of any resource, divided by its
-//! weight. A *client* is a framework in one of its roles. A client in `eng` hangs below the leaf `eng/.`, which is
-//! a sibling of the role `eng/web`. Nodes, roles and clients are identified by their indexes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +72,9 @@ pub(crate) struct Tree<'a> {
     nodes: Vec<Node>,
     /// Names of the roles with clients, by role number, in order.
     roles: Vec<&'a str>,
+    /// For each role number, an index into `nodes`.
     leaf_of_role: Vec<usize>,
+    /// For each client number, an index into `nodes`.
     node_of_client: Vec<usize>,
     totals: Amounts,
 }
@@ -102,7 +108,7 @@ impl<'a> Tree<'a> {
     }
 
     fn insert_roles(&mut self, configs: &BTreeMap<&str, &RoleView>, zero: &Amounts) {
-        // The leaf of a role is named `.` below it, which gives it its place among child roles.
+        // The path of each node to create; for a leaf, with the number of its role.
         let mut paths: BTreeMap<String, Option<usize>> = BTreeMap::new();
         for (number, role) in self.roles.iter().enumerate() {
             paths.insert(format!("{role}/."), Some(number));

@@ -115,6 +115,7 @@ impl AgentVisit<'_, '_> {
             };
             if let Some(decline_index) = self.recent_decline(client, &offer) {
                 let (_, decline) = self.declined[decline_index];
+                // A client that has only just declined waits for a later run, or offers and declines would loop.
                 if decline.may_be_offered_again {
                     self.deferred_clients.push(DeferredClient {
                         decline_index,
@@ -208,12 +209,14 @@ impl AgentVisit<'_, '_> {
             .min_allocatable
             .as_ref()
             .unwrap_or(&context.options.min_allocatable);
-        let is_acceptable = !offer.is_empty()
-            && filters::meets_minimum(&offer, minimum)
-            && !context
-                .decline_filters
-                .is_declined(self.agent, client, &offer);
-        is_acceptable.then_some(offer)
+        if offer.is_empty() || !filters::meets_minimum(&offer, minimum) {
+            return None;
+        }
+        // A decline filter forbids the offer, whereas a `RecentDecline` only lets other clients go first.
+        let is_filtered = context
+            .decline_filters
+            .is_declined(self.agent, client, &offer);
+        (!is_filtered).then_some(offer)
     }
 
     fn is_agent_excluded(&self, role: &FrameworkRole) -> bool {

@@ -43,23 +43,29 @@ const JOB_FIELD_SUGGESTIONS: [(&str, &str); 14] = [
     ("uris", "artifacts"),
 ];
 
+/// The suggestions for an object, whose known fields tell what it is.
+fn suggestions_for(has_field: impl Fn(&str) -> bool) -> &'static [(&'static str, &'static str)] {
+    let is_part_of_job = has_field("run") || has_field("artifacts");
+    let is_part_of_app = has_field("cmd") || has_field("docker");
+    if is_part_of_job {
+        &JOB_FIELD_SUGGESTIONS
+    } else if is_part_of_app {
+        &APP_FIELD_SUGGESTIONS
+    } else {
+        &[]
+    }
+}
+
+/// Whether `key` is at most one edit away from `name`, ignoring case and separators. Short keys never match.
+fn is_misspelling(key: &str, name: &str) -> bool {
+    let normalize = |text: &str| text.to_lowercase().replace(['_', '-'], "");
+    key.len() > 3 && strsim::osa_distance(&normalize(key), &normalize(name)) <= 1
+}
+
 /// The end of the warning about an unknown field, with the field that was probably meant.
 pub(crate) fn unknown_field_hint(key: &str, field_type: &FieldType) -> String {
     let FieldType::Object(fields) = field_type else {
         return String::new();
-    };
-    let normalize = |text: &str| text.to_lowercase().replace(['_', '-'], "");
-    let mut names = fields.keys().map(String::as_str);
-    let similar_name = names
-        .find(|name| key.len() > 3 && strsim::osa_distance(&normalize(key), &normalize(name)) <= 1);
-    // The known fields tell whether this object is part of a job or of an app.
-    let has = |name: &str| fields.contains_key(name);
-    let suggestions: &[_] = if has("run") || has("artifacts") {
-        &JOB_FIELD_SUGGESTIONS
-    } else if has("cmd") || has("docker") {
-        &APP_FIELD_SUGGESTIONS
-    } else {
-        &[]
     };
     if field_type
         .field("run")
@@ -67,10 +73,14 @@ pub(crate) fn unknown_field_hint(key: &str, field_type: &FieldType) -> String {
     {
         return "; it belongs below run".to_owned();
     }
-    let suggestion = suggestions
+    let suggestion = suggestions_for(|name| fields.contains_key(name))
         .iter()
         .find(|(written, _)| *written == key)
         .map(|(_, meant)| *meant);
+    let similar_name = fields
+        .keys()
+        .map(String::as_str)
+        .find(|name| is_misspelling(key, name));
     suggestion
         .or(similar_name)
         .map(|field| format!("; did you mean {field}?"))

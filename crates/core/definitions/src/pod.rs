@@ -265,9 +265,8 @@ fn move_command_and_resources(container: &mut Node, target: &mut Node, port_expo
     {
         command.insert_str(0, port_exports);
     } else if !port_exports.is_empty() {
-        // Only a shell can set those variables, so a value is left at `exec`, for which the pod
-        // is then refused.
-        *container = Node::from_json(json!({"exec": "no shell"}));
+        // Only a shell can export the variables of the ports.
+        mark_exec_as_untranslatable(container);
     }
     let fields = [
         ("exec.command.shell", "cmd"),
@@ -283,6 +282,11 @@ fn move_command_and_resources(container: &mut Node, target: &mut Node, port_expo
     remove_if_default(container, "image.forcePull", &json!(false));
     remove_if_default(container, "resources.disk", &json!(0));
     remove_if_default(container, "resources.gpus", &json!(0));
+}
+
+/// Leaves only a dummy `exec` in a container. `pod_to_app` finds it left over, and refuses the pod with its path.
+fn mark_exec_as_untranslatable(container: &mut Node) {
+    *container = Node::from_json(json!({"exec": "no shell"}));
 }
 
 /// Moves an HTTP or TCP check into the form of an app, which names its port by index.

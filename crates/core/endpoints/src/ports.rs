@@ -48,15 +48,18 @@ pub fn port_writes(
         update_record(&mut table, apps, *port, upstreams);
     }
     let mut vips_without_port = vips::declared(apps);
-    // No port is freed while it may have unknown users: after a restore, or in an unreadable document.
+    // No port is freed while it may have unknown users: tasks that the agents have not reported yet after
+    // the restore of a backup, or an app or job whose stored definition cannot be decoded.
     let are_users_known = !restore::awaits_agents(state)
         && apps.unreadable().chain(jobs.unreadable()).next().is_none();
     for (port, record) in table.records().clone() {
-        let declared_vip = match VipKey::from_record(&record) {
-            Some(key) => vips_without_port.remove(&key),
-            None => None,
+        // A declared VIP that has a record keeps its port, and needs no new one.
+        let is_declared_vip = match VipKey::from_record(&record) {
+            Some(key) => vips_without_port.remove(&key).is_some(),
+            None => false,
         };
-        if are_users_known && declared_vip.is_none() && !users.contains_key(&port) {
+        let is_in_use = is_declared_vip || users.contains_key(&port);
+        if are_users_known && !is_in_use {
             table.remove(port);
         }
     }

@@ -174,11 +174,9 @@ impl Snapshot {
                 },
             );
         }
-        list.hosts = changed_items(
-            &before.hosts_that_may_differ_from(self),
-            &self.hosts_that_may_differ_from(before),
-            |key| list.removed.push(key),
-        );
+        let old_hosts = before.hosts_that_may_differ_from(self);
+        let new_hosts = self.hosts_that_may_differ_from(before);
+        list.hosts = changed_items(&old_hosts, &new_hosts, |key| list.removed.push(key));
         list
     }
 
@@ -234,6 +232,7 @@ impl Snapshot {
         members.chain(hosts::leader(self.state()))
     }
 
+    /// The hosts of this snapshot that `other` may lack or have in another form. `other` may be older or newer.
     fn hosts_that_may_differ_from(&self, other: &Self) -> BTreeMap<ItemKey, ClusterHost> {
         let state = self.state();
         let agents = state

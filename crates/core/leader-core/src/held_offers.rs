@@ -30,7 +30,9 @@ pub struct HeldOffers {
 
 impl HeldOffers {
     /// Returns the offers to expire now: their deadline has passed, and another framework is waiting for resources.
-    /// The built-in frameworks, which have reserved ids, wait only for the agents in `wanted_by_built_ins`.
+    /// Records the exclusions and cooldowns that follow from their expiry.
+    ///
+    /// The built-in frameworks (services and jobs) count as waiting only for the agents in `wanted_by_built_ins`.
     pub fn overdue<'s>(
         &mut self,
         state: &'s State,

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use regency_types::NodeId;
 
-/// Agents must keep asking a follower for this long. Its count arrives up to 2.5 s late.
+/// The leader is isolated only if a follower's count keeps rising for this long. That is more than the 2.5 s by which
+/// a count may reach the leader late.
 const REDIRECTING_MIN_MS: u64 = 3_500;
 /// After this long without a request, the earlier ones no longer count. An agent may wait 8 s for each silent master.
 const REQUEST_GAP_MAX_MS: u64 = 45_000;

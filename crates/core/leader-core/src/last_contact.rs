@@ -1,5 +1,8 @@
 //! The time of the leader's last contact with each agent, and the probes of agents whose id or address another one
 //! claims.
+//!
+//! When a second agent arrives with the id or address of a known one, the leader must find out whether the known agent
+//! is still alive. A *probe* notes the time of that conflict, so that a later message can prove it.
 
 use std::collections::BTreeMap;
 
@@ -44,13 +47,13 @@ impl LastContact {
         self.last_contact_ms.get(agent).copied()
     }
 
-    /// Starts or continues the probe of a conflicting agent, and returns the contact with it since the leader began.
-    /// The agent is pinged all the time, so any later message counts as its answer.
+    /// Starts a probe of the known `agent`, unless one is running. It sends nothing, since agents are pinged anyway.
+    /// The result has `probe_started_ms` only if an earlier call started the probe.
     pub fn probe(
         &mut self,
         agent: &AgentId,
         is_attached: bool,
-        began_ms: u64,
+        leadership_began_ms: u64,
         now_ms: u64,
     ) -> ContactHistory {
         let probe_started_ms = self.probe_started_ms.get(agent).copied();
@@ -68,7 +71,7 @@ impl LastContact {
             } else {
                 AttachmentState::Unknown
             },
-            last_contact_ms: last_contact_ms.unwrap_or(began_ms),
+            last_contact_ms: last_contact_ms.unwrap_or(leadership_began_ms),
             probe_started_ms,
         }
     }

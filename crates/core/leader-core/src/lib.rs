@@ -9,7 +9,8 @@
 //! * [`session`]: one agent's session, from admission to the end of its stream.
 //! * [`agent_conflict`]: two agents with the same id or address.
 //! * [`last_contact`]: the last contact with each agent.
-//! * [`refused_agents`]: recent refusals. [`isolation`]: a leader that no agent reaches.
+//! * [`refused_agents`]: recent refusals of agents.
+//! * [`isolation`]: a leader that no agent reaches.
 //! * [`allocation`]: the allocator's view of the cluster, and offer plans split into entries.
 //! * [`view_tracker`]: the same view, maintained incrementally.
 //! * [`listening`]: periods in which the leader could not receive from its agents.
@@ -17,6 +18,8 @@
 //! * [`overload`]: detection of leader overload.
 //! * [`pacing`]: ping intervals, and limits under overload.
 //! * [`liveness`]: failure detection for agents.
+//! * [`liveness_schedule`]: the times at which each agent is checked for silence.
+//! * [`batching`]: the limits of a log entry with several commands.
 //! * [`awaited_frameworks`]: frameworks that have not resubscribed after a leader change.
 //! * [`call_order`]: the calls of a framework that must wait for earlier ones.
 //! * [`expiry`]: deadlines in cluster time.

@@ -1,13 +1,15 @@
 //! Failure detection for agents: decides which to suspect, to clear, and to mark unreachable.
 //!
 //! Silence is measured on this leader's own clock, from its last contact or from the start of its leadership. An agent's
-//! earlier silence is kept in the state as a suspicion, which a change of leader does not clear. The leader that marks an
-//! agent has always waited for it too: for a third of the timeout, or, if terms keep ending sooner, for less the longer
-//! the agent is overdue. Time in which the leader could not receive does not count; see [`listening`](crate::listening).
+//! earlier silence is kept in the state as a suspicion, which a change of leader does not clear. Time in which the
+//! leader could not receive does not count; see [`listening`](crate::listening).
 //!
-//! For example, with a timeout of 75 s the *grace* is 25 s. An agent that falls silent at 0 s is
-//! suspected at 25 s and marked at 75 s. If a new leader takes over at 60 s, it marks the agent at
-//! 82.5 s: it waits for the grace, less a third of the time by which the agent is overdue.
+//! A leader marks an agent only after it has itself waited for a third of the timeout, the *grace*. If terms keep ending
+//! sooner than that, no leader would ever mark it. Leadership is then *unsteady*, and the wait shrinks.
+//!
+//! For example, with a timeout of 75 s the grace is 25 s. An agent that falls silent at 0 s is suspected at 25 s and
+//! marked at 75 s. A new leader that takes over at 60 s marks it at 85 s. With unsteady leadership it does so at 82.5 s:
+//! the agent is then 7.5 s overdue, and a third of that is taken off the grace.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,8 +98,9 @@ impl Thresholds {
     fn new(state: &State, timeout: Duration, n_without_contact: usize) -> Self {
         let grace = grace(timeout);
         let grace_min = if is_leadership_unsteady(state) {
-            // Many agents need longer to return: add what their number adds to the retry delay of a refused agent.
-            (retry_after(n_without_contact) - retry_after(0) + RETURN_WAIT_MIN).min(grace)
+            // A busy leader tells agents to retry later, with a delay that grows with their number.
+            let extra_retry_delay = retry_after(n_without_contact) - retry_after(0);
+            (extra_retry_delay + RETURN_WAIT_MIN).min(grace)
         } else {
             grace
         };
@@ -139,8 +142,9 @@ impl Thresholds {
                 Judgement::ClearSuspicion
             };
         }
-        // This range is empty unless leadership is unsteady and the agent has had no contact.
-        if (grace_min..self.grace).contains(&silent) {
+        // Only with unsteady leadership, and for an agent without contact, is `grace_min` below `grace`.
+        let term_may_end_before_grace = (grace_min..self.grace).contains(&silent);
+        if term_may_end_before_grace {
             Judgement::RepeatSuspicion
         } else {
             Judgement::Unchanged

@@ -1,6 +1,6 @@
 //! Splitting of agents' reports on tasks and executors into log entries of bounded size.
 //!
-//! Incremental reports are simply divided. A full resync is evaluated as a whole, including what it omits: if it is too
+//! Incremental reports are simply divided. A resync cannot be, since an item that it omits counts as gone. If it is too
 //! large, each entry lists all items but carries the large fields of only some.
 //!
 //! A *resync* is the list of all tasks or executors of an agent. An *inventory* is one that also describes their
@@ -25,6 +25,7 @@ const FEATURE_LEVEL_SPLIT_RESYNCS: u32 = 3;
 /// Returns the maximum bytes of reports per entry, for a log that accepts `proposal_bytes_max`.
 #[must_use]
 pub fn entry_bytes_max(proposal_bytes_max: usize) -> usize {
+    // A quarter is left for what the size estimates omit.
     BATCH_BYTES_MAX.min(proposal_bytes_max / 4 * 3)
 }
 
@@ -56,10 +57,7 @@ pub fn split_reports(command: ApplyReports, bytes_max: usize) -> Vec<ApplyReport
 /// that one entry omits is carried by another.
 #[must_use]
 pub fn split_resync(command: ResyncAgent, bytes_max: usize) -> Vec<ResyncAgent> {
-    let parts = distribute_payloads(&command.tasks, bytes_max, status_bytes, |task| {
-        task.head = None;
-        task.task_seq = 0;
-    });
+    let parts = distribute_payloads(&command.tasks, bytes_max, status_bytes, strip_update);
     let last = parts.len() - 1;
     let parts = parts.into_iter().enumerate();
     parts
@@ -92,8 +90,7 @@ pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> 
     let parts = distribute_payloads(&command.tasks, bytes_max, bytes, |task| {
         task.spec = None;
         task.last_status = None;
-        task.report.head = None;
-        task.report.task_seq = 0;
+        strip_update(&mut task.report);
     });
     let last = parts.len() - 1;
     let parts = parts.into_iter().enumerate();
@@ -140,6 +137,12 @@ pub(crate) fn size(report: &TaskReport) -> usize {
     OVERHEAD_BYTES + status_bytes(report)
 }
 
+/// Removes a report's update along with the update's number, for which 0 means none.
+fn strip_update(report: &mut TaskReport) {
+    report.head = None;
+    report.task_seq = 0;
+}
+
 fn status_bytes(report: &TaskReport) -> usize {
     report.head.as_ref().map_or(0, |head| head.status.len())
 }
@@ -157,8 +160,8 @@ fn distribute_payloads<T: Clone>(
         items: usize::MAX,
         bytes: bytes_max,
     };
-    let large = (0..items.len()).filter(|index| bytes(&items[*index]) > 0);
-    let batches = split_into_batches(large, max, |index| bytes(&items[*index]));
+    let with_payload = (0..items.len()).filter(|index| bytes(&items[*index]) > 0);
+    let batches = split_into_batches(with_payload, max, |index| bytes(&items[*index]));
     if batches.len() <= 1 {
         return vec![items.to_vec()];
     }

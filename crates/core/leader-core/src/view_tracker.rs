@@ -66,7 +66,8 @@ impl ViewTracker {
             }
         }
         for (sign, task) in after.tasks_since(&before).flat_map(added_then_subtracted) {
-            if task.is_charged() {
+            let is_live_and_reachable = task.is_charged();
+            if is_live_and_reachable {
                 self.adjust_allocation(sign, &task.key.framework, &task.role, &task.resources);
             }
         }
@@ -79,10 +80,11 @@ impl ViewTracker {
             } else {
                 self.attached.remove(&id)
             };
-            // Replace what the agent counted for before this change by what it counts for now.
+            // Only an attached agent adds to the headroom.
             if changed && let Some(agent) = after.agent(&id) {
+                let was_attached = !is_attached;
                 self.totals
-                    .adjust_by_agent(Sign::Minus, agent, !is_attached);
+                    .adjust_by_agent(Sign::Minus, agent, was_attached);
                 self.totals.adjust_by_agent(Sign::Plus, agent, is_attached);
             }
         }
@@ -171,6 +173,7 @@ impl ViewTracker {
             let filters = &framework.filters;
             match only {
                 Some(only) => {
+                    // Filters are kept by agent, and a partial round needs only those of its agents.
                     let filters = only.iter().filter_map(|id| filters.get_key_value(id));
                     allocation::framework_view(state, framework, is_connected, roles, filters)
                 }

@@ -94,7 +94,7 @@ impl Resources {
         .apply_to(self)
     }
 
-    /// The only entry, when there is exactly one thing.
+    /// The only entry, unless there are several entries or several copies of it.
     #[must_use]
     pub fn single(&self) -> Option<&Resource> {
         match self.entries() {

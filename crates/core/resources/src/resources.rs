@@ -22,9 +22,9 @@ use crate::{Milli, ResourceKey, Value};
 pub struct Resource {
     /// The identity of the resource.
     pub key: ResourceKey,
-    /// The amount; for a whole resource, the size of one copy.
+    /// The amount; for an indivisible resource, the size of one copy.
     pub value: Value,
-    /// The number of copies of a whole resource; 1 for a divisible one.
+    /// The number of copies of an indivisible resource; 1 for a divisible one.
     pub copies: u32,
 }
 
@@ -107,7 +107,7 @@ impl Resources {
         self.entries.is_empty()
     }
 
-    /// The entries in order, whole things counted.
+    /// The entries in order. The copies of an indivisible resource share one entry.
     #[must_use]
     pub fn entries(&self) -> &[Resource] {
         &self.entries

@@ -81,8 +81,8 @@ impl AppRouting {
         &self.diagnostics.warnings
     }
 
-    /// The old and the new index of a routed port that had no name in the version `earlier`, and has moved
-    /// since. Requests to the instances of that version go to the new index too.
+    /// The old and the new index, if an upgrade from `earlier` moves a route away from an unnamed port. That deserves a
+    /// warning: if a route moves from port 0 to port 1, the old instances also get its requests at their port 1.
     #[must_use]
     pub fn moved_port(&self, earlier: &Self) -> Option<(u16, u16)> {
         let mut removed = earlier.backends_missing_from(self);
@@ -92,21 +92,18 @@ impl AppRouting {
         Some((unnamed.port_index, added.port_index))
     }
 
-    /// Whether a routed port gets another scheme, with which the instances of `earlier` are called too.
+    /// Whether an upgrade from `earlier` changes the scheme of a routed port, as from HTTP to HTTPS. That deserves a
+    /// warning: the old instances are called with the new scheme too.
     #[must_use]
     pub fn changes_scheme(&self, earlier: &Self) -> bool {
-        for new in self.backends() {
-            if earlier.backends().any(|old| old == new) {
-                continue;
-            }
-            if earlier
+        let mut changed = self
+            .backends()
+            .filter(|new| !earlier.backends().any(|old| old == *new));
+        changed.any(|new| {
+            earlier
                 .backends()
                 .any(|old| old.port_name == new.port_name && old.scheme != new.scheme)
-            {
-                return true;
-            }
-        }
-        false
+        })
     }
 
     fn backends(&self) -> impl Iterator<Item = &RouteBackend> {

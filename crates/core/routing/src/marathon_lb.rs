@@ -169,14 +169,7 @@ impl<'a> PortRoute<'a> {
             self.warn_of_unused_options("the port is not enabled", diagnostics);
             return Ok(());
         }
-        // A label that names no group counts as absent: a router without entry points would be public.
-        let names_group =
-            |label: &Label<'_>| label.value.split(',').any(|name| !name.trim().is_empty());
-        let port_group = self.unused_options.remove("GROUP");
-        let Some(group) = port_group
-            .filter(names_group)
-            .or(app_group.filter(names_group))
-        else {
+        let Some(group) = self.take_group(app_group) else {
             self.warn_of_unused_options("add HAPROXY_GROUP", diagnostics);
             return Ok(());
         };
@@ -200,7 +193,27 @@ impl<'a> PortRoute<'a> {
             self.warn_of_unused_options(&reason, diagnostics);
             return Ok(());
         }
-        // Access control is not translated, and the route must not be published without it.
+        self.reject_access_control()?;
+        self.warn_of_unused_options(
+            "it is not supported for this route; use traefik.* labels",
+            diagnostics,
+        );
+        Ok(())
+    }
+
+    /// The port's own group, or else the app's. A label that names no group counts as absent: its router would have no
+    /// entry points, and so be public.
+    fn take_group(&mut self, app_group: Option<Label<'a>>) -> Option<Label<'a>> {
+        let names_group =
+            |label: &Label<'_>| label.value.split(',').any(|name| !name.trim().is_empty());
+        let port_group = self.unused_options.remove("GROUP");
+        port_group
+            .filter(names_group)
+            .or(app_group.filter(names_group))
+    }
+
+    /// Access control is not translated, and the route must not be published without it.
+    fn reject_access_control(&self) -> Result<(), Rejection<'a>> {
         let restricts_access = |label: &&Label<'_>| {
             label.key.ends_with("_AUTH") || label.key.ends_with("_ALLOWED_ACL")
         };
@@ -210,10 +223,6 @@ impl<'a> PortRoute<'a> {
                 error: LabelError::AccessControl,
             });
         }
-        self.warn_of_unused_options(
-            "it is not supported for this route; use traefik.* labels",
-            diagnostics,
-        );
         Ok(())
     }
 

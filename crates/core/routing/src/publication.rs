@@ -4,8 +4,9 @@
 //! not share it. Only apps with the same owner (role and user) may share names.
 //!
 //! Routes consist of *objects*: the routers, services and middlewares of Traefik. An object also needs the hosts and
-//! privileges that its labels require, and all objects that it refers to. If apps share an object, the settings with
-//! the lowest *rank* are in force: an app that is applied with different settings ranks after the others.
+//! privileges that its labels require, and all objects that it refers to. Several apps may define the same object, and
+//! each distinct definition is a *variant*. The variant with the lowest `rank` is in force: an app that is applied with
+//! different settings ranks after the others.
 //!
 //! A router that is left out may be replaced by a *stand-in*, which answers its requests with 503.
 
@@ -120,32 +121,19 @@ impl NameRegistry {
             // The errors of an invalid object were reported when its labels were read.
             if object.is_valid {
                 match checker.check_object(app, key) {
-                    Ok(settings_app) if settings_app.id == app.id => {
-                        routes.push(object.route(key));
-                        continue;
-                    }
                     Ok(settings_app) => {
-                        // Another app's settings are in force, but this app's instances still join the service.
-                        if key.kind == ObjectKind::Service {
-                            routes.push(object.route_without_settings(key));
-                        }
-                        problems.push(format!(
-                            "{key} keeps the different settings of the app {}: {}; give both apps equal labels, or rename one",
-                            settings_app.id, object.label
-                        ));
+                        routes.extend(accepted_route(app, key, settings_app, problems));
                         continue;
                     }
                     Err(refusal) => problems.push(format!("{key} is left out: {refusal}")),
                 }
             }
-            // The object is invalid or refused.
-            if let Some(stand_in) = &object.stand_in {
-                let is_allowed = checker
+            if let Some(stand_in) = &object.stand_in
+                && checker
                     .check_requirements(app, &stand_in.requirements)
-                    .is_ok();
-                if is_allowed {
-                    routes.extend(stand_in.routes(&name_in_traefik(&app.id), number));
-                }
+                    .is_ok()
+            {
+                routes.extend(stand_in.routes(&name_in_traefik(&app.id), number));
             }
         }
         routes
@@ -158,11 +146,13 @@ impl NameRegistry {
             let claim = Claim::MatchCriteria(criteria.clone());
             // For this kind of claim, `settings` is the name of the router's service.
             let service = &app.claims.get(&claim)?.settings;
+            let has_other_router_name =
+                |rival: &RegisteredApp| rival.routing.routers_by_match_criteria.get(criteria) != Some(key);
             let rival = self
                 .variants_with_settings(&claim)
                 .filter(|variant| variant.owner == app.owner && variant.settings != *service)
                 .map(|variant| self.first_app_with(&claim, variant))
-                .find(|rival| rival.routing.routers_by_match_criteria.get(criteria) != Some(key))?;
+                .find(|rival| has_other_router_name(rival))?;
             Some(format!(
                 "{key} has the same rule as a router of the app {}, so either may get all requests; \
                  give both the same service or HAPROXY_DEPLOYMENT_GROUP, or one a priority",
@@ -171,6 +161,7 @@ impl NameRegistry {
         })
     }
 
+    /// Checks that an app may use a name. `app.claims` lacks the names that were taken when it was applied.
     fn check_claim(&self, app: &RegisteredApp, claim: Claim) -> Result<(), Refusal> {
         if !app.claims.contains_key(&claim) {
             Err(Refusal::Withheld(claim))
@@ -180,6 +171,26 @@ impl NameRegistry {
             Ok(())
         }
     }
+}
+
+/// What `app` publishes for an object that has passed its checks, and for which the settings of `settings_app` are in
+/// force.
+fn accepted_route(
+    app: &RegisteredApp,
+    key: &ObjectKey,
+    settings_app: &RegisteredApp,
+    problems: &mut Vec<String>,
+) -> Option<RouteObject> {
+    let object = &app.routing.objects[key];
+    if settings_app.id == app.id {
+        return Some(object.route(key));
+    }
+    problems.push(format!(
+        "{key} keeps the different settings of the app {}: {}; give both apps equal labels, or rename one",
+        settings_app.id, object.label
+    ));
+    // The other app publishes the settings, but this app's instances still join the service.
+    (key.kind == ObjectKind::Service).then(|| object.route_without_settings(key))
 }
 
 /// The check of one object with all that it refers to.
@@ -267,6 +278,7 @@ impl<'a> ObjectChecker<'a> {
             _ => Refusal::Dependency(key.clone()),
         };
         let settings_app = self.check_object(definer, key).map_err(as_dependency)?;
+        // If another app's variant is in force, Traefik will use that one, so its requirements must hold too.
         if settings_app.id != definer.id {
             self.check_object(settings_app, key)
                 .map_err(as_dependency)?;

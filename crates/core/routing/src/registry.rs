@@ -1,11 +1,14 @@
 //! The index of all apps by the names that they use, which decides who gets a name that several apps want.
 //!
-//! A *claim* is such a name: a DNS name, a VIP, a host, or a router, service or middleware of Traefik. Apps with the
-//! same owner (role and user) may share any name but a DNS name. If they want different settings under a shared name,
-//! the settings with the lowest *rank* are in force.
+//! A *claim* is such a name: a DNS name, a VIP, a host, or a router, service or middleware of Traefik. Suppose that
+//! one app has the router `web`, and a second app wants it too:
 //!
-//! A name that is already taken when an app is applied is *withheld* from that app. The withheld names and the ranks
-//! are stored with the app's definition as text entries, such as `host:shop.example` or `rank:http.routers:web=2`.
+//! * If the second app has another owner (role and user), the name is *withheld* from it.
+//! * If it has the same owner, both share the name. Only DNS names are never shared.
+//! * If it shares the name but wants other settings, it gets a higher *rank*. The lowest rank's settings are in force.
+//!
+//! The outcome is stored with the app's definition as text entries: `host:shop.example` for a withheld name,
+//! `rank:http.routers:web=2` for a rank.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +45,17 @@ pub(crate) struct RegisteredApp {
     pub(crate) routing: Arc<AppRouting>,
     /// Its claims, except those that are withheld.
     pub(crate) claims: BTreeMap<Claim, Arc<ClaimVariant>>,
+}
+
+impl RegisteredApp {
+    /// The app's present hold on a name, if its next version, which belongs to `next_owner`, keeps that.
+    fn kept_variant(&self, claim: &Claim, next_owner: &NameOwner) -> Option<&Arc<ClaimVariant>> {
+        let variant = self.claims.get(claim)?;
+        // The former owner's other apps may still use the name.
+        let stays_with_former_owner =
+            variant.owner != *next_owner && claim.is_shareable_within_owner();
+        (!stays_with_former_owner).then_some(variant)
+    }
 }
 
 /// The rank, owner and settings with which one or more apps claim a name.
@@ -85,6 +99,7 @@ impl NameRegistry {
     ) {
         self.remove(app);
         let mut claims = BTreeMap::new();
+        // Match criteria are never withheld. They are indexed only to find routers that compete for the same requests.
         let criteria_claims = routing
             .routers_by_match_criteria
             .keys()
@@ -136,8 +151,8 @@ impl NameRegistry {
         }
     }
 
-    /// What must be withheld from this version of an app, so that it takes nothing from other apps: names of other
-    /// owners, and settings that differ from those of its owner's other apps. Store it with the definition.
+    /// The entries to store with this version of an app, so that it takes nothing from other apps: one for each name
+    /// that is withheld, and one for each shared name on which its rank is not 0.
     ///
     /// The entries are not for users; [`Self::publish`] explains them.
     #[must_use]
@@ -152,21 +167,14 @@ impl NameRegistry {
         other_apps.remove(app);
         let mut entries = BTreeSet::new();
         for claim in routing.claims() {
-            // An app that changes its owner leaves shared names to the apps that stay.
-            let previous_variant = previous
-                .and_then(|previous| previous.claims.get(&claim))
-                .filter(|variant| variant.owner == *owner || !claim.is_shareable_within_owner());
-            // A name is taken if another app has it, and may not share it with this one.
-            let is_taken = other_apps
-                .variants(&claim)
-                .any(|variant| variant.owner != *owner || !claim.is_shareable_within_owner());
-            if is_taken && previous_variant.is_none() {
+            let kept_variant = previous.and_then(|previous| previous.kept_variant(&claim, owner));
+            if other_apps.is_taken(&claim, owner) && kept_variant.is_none() {
                 entries.insert(claim.withheld_entry());
                 continue;
             }
             let rank = other_apps.rank_for(
                 &claim,
-                previous_variant.map(|variant| variant.rank),
+                kept_variant.map(|variant| variant.rank),
                 requested_settings(routing, &claim),
             );
             // Rank 0 is the default, and needs no entry.
@@ -177,8 +185,10 @@ impl NameRegistry {
         entries
     }
 
-    /// The further entries to withhold from an app: names that it does not hold yet, and that others have in
-    /// `reservations`, the registry of older versions that still serve while a rollout is held up.
+    /// The entries that withhold from `app` the names that other apps have in `reservations`, except its own.
+    ///
+    /// `reservations` is the registry of older versions that still serve. If the new version of another app drops a
+    /// host and its rollout is held up, that host is free in `self`, but must not be given away yet.
     #[must_use]
     pub fn entries_reserved_in(
         &self,
@@ -200,6 +210,12 @@ impl NameRegistry {
             .map(|claim| claim.withheld_entry())
             .filter(|entry| to_withhold.contains(entry))
             .collect()
+    }
+
+    /// Whether some app has the name and may not share it with an app of `owner`.
+    fn is_taken(&self, claim: &Claim, owner: &NameOwner) -> bool {
+        self.variants(claim)
+            .any(|variant| variant.owner != *owner || !claim.is_shareable_within_owner())
     }
 
     /// The rank for an app that wants `settings`. It keeps the rank that it holds, or else joins the lowest.
@@ -254,7 +270,7 @@ impl NameRegistry {
         let app_claim = self
             .app_claims
             .get_next(&start)
-            .expect("terms go with their last claimant");
+            .expect("a variant is removed with its last app");
         self.registered_app(&app_claim.app)
             .expect("claims go with their app")
     }

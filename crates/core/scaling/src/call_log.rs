@@ -1,4 +1,5 @@
-//! The leader's log of its calls of the operator's machine program: `list`, `create NAME` and `destroy NAME`.
+//! The leader's log of its calls of the program that the operator supplies to provision machines for agents: `list`,
+//! `create NAME` and `destroy NAME`.
 //!
 //! The log decides when a call may begin, and keeps its last result. Waits are counted in rounds of the scaler.
 

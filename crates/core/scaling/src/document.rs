@@ -48,8 +48,8 @@ pub(crate) struct Machine {
     /// may be removed first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_have_volumes: bool,
-    /// Whether its agent could not report its unused volumes after the cluster was restored from a backup. The flag
-    /// stays set when the agent is upgraded.
+    /// Whether the cluster was restored from a backup while the agent or the masters were too old to report volumes
+    /// that no task uses. The machine may then hold data that the backup does not list, even after an upgrade.
     #[serde(
         rename = "has_partial_inventory",
         default,

@@ -204,16 +204,18 @@ impl MachineLifecycle<'_, '_> {
                 "no agent with the attribute regency_machine:{name} registered within --machine-boot-timeout"
             ),
         };
-        // A machine that is kept times out again in each round, which must not rewrite the group each time.
-        if let Some(group) = group
-            && (!agent_may_be_cut_off || group.boot_failure.is_none())
-        {
-            group.boot_failure = Some((self.inputs.now, cause));
-        }
-        if agent_may_be_cut_off {
-            MachineTransition::Unchanged
-        } else {
-            MachineTransition::Destroy
+        let boot_failure = (self.inputs.now, cause);
+        match group {
+            Some(group) if agent_may_be_cut_off => {
+                // The machine times out again in each round, which must not rewrite the group each time.
+                group.boot_failure.get_or_insert(boot_failure);
+                MachineTransition::Unchanged
+            }
+            Some(group) => {
+                group.boot_failure = Some(boot_failure);
+                MachineTransition::Destroy
+            }
+            None => MachineTransition::Destroy,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The machines that exist according to the *listings*: the output of `list` of the operator's machine program.
 //!
-//! Each listing is compared with the machine records in the replicated state. A listed machine without a record is
-//! *adopted* if its agent names a group, and is an *orphan* otherwise.
+//! Each listing is compared with the machine records in the replicated state, which are `snapshot.members`.
+//! A listed machine without a record is *adopted* if its agent names a group, and is an *orphan* otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,7 @@ const ABSENCES_MAX: u32 = 2;
 /// The lag of a cloud's listings: a machine may be missing for this long after its agent
 /// registered.
 const LISTING_LAG: DurationMs = DurationMs::from_secs(60);
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The leader's knowledge of the machines that exist.
 #[derive(Debug, Default)]
@@ -61,6 +62,7 @@ impl ListedMachines {
         snapshot: &GroupSnapshot<'_>,
         listing: &MachineListing,
     ) -> Result<(), ListingError> {
+        // A rejected listing leaves `self.absences` empty, so the counts start again.
         let earlier_absences = std::mem::take(&mut self.absences);
         let listed = parse_listing(&listing.output, program.cluster)?;
         let mut absences = BTreeMap::new();
@@ -69,7 +71,7 @@ impl ListedMachines {
             .iter()
             .filter(|member| !listed.contains(&member.name))
         {
-            // Only a machine that has had its agent since an earlier round is expected in the listing.
+            // A machine is expected in the listing only once it has an agent, and its record says so.
             let Some(agent) = member.agent else {
                 continue;
             };
@@ -87,6 +89,7 @@ impl ListedMachines {
             .members
             .iter()
             .any(|member| listed.contains(&member.name));
+        // `update` then removes the machines that have a record.
         self.unrecorded = listed;
         self.absences = absences;
         Ok(())
@@ -122,19 +125,30 @@ impl ListedMachines {
         name: &MachineName,
         agent: &Agent,
     ) -> bool {
-        // If all machines and their agents vanish together, the masters are probably cut off.
-        // Agents that have not sent their inventory since a restore from a backup are excepted: they must not
-        // block their group, and their machines are never destroyed.
-        let may_be_partition = snapshot.has_many_disconnected_agents
+        let is_unlisted = self
+            .absences
+            .get(name)
+            .is_some_and(|count| *count >= ABSENCES_MAX);
+        if agent.is_registered() || !is_unlisted {
+            return false;
+        }
+        // A suspected partition normally protects an agent. But after the restore of an old backup, all of its machines
+        // may really be gone, and their records would block the group for ever. A mistake about an agent that has not
+        // connected since the restore is tolerable, because the scaler does not destroy its machine.
+        let is_unseen_since_restore = agent.awaits_inventory;
+        if self.suggest_partition(snapshot) && !is_unseen_since_restore {
+            return false;
+        }
+        // Marking an agent gone would give up its persistent volumes.
+        !has_volumes(agent)
+    }
+
+    /// If all machines and many agents vanish together, the masters are probably cut off from them.
+    fn suggest_partition(&self, snapshot: &GroupSnapshot<'_>) -> bool {
+        let are_several_absent = self.absences.len() > 1;
+        snapshot.has_many_disconnected_agents
             && !self.last_listing_had_recorded_machine
-            && self.absences.len() > 1
-            && !agent.awaits_inventory;
-        let is_unlisted = || {
-            self.absences
-                .get(name)
-                .is_some_and(|count| *count >= ABSENCES_MAX)
-        };
-        !agent.is_registered() && is_unlisted() && !may_be_partition && !has_volumes(agent)
+            && are_several_absent
     }
 }
 
@@ -150,7 +164,10 @@ enum ListingError {
 /// The machines of `cluster` in the output of `list`. Those of other clusters are skipped.
 fn parse_listing(output: &str, cluster: &str) -> Result<BTreeSet<MachineName>, ListingError> {
     let mut listed = BTreeSet::new();
-    for word in output.trim_start_matches('\u{feff}').split_whitespace() {
+    for word in output
+        .trim_start_matches(BYTE_ORDER_MARK)
+        .split_whitespace()
+    {
         let listed_cluster = cluster_in_machine_name(word)
             .ok_or_else(|| ListingError::NameInvalid(word.to_owned()))?;
         if listed_cluster == cluster {

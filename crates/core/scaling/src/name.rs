@@ -47,7 +47,7 @@ name_type!(
     pub(crate) GroupName
 );
 name_type!(
-    /// The name by which the machine program knows a machine.
+    /// The name of a machine, as passed to the operator's program that creates and destroys machines.
     pub MachineName
 );
 

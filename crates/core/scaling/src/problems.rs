@@ -1,10 +1,12 @@
 //! The problems of agent groups: maxima that are reached, machines that do not come, orphans and a failing program.
+//!
+//! The program is the operator's executable that creates, lists and destroys the machines of the groups.
 
 use regency_api::problems::{Problem, ProblemArea, Severity};
 use regency_api::scaling::GroupList;
 use regency_workload::Rights;
 
-/// The problems in the status of a round. Only administrators see what the machine program has printed.
+/// The problems in the status of the agent groups. Only administrators see what the machine program has printed.
 #[must_use]
 pub fn list(status: &GroupList, rights: &dyn Rights) -> Vec<Problem> {
     let is_administrator = || rights.may_view(None);

@@ -154,6 +154,20 @@ fn validate(group: &Group) -> Violations {
             return violations;
         }
     }
+    validate_resources(resources, &mut violations);
+    validate_attributes(attributes, &mut violations);
+    for (path, n) in [("/min", group.min), ("/spare", group.spare)] {
+        if n > group.max {
+            violations.add(
+                path,
+                format!("is {n}, expected at most max, which is {}", group.max),
+            );
+        }
+    }
+    violations
+}
+
+fn validate_resources(resources: &str, violations: &mut Violations) {
     match parse::resources(resources, role::DEFAULT) {
         Ok(parsed) if parsed.scalar("cpus").is_zero() || parsed.scalar("mem").is_zero() => {
             violations.add(
@@ -164,6 +178,9 @@ fn validate(group: &Group) -> Violations {
         Ok(_) => {}
         Err(error) => violations.add("/resources", error),
     }
+}
+
+fn validate_attributes(attributes: &str, violations: &mut Violations) {
     match parse::attributes(attributes) {
         Ok(parsed) => {
             for attribute in parsed.iter().filter(|attribute| {
@@ -177,15 +194,6 @@ fn validate(group: &Group) -> Violations {
         }
         Err(error) => violations.add("/attributes", error),
     }
-    for (path, n) in [("/min", group.min), ("/spare", group.spare)] {
-        if n > group.max {
-            violations.add(
-                path,
-                format!("is {n}, expected at most max, which is {}", group.max),
-            );
-        }
-    }
-    violations
 }
 
 /// Removes a group that has no machines.
@@ -242,7 +250,8 @@ pub fn destroy_orphan(
     };
     let write = order.put(state, &name.into());
     let has_record = write.expected_version.is_some();
-    let is_orphan = !has_record && status.strays.iter().any(|orphan| orphan == name);
+    let listed_orphans = &status.strays;
+    let is_orphan = !has_record && listed_orphans.iter().any(|orphan| orphan == name);
     if !is_orphan {
         return Err(Error::NotFound(format!(
             "'{name:.80}' is not an orphan machine; 'regency agents group list' shows those that are"

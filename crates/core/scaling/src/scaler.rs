@@ -67,7 +67,7 @@ pub struct ScalerRound {
     pub status: GroupList,
 }
 
-/// The leader's memory between rounds. No guarantee depends on it.
+/// The leader's memory between rounds. It is not replicated: a new leader safely starts with an empty one.
 #[derive(Debug, Default)]
 pub struct Scaler {
     /// With `n_generated_names`, the source of new machine names.
@@ -215,8 +215,8 @@ impl Scaler {
         let mut writes = Vec::new();
         for (name, n_machines) in &plan.machines_to_request {
             let group = &snapshot.groups[name];
-            // Rewriting the group makes the entry fail if the group has changed, or another request
-            // for it was committed.
+            // The group is written back unchanged, because a write fails if its document was written since this round
+            // read it. So the machines are not added if an operator or an earlier round got there first.
             writes.push(group.put(inputs.state, name));
             let machine = Machine {
                 revision: Some(group.template.revision),

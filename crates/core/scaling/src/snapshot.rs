@@ -204,8 +204,11 @@ impl<'a> GroupSnapshot<'a> {
 fn agents_by_machine<'a>(mut agents: Vec<(&'a Agent, &Host)>) -> BTreeMap<MachineName, &'a Agent> {
     let mut by_machine = BTreeMap::new();
     // A machine has two agents if the first lost its work directory. The newest registered one
-    // wins.
-    agents.sort_by_key(|(agent, _)| (agent.is_registered(), agent.registered));
+    // sorts last, and so replaces the other in the map.
+    agents.sort_by_key(|(agent, _)| {
+        let registered_at = agent.registered;
+        (agent.is_registered(), registered_at)
+    });
     for (agent, host) in agents {
         if let Some(machine) = host.value(MACHINE_ATTRIBUTE) {
             by_machine.insert(machine.into(), agent);

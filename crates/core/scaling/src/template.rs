@@ -101,7 +101,7 @@ impl Template {
             },
         };
         if self.observed.is_none() {
-            // The agent is assumed to have a `regency discovery` that can bind all its ports.
+            // Its machine is also assumed to run `regency discovery`, the proxy by which apps reach each other.
             let unbound_ports = [];
             spec.set_discovery(Some(&unbound_ports));
         }
@@ -118,11 +118,12 @@ impl Template {
     /// Whether an agent must be observed again, because `regency discovery` started on its machine only after the
     /// agent had registered and was observed. A running discovery counts as one more ability of the agent.
     pub(crate) fn lacks_abilities_of(&self, agent: &Agent) -> bool {
-        let observed = self.observed.as_ref();
-        agent.spec.has_discovery()
-            && observed.is_some_and(|observed| {
-                agent.spec.lasting_abilities().count() > observed.abilities.len()
-            })
+        let Some(observed) = &self.observed else {
+            return false;
+        };
+        let has_gained_ability =
+            || agent.spec.lasting_abilities().count() > observed.abilities.len();
+        agent.spec.has_discovery() && has_gained_ability()
     }
 
     /// Records how a new agent differs from the template.

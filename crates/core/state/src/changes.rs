@@ -181,11 +181,11 @@ impl State {
                     old: (_, old),
                     new: (_, new),
                 } => {
-                    if old.spec != new.spec
-                        || old.description_version != new.description_version
-                        || old.stream() != new.stream()
-                        || old.reregistered != new.reregistered
-                    {
+                    let has_new_description =
+                        old.spec != new.spec || old.description_version != new.description_version;
+                    let has_subscription_changed =
+                        old.stream() != new.stream() || old.reregistered != new.reregistered;
+                    if has_new_description || has_subscription_changed {
                         changes.push(Change::FrameworkUpdated(Arc::clone(new)));
                     }
                 }

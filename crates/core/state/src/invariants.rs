@@ -267,9 +267,9 @@ impl State {
                 "a living task is on its agent",
                 || task.key.to_string(),
             )?;
+            let is_unreachable = task.state == regency_types::TaskState::Unreachable;
             check(
-                (task.state == regency_types::TaskState::Unreachable)
-                    == task.state_before_unreachable.is_some(),
+                is_unreachable == task.state_before_unreachable.is_some(),
                 "an unreachable task knows what it was",
                 || task.key.to_string(),
             )?;
@@ -278,7 +278,7 @@ impl State {
                 .get(&task.agent)
                 .is_some_and(|a| a.is_registered());
             check(
-                task.state_before_unreachable.is_none() || !is_agent_registered,
+                !is_unreachable || !is_agent_registered,
                 "a task of an agent that counts is not unreachable",
                 || task.key.to_string(),
             )?;
@@ -410,8 +410,9 @@ impl State {
         for agent in self.agents.values() {
             let subject = || agent.id.to_string();
             let machine = self.scheduled_machine_of(&agent.spec);
+            let is_machine_up = machine.is_none_or(|(_, machine)| !machine.down);
             check(
-                !agent.is_registered() || machine.is_none_or(|(_, machine)| !machine.down),
+                !agent.is_registered() || is_machine_up,
                 "I14 no agent counts on a machine that is down",
                 subject,
             )?;
@@ -516,8 +517,9 @@ impl State {
                 part.offer
                     .and_then(|id| self.offer(id))
                     .is_none_or(|offer| {
-                        (&offer.agent, &offer.framework, &offer.resources)
-                            == (agent, &claim.framework, &part.resources)
+                        offer.agent == *agent
+                            && offer.framework == claim.framework
+                            && offer.resources == part.resources
                     })
             });
             let is_bounded = self.claims.len() <= bounds::CLAIMS_MAX

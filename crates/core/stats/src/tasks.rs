@@ -31,13 +31,13 @@ impl Tasks {
     /// Counts the change of a task, and returns its final state if this change ended it.
     pub(crate) fn follow(
         &mut self,
-        task: Difference<'_, Task>,
-        after: &State,
+        change: Difference<'_, Task>,
+        new_state: &State,
     ) -> Option<TaskState> {
         let Difference {
             before,
             after: current,
-        } = task;
+        } = change;
         if let Some(task) = current {
             *self.by_state.entry(task.state).or_default() += 1;
         }
@@ -58,7 +58,7 @@ impl Tasks {
             && let Some(task) = before.or(current)
         {
             if new_unacked.is_some() {
-                self.unacked.insert(&task.key, after.now());
+                self.unacked.insert(&task.key, new_state.now());
             } else {
                 self.unacked.remove(&task.key);
             }
@@ -67,7 +67,7 @@ impl Tasks {
         let live = before.filter(|task| !task.is_terminal())?;
         let end = match current {
             Some(current) => Some(current.state),
-            None => after.final_state_of(live),
+            None => new_state.final_state_of(live),
         };
         end.filter(|state| state.is_terminal())
     }

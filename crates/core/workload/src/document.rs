@@ -87,7 +87,8 @@ pub fn put(
     DocumentWrite {
         value: Some(json.expect("all maps have text as keys").into()),
         principal: principal.map(str::to_owned),
-        ..remove(state, key)
+        expected_version: state.document(&key).map(|document| document.version),
+        key,
     }
 }
 

@@ -165,7 +165,7 @@ impl<'a> Requirements<'a> {
         self.constraint_counts.n_tasks_in_same_groups(host)
     }
 
-    /// Selects the scalar resources that a task would get from `free`.
+    /// Checks the agent's abilities, and selects the scalar resources that a task would get from `free`.
     ///
     /// # Errors
     /// The first ability or resource that the agent lacks.
@@ -250,7 +250,7 @@ impl<'a> Requirements<'a> {
     }
 
     /// Selects ports from `free`, adds them to `taken`, and returns them in the order of `wanted`.
-    /// There, `Some(0)` asks for any free port, which `seed` chooses, and `None` for no port.
+    /// There, `Some(ANY_PORT)` asks for any free port, which `seed` chooses, and `None` for no port.
     ///
     /// # Errors
     /// The first port that is not free.
@@ -267,7 +267,6 @@ impl<'a> Requirements<'a> {
             _ => None,
         });
         let mut ports: Vec<Option<u16>> = wanted.to_vec();
-        // Ports that are asked for by number must not be chosen for the others.
         let fixed_ports: BTreeSet<u16> = ports.iter().flatten().copied().collect();
         let ranges: Vec<_> = port_resources
             .clone()
@@ -280,6 +279,7 @@ impl<'a> Requirements<'a> {
         // requests to one that was just freed.
         let start = seed as usize % free_ports.clone().count().max(1);
         let rotated = free_ports.clone().skip(start).chain(free_ports.take(start));
+        // Ports that are asked for by number must not be chosen for `ANY_PORT`.
         let mut dynamic_ports = rotated
             .map(|port| port as u16)
             .filter(|port| !fixed_ports.contains(port));

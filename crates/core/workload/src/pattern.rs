@@ -11,12 +11,12 @@ use crate::Error;
 
 /// Size of one automaton. A pattern that backtracks may have many.
 const AUTOMATON_BYTES_MAX: usize = 1 << 20;
-/// Steps of a pattern with look-around or back references on one value; beyond them the agent is not admitted.
+/// Steps of a pattern with look-around or back references on one value; beyond them the agent fails the constraint.
 const BACKTRACKS_MAX: usize = 10_000;
 /// Estimated size of all compiled patterns of one request.
 const REQUEST_BYTES_MAX: usize = 128 << 20;
 /// The estimate for an empty automaton with its caches.
-const AUTOMATON_BYTES: usize = 8 << 10;
+const EMPTY_AUTOMATON_BYTES: usize = 8 << 10;
 /// The estimate for one character.
 const CHARACTER_BYTES: usize = 128;
 /// The estimate for `.`, and for a class such as `\d` or `[^a]`.
@@ -97,7 +97,7 @@ impl PatternBudget {
 
 /// The estimated size of a pattern once it is compiled.
 fn pattern_bytes(pattern: &str) -> usize {
-    let text_bytes = AUTOMATON_BYTES + pattern.len() * CHARACTER_BYTES;
+    let text_bytes = EMPTY_AUTOMATON_BYTES + pattern.len() * CHARACTER_BYTES;
     // Its length alone exceeds the budget, so it is not worth parsing.
     if text_bytes > REQUEST_BYTES_MAX {
         return text_bytes;
@@ -106,8 +106,8 @@ fn pattern_bytes(pattern: &str) -> usize {
     let Ok(tree) = Expr::parse_tree(pattern) else {
         return text_bytes;
     };
-    let branch_bytes = if needs_backtracking(&tree.expr) {
-        AUTOMATON_BYTES
+    let node_overhead_bytes = if needs_backtracking(&tree.expr) {
+        EMPTY_AUTOMATON_BYTES
     } else {
         0
     };
@@ -115,21 +115,23 @@ fn pattern_bytes(pattern: &str) -> usize {
         .expr
         .has_descendant_or_self(|it| matches!(it, Expr::Group(_)));
     let factor = if has_captures { CAPTURES_FACTOR } else { 1 };
-    expression_bytes(&tree.expr, branch_bytes)
+    expression_bytes(&tree.expr, node_overhead_bytes)
         .saturating_mul(factor)
         .saturating_add(text_bytes)
 }
 
 /// The estimated size of a node of the syntax tree, with its children.
-/// `branch_bytes` is added for each part that may become an automaton of its own.
-fn expression_bytes(expression: &Expr, branch_bytes: usize) -> usize {
+/// `node_overhead_bytes` is added for each node but a literal: in a pattern that backtracks, each may become an
+/// automaton of its own.
+fn expression_bytes(expression: &Expr, node_overhead_bytes: usize) -> usize {
     let children = expression
         .children_iter()
-        .map(|it| expression_bytes(it, branch_bytes))
+        .map(|it| expression_bytes(it, node_overhead_bytes))
         .fold(0, usize::saturating_add);
     let bytes = match expression {
         Expr::Literal { .. } => return CHARACTER_BYTES,
         Expr::Any { .. } => SMALL_CLASS_BYTES,
+        // This is fancy-regex's name for a character class.
         Expr::Delegate { inner, casei } => class_bytes(inner, *casei),
         // A repetition is unrolled up to its upper bound, or without one to its lower bound.
         Expr::Repeat {
@@ -140,7 +142,7 @@ fn expression_bytes(expression: &Expr, branch_bytes: usize) -> usize {
         Expr::SubroutineCall(_) => usize::MAX,
         _ => children.saturating_add(CHARACTER_BYTES),
     };
-    bytes.saturating_add(branch_bytes)
+    bytes.saturating_add(node_overhead_bytes)
 }
 
 /// The estimated size of a character class, such as `[a-z]` or `\w`.
@@ -149,8 +151,9 @@ fn class_bytes(class: &str, ignores_case: bool) -> usize {
         .iter()
         .map(|it| class.matches(it).count())
         .sum();
-    let is_plain = class.is_ascii() && !class.contains(['\\', '^']);
-    let base = if is_plain {
+    // An escape or a negation may include characters beyond ASCII.
+    let lists_only_ascii = class.is_ascii() && !class.contains(['\\', '^']);
+    let base = if lists_only_ascii {
         0
     } else if ignores_case {
         LARGE_CLASS_BYTES

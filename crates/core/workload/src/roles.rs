@@ -15,6 +15,7 @@ pub fn calls(
     roles: &BTreeSet<&String>,
     roles_with_demand: &BTreeSet<&String>,
 ) -> Vec<Call> {
+    // Without any workload the framework keeps its roles, and they are suppressed below.
     let have_roles_changed = !roles.iter().copied().eq(&framework.spec.roles);
     if !roles.is_empty() && have_roles_changed {
         return vec![Call::SetRoles {

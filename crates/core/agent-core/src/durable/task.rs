@@ -58,7 +58,8 @@ pub struct Task {
     pub was_healthy: bool,
     /// The last reported result of the general check.
     pub check_status: Option<CheckStatus>,
-    /// Details of the task's container, as in [`crate::Input::Described`]; empty for most tasks.
+    /// Extra fields for the task's statuses, as an encoded `mesos.v1.TaskStatus`: details of its container and, once it
+    /// has finished, the content of its output file. Empty for most tasks.
     pub description: Bytes,
     /// Unacknowledged updates, oldest first.
     pub updates: VecDeque<Update>,
@@ -66,18 +67,19 @@ pub struct Task {
     pub seen_executor_updates: VecDeque<UpdateUuid>,
     /// Number of updates ever made.
     pub n_updates: u64,
-    /// Number of the newest report; 0 before the first.
+    /// Sequence number of the newest report about this launch; 0 before the first. A report is the message that brings
+    /// the masters the oldest of `updates` and the newest state.
     pub report_seq: u64,
 }
 
 impl Task {
-    /// The first bytes of a `description` that contains the command's output. They encode the field `state:
-    /// TASK_FINISHED` of a `TaskStatus`. Any other description begins with field 1.
+    /// The prefix of a `description` that contains the task's output file, so that this crate need not decode it. It
+    /// is the protobuf field `state: TASK_FINISHED`, with which no other description begins.
     pub const OUTPUT_MARKER: [u8; 2] = [0x10, 0x02];
 
-    /// The newest state that the masters may know. A task that finished with output counts as running until its
-    /// last update is the only unacknowledged one. Otherwise the masters could learn of the success, and
-    /// lose the output with this agent.
+    /// The state to put into a report. A task's output travels in its last update, which is sent only after all
+    /// earlier ones are acknowledged. Until then the task is reported as running. Otherwise the masters could learn of
+    /// the success, and never get the output if this agent is lost.
     pub(crate) fn reported_state(&self) -> TaskState {
         let has_output = self.latest_state == TaskState::Finished
             && self.description.starts_with(&Self::OUTPUT_MARKER);
@@ -112,8 +114,8 @@ impl Task {
         }
     }
 
-    /// Its newest update, if all are acknowledged. Uuid, reason and message are not kept, and the timestamp is the
-    /// task's start.
+    /// Rebuilds its newest update, if all are acknowledged. Uuid, reason and message are not kept, and the
+    /// timestamp is the task's start.
     #[must_use]
     pub fn last_acknowledged(&self) -> Option<Update> {
         (self.updates.is_empty() && self.n_updates > 0).then(|| Update {

@@ -36,8 +36,8 @@ pub(super) fn on_stream_closed(core: &mut Core, stream: StreamNo) {
     }
 }
 
-/// Handles a ping that is overdue because it waits behind bytes that are still arriving. Those bytes count as the ping
-/// and get its pong, so that neither side times out on a slow link.
+/// Handles the arrival of part of a large message, behind which the master's ping is stuck. The bytes count as that
+/// ping and get its pong, so that neither side times out on a slow link.
 pub(super) fn on_receiving(core: &mut Core, stream: StreamNo, cx: &mut Cx<'_>) {
     let command_seq = core.durable.command_seq;
     if let Some(attachment) = core.connection.attached_mut()
@@ -85,6 +85,16 @@ pub(super) fn on_master_message(
         };
         return complete_handshake(core, attachment, agent_id, adoption, cx);
     }
+    on_message_after_handshake(core, stream, fence, message, cx);
+}
+
+fn on_message_after_handshake(
+    core: &mut Core,
+    stream: StreamNo,
+    fence: Fence,
+    message: MasterMessage,
+    cx: &mut Cx<'_>,
+) {
     let Some(attachment) = core.connection.attached_mut() else {
         return core.disconnect("the master spoke before it answered the attachment", cx);
     };
@@ -126,7 +136,7 @@ pub(super) fn on_master_message(
             executor,
             data,
         } => subscriptions::forward_to_executor(core, &framework, &executor, data, cx),
-        // Both were handled above.
+        // These belong to the handshake, which `on_master_message` handles.
         MasterMessage::Attached { .. } | MasterMessage::Refused { .. } => {}
     }
 }

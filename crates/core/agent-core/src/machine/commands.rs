@@ -151,8 +151,8 @@ fn launch_task(
             "Agent was removed",
         );
         core.queue_status_update(&id, draft, cx);
-    } else if let Some(instance) = executor {
-        subscriptions::deliver_or_queue(core, &id, &instance, cx);
+    } else if let Some(executor) = executor {
+        subscriptions::deliver_or_queue(core, &id, &executor, cx);
     } else if members.is_empty() {
         cx.act(Action::Prepare(id));
     } else {
@@ -173,13 +173,13 @@ fn kill(core: &mut Core, id: &LaunchId, grace: Option<DurationMs>, cx: &mut Cx<'
             let executor = task.launch.executor.clone();
             core.queue_status_update(id, update_draft::killed_during_launch(), cx);
             match executor {
-                Some(instance) => executors::end_if_idle(core, &instance, cx),
+                Some(executor) => executors::end_if_idle(core, &executor, cx),
                 None => cx.act(Action::Abort(id.clone())),
             }
         }
         TaskPhase::HandedOver => {
-            if let Some(instance) = task.launch.executor.clone() {
-                subscriptions::forward_kill(core, id, &instance, grace, cx);
+            if let Some(executor) = task.launch.executor.clone() {
+                subscriptions::forward_kill(core, id, &executor, grace, cx);
             }
         }
         TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
@@ -210,6 +210,7 @@ fn kill_for_drain(
     if task.phase == TaskPhase::Ended {
         return;
     }
+    // `None` leaves the task its usual grace period.
     let grace_override = match task.launch.kill_policy() {
         Some(own_grace) => max_grace.filter(|max_grace| *max_grace < own_grace),
         None => max_grace,
@@ -243,7 +244,7 @@ fn acknowledge(core: &mut Core, id: &LaunchId, uuid: UpdateUuid, cx: &mut Cx<'_>
     };
     let is_terminal = oldest_update.state.is_terminal();
     let has_more = task.updates.len() > 1;
-    let old_seq = task.report_seq;
+    let acknowledged_report_seq = task.report_seq;
     let container = task.launch.container;
     // Updates reach the masters in numbered reports, so the task needs a new number for its next update.
     let report_seq = if has_more && !is_terminal {
@@ -258,7 +259,7 @@ fn acknowledge(core: &mut Core, id: &LaunchId, uuid: UpdateUuid, cx: &mut Cx<'_>
     };
     core.record(record, cx);
     if is_terminal {
-        core.clean_up_forgotten(id, old_seq, container, cx);
+        core.clean_up_forgotten(id, acknowledged_report_seq, container, cx);
     }
 }
 
@@ -308,6 +309,7 @@ fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>)
         core.reports.remove(&report_seq);
         match phase {
             TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {
+                // `FrameworkGone` has stored the task's grace period, which an earlier kill may have shortened.
                 let ordered_grace = core
                     .durable
                     .tasks

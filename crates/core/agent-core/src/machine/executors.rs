@@ -104,6 +104,7 @@ pub(super) fn on_exit(
 ) {
     let executor = core.durable.executors.get(id);
     let recorded_limitation = executor.and_then(|executor| executor.limitation.clone());
+    // These updates end the tasks, so `record_exit` finds none left to report with its more general reason.
     if let Some(limitation) = recorded_limitation.or(limitation) {
         for task in core.live_tasks_of(id) {
             core.queue_status_update(&task, update_draft::for_limitation(limitation.clone()), cx);
@@ -206,6 +207,7 @@ pub(super) fn shutdown(core: &mut Core, id: &InstanceId, cause: Option<Reason>, 
             if core.subscribed_executors.contains(id) {
                 cx.act(Action::SendToExecutor(id.clone(), ExecutorEvent::Shutdown));
             }
+            // A repeated shutdown keeps the running timer, and can only shorten it.
             let timer = KillTimer::new(cx.now_ms, grace);
             core.kill_timers
                 .entry(id.clone())

@@ -65,10 +65,12 @@ pub(super) fn launch(
         return;
     }
     let instance = core.durable.executors.get(executor);
+    // The containers of a built-in executor's tasks are nested in the executor's container.
     let parent = instance
         .filter(|instance| instance.built_in)
         .map(|instance| instance.container);
-    let is_ready = instance.is_some_and(|it| it.phase == ExecutorPhase::Ready);
+    // A framework's own executor is never `Ready`: it subscribes, and starts the tasks that are handed over to it.
+    let is_built_in_and_ready = instance.is_some_and(|it| it.phase == ExecutorPhase::Ready);
     let defect = members.iter().find_map(|member| {
         let defect = member.defect.as_ref()?;
         Some(format!(
@@ -115,7 +117,7 @@ pub(super) fn launch(
         for id in &ids {
             core.queue_status_update(id, update_draft::executor_terminated(), cx);
         }
-    } else if is_ready {
+    } else if is_built_in_and_ready {
         for id in ids {
             cx.act(Action::Prepare(id));
         }

@@ -17,9 +17,9 @@ use crate::step::StreamNo;
 pub enum Input {
     /// A stream to some master was opened; nothing was sent on it yet.
     StreamOpened(StreamNo),
-    /// A message from a master.
+    /// A message from a master, with the sender's cluster and term.
     Received(StreamNo, Fence, MasterMessage),
-    /// Bytes arrive on the stream, and a ping is overdue because it waits behind them.
+    /// A large message is still arriving. The master is alive, although its ping is overdue behind that message.
     Receiving(StreamNo),
     /// The stream ended.
     StreamClosed(StreamNo),
@@ -34,7 +34,7 @@ pub enum Input {
     Running(LaunchId),
     /// A check of the command was made.
     CheckCompleted(LaunchId, CheckResult),
-    /// As a failed health check, with a message for a framework that has asked for the reasons.
+    /// As [`Self::CheckCompleted`] for a failed health check, with a message for a framework that has asked for the reasons.
     HealthCheckFailed(LaunchId, String),
     /// The command's process is gone; with the limit that it was killed for, if any.
     Ended(LaunchId, Exit, Option<Limitation>),

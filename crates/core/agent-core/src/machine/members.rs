@@ -49,7 +49,8 @@ fn new_member(task_id: &LaunchId, spec: MemberSpec, cx: &mut Cx<'_>) -> Member {
     }
 }
 
-/// Checkpoints a process that was created and waits, and lets it run its command. `shim` identifies it to the OS.
+/// Checkpoints a process that was created and waits, and lets it run its command. `shim` is the OS process that
+/// starts and supervises that command.
 pub(super) fn on_prepared(
     core: &mut Core,
     process: &TaskProcess,
@@ -104,6 +105,7 @@ pub(super) fn on_running(core: &mut Core, process: &TaskProcess, cx: &mut Cx<'_>
     }
 }
 
+/// `limitation` is the limit, such as that of memory, for which the process was killed.
 pub(super) fn on_exit(
     core: &mut Core,
     process: &TaskProcess,
@@ -127,7 +129,9 @@ fn record_exit(
     core.kill_timers.remove(&process.id);
     let is_from_before_restart = core.prepared_before_restart.remove(&process.id);
     // If the agent died between the checkpoint and the order to run, the process is started again.
-    if is_from_before_restart && exit == Exit::NotStarted && limitation.is_none() {
+    let has_missed_order_to_run =
+        is_from_before_restart && exit == Exit::NotStarted && limitation.is_none();
+    if has_missed_order_to_run {
         return process.record_phase(core, MemberPhase::Pending, cx);
     }
     let task = &core.durable.tasks[&process.task_id];

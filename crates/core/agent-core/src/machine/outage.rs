@@ -1,15 +1,14 @@
 //! The rules for an agent that cannot write its checkpoints: it stops tasks and reports their ends, and starts nothing.
 //!
 //! The state machine continues in memory, and a crash would take it back to the last checkpoint. So it may do only what
-//! is still right after such a crash. The masters see the *cursors* of that checkpoint, the numbers of its last command
-//! and report: they keep every later command, and use up no later report number. Ends reach them in resyncs, whose
-//! reports have no numbers.
+//! is still right after such a crash.
 //!
 //! Example: the disk fails after command 10. Command 11, a kill, is carried out, since repeating it is harmless.
 //! Command 12, a launch, fails: after a crash the masters would send it again, and the task would run twice.
 //!
-//! A *resync* is a message that lists all tasks and executors, except those whose framework is gone. An
-//! *inventory* is the resync that a restored cluster needs after an *adoption*, in which the agent has joined it.
+//! The agent confirms no command after 10, so the masters keep the later ones. It sends no numbered reports, since it
+//! would use their numbers again after a crash. The masters learn of ended tasks from a resync instead: a list of all
+//! tasks and executors, which needs no new number.
 
 use std::collections::BTreeSet;
 
@@ -22,10 +21,10 @@ use crate::durable::{DurableState, Record, Task, TaskPhase};
 use crate::executor::ExecutorEvent;
 use crate::exit::Exit;
 use crate::launch::LaunchId;
-use crate::message::AgentMessage;
+use crate::message::{AgentMessage, Report};
 use crate::step::Action;
 
-/// An agent's positions in the streams of reports and commands.
+/// The numbers of the last report and the last command in a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CheckpointCursors {
     report_seq: u64,
@@ -56,7 +55,8 @@ pub struct CheckpointOutage {
     written: CheckpointCursors,
     /// Launches that the masters would send again after a crash.
     unwritten_launches: BTreeSet<LaunchId>,
-    /// Whether the masters wait for an inventory, which only an agent that can write may send.
+    /// Whether the masters were restored from a backup and wait for an inventory, a resync that also describes each
+    /// launch. Only an agent that can write may send it, so no resync at all is sent then.
     is_inventory_due: bool,
     /// The resync that was sent last. Another one is sent only if it differs, or if the masters ask for one.
     last_resync: Option<Action>,
@@ -90,6 +90,7 @@ impl CheckpointOutage {
                 Record::Launched { launch, .. } => {
                     self.unwritten_launches.insert(launch.id.clone());
                 }
+                // The agent has joined a restored cluster.
                 Record::Adopted { .. } => self.is_inventory_due = true,
                 _ => {}
             }
@@ -128,6 +129,7 @@ impl CheckpointOutage {
             Action::SendToExecutor(_, ExecutorEvent::LaunchGroup(ids)) => {
                 step.failures.extend(ids.into_iter().map(failure));
             }
+            // The sandbox and shim are already prepared, so they must be given up as well.
             Action::Run(id) => {
                 step.actions.push(Action::Abort(id.clone()));
                 step.failures.push(Input::Ended(id, Exit::NotStarted, None));
@@ -164,8 +166,8 @@ impl CheckpointOutage {
                 *report_seq = self.written.report_seq;
                 *command_seq = self.written.command_seq;
             }
-            // 0 confirms no command. The written number is not safe here: after an adoption it is that of the former
-            // cluster.
+            // 0 confirms no command. Even the checkpointed number could be wrong: if the agent has joined a restored
+            // cluster during the outage, that number counts the commands of the former cluster.
             AgentMessage::Pong { command_seq } => *command_seq = 0,
             AgentMessage::ExecutorMessage { .. } => {}
             AgentMessage::Reports { .. } | AgentMessage::ExecutorExit { .. } => return None,
@@ -195,6 +197,17 @@ impl CheckpointOutage {
             && !self.unwritten_launches.contains(&task.launch.id)
     }
 
+    /// A task's entry in the resync. Unless its end would survive a crash, the entry only says that the task exists.
+    fn restricted_report(&self, core: &Core, id: &LaunchId, task: &Task) -> Option<Report> {
+        let mut report = reports::task_report(core, id, reports::UNNUMBERED)?;
+        if !self.stays_ended_after_crash(task) {
+            report.oldest_unacknowledged_update = None;
+            // A placeholder without effect: the masters move no task back to this state.
+            report.latest_state = TaskState::Staging;
+        }
+        Some(report)
+    }
+
     /// A resync with the updates of tasks that have ended, and only the names of all others.
     fn restricted_resync(&self, core: &Core) -> Option<Action> {
         if self.is_inventory_due {
@@ -206,16 +219,7 @@ impl CheckpointOutage {
             .tasks
             .iter()
             .filter(|(_, task)| !task.is_framework_gone)
-            .filter_map(|(id, task)| {
-                let mut report = reports::task_report(core, id, reports::UNNUMBERED)?;
-                if !self.stays_ended_after_crash(task) {
-                    // Withholds the task's oldest unacknowledged update.
-                    report.oldest_unacknowledged_update = None;
-                    // A placeholder without effect: the masters move no task back to this state.
-                    report.latest_state = TaskState::Staging;
-                }
-                Some(report)
-            });
+            .filter_map(|(id, task)| self.restricted_report(core, id, task));
         let executors_with_tasks: BTreeSet<_> = durable
             .tasks
             .values()
@@ -224,8 +228,8 @@ impl CheckpointOutage {
         // The masters must learn of an executor's end after those of its tasks. So one whose end is not written stays
         // listed while it has tasks.
         let executors = durable.executors.iter().filter(|(id, executor)| {
-            let is_end_withheld =
-                executor.report_seq > self.written.report_seq && executors_with_tasks.contains(id);
+            let is_end_unwritten = executor.report_seq > self.written.report_seq;
+            let is_end_withheld = is_end_unwritten && executors_with_tasks.contains(id);
             !executor.is_framework_gone && (!executor.is_ended() || is_end_withheld)
         });
         let resync = AgentMessage::Resync {

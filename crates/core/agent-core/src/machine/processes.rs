@@ -51,7 +51,7 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
         return members::on_launch_failed(core, &task_process, message, cx);
     }
     let task = core.durable.tasks.get(id);
-    // A `HandedOver` task fails to launch if it could not be sent to its executor.
+    // A `HandedOver` task is left to its framework's executor. It fails to launch if it could not be sent there.
     if task.is_some_and(|task| matches!(task.phase, TaskPhase::Intended | TaskPhase::HandedOver)) {
         let draft =
             UpdateDraft::from_agent(TaskState::Failed, Reason::ContainerLaunchFailed, message);
@@ -61,6 +61,7 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
 
 pub(super) fn on_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
     if let Some(task_process) = TaskProcess::find(core, id) {
+        // This only handles sidecars. The main command of their task needs the steps below, like any other.
         members::on_running(core, &task_process, cx);
     }
     report_running_if_starting(core, id, cx);

@@ -1,8 +1,8 @@
 //! Reports to the master about tasks and executors: batching, flow control, and full resyncs.
 //!
-//! A *report* has a task's newest state and its oldest unacknowledged update. Reports and the exits of
-//! executors are numbered by `report_seq`. They are *in flight* from being sent until the masters have committed
-//! them. A task or executor whose framework is gone is not reported.
+//! A *report* has a task's newest state and its oldest status update that the framework has not acknowledged.
+//! Reports and the exits of executors are numbered by `report_seq`. They are *in flight* from being sent until the
+//! masters have committed them. A task or executor whose framework is gone is not reported.
 
 use bytes::Bytes;
 use regency_types::BATCH_BYTES_MAX;
@@ -78,10 +78,10 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
         return;
     };
     let stream = attached.stream;
-    let command_seq = core.durable.command_seq;
-    let mut messages = Vec::new();
-    let mut reports = Vec::new();
-    let mut message_bytes = 0;
+    let mut batcher = ReportBatcher {
+        command_seq: core.durable.command_seq,
+        ..ReportBatcher::default()
+    };
     let mut in_flight = attached.in_flight;
     let mut sent_up_to_seq = core.durable.report_seq;
     for (report_seq, id) in core
@@ -92,13 +92,10 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
             sent_up_to_seq = in_flight.last_report_seq;
             break;
         }
-        // The reports before an exit are sent first: the masters skip a lower number after a higher one.
         if let Some(exit) = executor_exit(core, id, *report_seq) {
-            messages.extend(take_as_message(&mut reports, command_seq));
-            messages.push(exit);
+            batcher.push_exit(exit);
             in_flight.messages += 1;
             in_flight.last_report_seq = *report_seq;
-            message_bytes = 0;
             continue;
         }
         // A task whose updates are all acknowledged has nothing to report.
@@ -108,40 +105,62 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
             continue;
         };
         let report_bytes = report.bytes();
-        if reports.len() == REPORTS_PER_MESSAGE_MAX
-            || message_bytes + report_bytes > BATCH_BYTES_MAX
-        {
-            messages.extend(take_as_message(&mut reports, command_seq));
-            message_bytes = 0;
-        }
-        let starts_message = reports.is_empty();
+        let starts_message = batcher.push_report(report, report_bytes);
         if starts_message {
             in_flight.messages += 1;
         }
         in_flight.bytes += report_bytes;
         in_flight.last_report_seq = *report_seq;
-        message_bytes += report_bytes;
-        reports.push(report);
     }
-    messages.extend(take_as_message(&mut reports, command_seq));
+    batcher.close_batch();
     if let Some(attached) = core.connection.attached_mut() {
         attached.sent_report_seq = attached.sent_report_seq.max(sent_up_to_seq);
         attached.in_flight = in_flight;
     }
-    for message in messages {
+    for message in batcher.messages {
         cx.act(Action::Send(stream, message));
     }
 }
 
-/// Moves the collected reports into a message, if there are any.
-fn take_as_message(reports: &mut Vec<Report>, command_seq: u64) -> Option<AgentMessage> {
-    if reports.is_empty() {
-        return None;
+/// Packs consecutive reports into messages of limited size.
+#[derive(Default)]
+struct ReportBatcher {
+    /// The number of the last command that the agent has checkpointed, which each message confirms.
+    command_seq: u64,
+    messages: Vec<AgentMessage>,
+    /// The reports for the next message.
+    batch: Vec<Report>,
+    batch_bytes: usize,
+}
+
+impl ReportBatcher {
+    /// Returns whether the report starts a new message.
+    fn push_report(&mut self, report: Report, bytes: usize) -> bool {
+        if self.batch.len() == REPORTS_PER_MESSAGE_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX
+        {
+            self.close_batch();
+        }
+        self.batch_bytes += bytes;
+        self.batch.push(report);
+        self.batch.len() == 1
     }
-    Some(AgentMessage::Reports {
-        reports: std::mem::take(reports),
-        command_seq,
-    })
+
+    /// The reports before an exit are sent first: the masters skip a lower number after a higher one.
+    fn push_exit(&mut self, exit: AgentMessage) {
+        self.close_batch();
+        self.messages.push(exit);
+    }
+
+    fn close_batch(&mut self) {
+        if self.batch.is_empty() {
+            return;
+        }
+        self.messages.push(AgentMessage::Reports {
+            reports: std::mem::take(&mut self.batch),
+            command_seq: self.command_seq,
+        });
+        self.batch_bytes = 0;
+    }
 }
 
 fn executor_exit(core: &Core, id: &LaunchId, report_seq: u64) -> Option<AgentMessage> {

@@ -3,7 +3,9 @@
 //! The durable part changes only through *records*, which are written to disk before the actions of the same step
 //! are carried out. A *launch* is one run of a task id, and its *members* are its init steps and sidecars.
 //!
-//! A *report* sends the masters a task's state or an executor's end. Reports are numbered by `report_seq`, from 1.
+//! A status *update* is one event of a task, queued for its framework. A *report* is the message that tells the masters
+//! the current state of a task, or the end of an executor. Each update makes a new report due, which replaces the
+//! task's previous one. Reports are numbered by `report_seq`; 0 means that there was none yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -147,8 +149,8 @@ impl Core {
         if draft.state.is_terminal() && task.launch.is_in_built_in_executor() {
             self.newly_ended_group_tasks.push(id.clone());
         }
-        // An executor's status repeats the last check results, and the health only while the task runs. A status from
-        // the agent has neither.
+        // Only updates with the source `Executor` carry the results of checks. If the draft has no new result, the
+        // task's last one is repeated; that of the health check only in TASK_RUNNING.
         let mut healthy = None;
         let mut check_status = None;
         if draft.source == Source::Executor {

@@ -86,19 +86,15 @@ pub(super) fn on_subscribed(
         let Some(entry) = core.durable.tasks.get(&task) else {
             continue;
         };
-        let is_listed = subscription.tasks.contains(&task.key.task);
+        let has_reached_executor =
+            subscription.tasks.contains(&task.key.task) || entry.n_updates > 0;
         match entry.phase {
             TaskPhase::Intended => undelivered.push(task),
-            // The task was in flight when the stream closed or the agent stopped. An executor that had received it
-            // would list it, or would have sent an update.
-            TaskPhase::HandedOver if entry.n_updates == 0 && !is_listed => undelivered.push(task),
+            // The task was in flight when the stream closed or the agent stopped.
+            TaskPhase::HandedOver if !has_reached_executor => undelivered.push(task),
             TaskPhase::HandedOver => {
                 if let Some(grace) = entry.ordered_kill_grace {
-                    // The executor may have missed the kill, so it is sent again. It names a grace period only if
-                    // that differs from the one in the `TaskInfo`, which the executor has.
-                    let grace_override =
-                        Some(grace).filter(|grace| *grace != entry.launch.kill_grace);
-                    send_to_executor(id, ExecutorEvent::Kill(task, grace_override), cx);
+                    resend_kill(id, task, grace, entry.launch.kill_grace, cx);
                 }
             }
             TaskPhase::Started(_) | TaskPhase::WaitingForMembers | TaskPhase::Ended => {}
@@ -106,6 +102,19 @@ pub(super) fn on_subscribed(
     }
     deliver_unless_killed(core, id, &undelivered, cx);
     executors::end_if_idle(core, id, cx);
+}
+
+/// Repeats a kill that the executor may have missed. The executor knows `default_grace` from the `TaskInfo`, so the
+/// kill names a grace period only if that differs.
+fn resend_kill(
+    instance: &InstanceId,
+    task: LaunchId,
+    grace: DurationMs,
+    default_grace: DurationMs,
+    cx: &mut Cx<'_>,
+) {
+    let grace_override = (grace != default_grace).then_some(grace);
+    send_to_executor(instance, ExecutorEvent::Kill(task, grace_override), cx);
 }
 
 /// Delivers tasks to an executor, those of a group together. A task with a pending kill ends instead, and so does the

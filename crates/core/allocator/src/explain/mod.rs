@@ -11,7 +11,7 @@ mod nearest;
 
 use std::collections::BTreeSet;
 
-use regency_resources::Milli;
+use regency_resources::{Milli, Resources};
 use regency_types::{AgentId, ClusterTime, FrameworkId};
 
 use self::blocker::{Blocker, ExplainedRole};
@@ -218,19 +218,7 @@ impl ObstacleSearch<'_> {
         if !uncontested.is_empty() {
             return self.others_first(others, &uncontested);
         }
-        // First, look for blockers whose removal alone leads to an offer.
-        let mut sufficient: Vec<Blocker> = Vec::new();
-        for blocker in Blocker::ALL {
-            // Removing a further blocker of agents that suit the framework would only free more of the same agents.
-            let is_redundant = blocker.is_about_suitable_agents() && !sufficient.is_empty();
-            // A blocker whose removal leaves the view unchanged needs no run.
-            if !is_redundant
-                && self.view_without(&[blocker]) != self.uncontested_view
-                && !self.offered_without(&[blocker]).is_empty()
-            {
-                sufficient.push(blocker);
-            }
-        }
+        let sufficient = self.sufficient_blockers();
         if let Some((first, or)) = sufficient.split_first() {
             let sole_obstacle = |blocker: &Blocker| self.obstacle(*blocker, &[*blocker]);
             return Obstacles {
@@ -254,11 +242,29 @@ impl ObstacleSearch<'_> {
         }
     }
 
+    /// The blockers whose removal alone leads to an offer.
+    fn sufficient_blockers(&self) -> Vec<Blocker> {
+        let mut sufficient: Vec<Blocker> = Vec::new();
+        for blocker in Blocker::ALL {
+            // If the framework has declined an agent, it does not help to learn that tasks also use a part of that
+            // agent. So a blocker on agents that suit the framework is reported only if it is the first answer.
+            let is_redundant = blocker.is_about_suitable_agents() && !sufficient.is_empty();
+            // A blocker whose removal leaves the view unchanged needs no run.
+            if !is_redundant
+                && self.view_without(&[blocker]) != self.uncontested_view
+                && !self.offered_without(&[blocker]).is_empty()
+            {
+                sufficient.push(blocker);
+            }
+        }
+        sufficient
+    }
+
     /// The answer for a framework that would get the `uncontested` offers if it had no competitors.
     fn others_first(&self, others: &[OfferPlan], uncontested: &[OfferPlan]) -> Obstacles {
         let agents: BTreeSet<&AgentId> = uncontested.iter().map(|plan| &plan.agent).collect();
-        // If no competitor gets these agents, one uses up a quota limit or the headroom for
-        // guarantees.
+        // Prefer a competitor that gets one of these agents. If there is none, an offer on another agent has used up a
+        // quota limit or the resources that guarantees leave, so the first competitor is named.
         let competing_offer = others.iter().find(|plan| agents.contains(&plan.agent));
         let competing_offer = competing_offer.or(others.first());
         let taker = competing_offer.map(|plan| (plan.framework.clone(), plan.role.clone()));
@@ -315,7 +321,7 @@ impl ObstacleSearch<'_> {
     /// Describes one member of a set of blockers that have to be lifted together.
     fn obstacle(&self, blocker: Blocker, blocker_set: &[Blocker]) -> Obstacle {
         let plans = self.offered_without(blocker_set);
-        let others: Vec<Blocker> = blocker_set
+        let other_blockers: Vec<Blocker> = blocker_set
             .iter()
             .copied()
             .filter(|it| *it != blocker)
@@ -323,8 +329,8 @@ impl ObstacleSearch<'_> {
         let mut nearest_agent = nearest::with_lowest_id(&plans);
         let rule = match blocker {
             Blocker::Declined => {
-                let (until, first) = self.first_expiry(&others);
-                nearest_agent = nearest::with_lowest_id(&first).or(nearest_agent);
+                let (until, offers_at_expiry) = self.first_expiry(&other_blockers);
+                nearest_agent = nearest::with_lowest_id(&offers_at_expiry).or(nearest_agent);
                 Rule::Declined { until }
             }
             Blocker::Limit => Rule::Limit,
@@ -332,16 +338,7 @@ impl ObstacleSearch<'_> {
             Blocker::Claimed => Rule::Claimed,
             Blocker::HeldByOthers => Rule::HeldByOthers,
             Blocker::InUse => {
-                nearest_agent = self.nearest_by_amount(&plans, |plan| {
-                    let agent = self
-                        .uncontested_view
-                        .agents
-                        .iter()
-                        .find(|it| it.id == plan.agent);
-                    agent
-                        .map(|agent| agent.available.allocatable_to(&plan.role))
-                        .unwrap_or_default()
-                });
+                nearest_agent = self.nearest_by_amount(&plans, |plan| self.available_now(plan));
                 Rule::InUse
             }
             Blocker::TooLarge => {
@@ -362,12 +359,21 @@ impl ObstacleSearch<'_> {
         }
     }
 
+    /// The resources that the agent of `plan` has free for its role while no blocker is lifted.
+    fn available_now(&self, plan: &OfferPlan) -> Resources {
+        let mut agents = self.uncontested_view.agents.iter();
+        agents
+            .find(|agent| agent.id == plan.agent)
+            .map(|agent| agent.available.allocatable_to(&plan.role))
+            .unwrap_or_default()
+    }
+
     /// The agent of `plans` that comes closest to the minimum size of an offer. `resources_of` gives the
     /// resources to compare.
     fn nearest_by_amount(
         &self,
         plans: &[OfferPlan],
-        resources_of: impl Fn(&OfferPlan) -> regency_resources::Resources,
+        resources_of: impl Fn(&OfferPlan) -> Resources,
     ) -> Option<NearestAgent> {
         let own = self
             .explained
@@ -378,14 +384,15 @@ impl ObstacleSearch<'_> {
         nearest::by_amount(plans, minimum, resources_of)
     }
 
-    /// Returns the first time at which enough filters have expired for an offer, and the offers at that time.
-    fn first_expiry(&self, others: &[Blocker]) -> (ClusterTime, Vec<OfferPlan>) {
-        let view = self.view_without(others);
+    /// Each decline leaves a filter that withholds the agent for a while. Returns the first time at which enough filters
+    /// have expired for an offer, and the offers at that time.
+    fn first_expiry(&self, lifted_blockers: &[Blocker]) -> (ClusterTime, Vec<OfferPlan>) {
+        let view = self.view_without(lifted_blockers);
         let filters = self.explained.framework(&view).filters.iter();
         let expiries: BTreeSet<ClusterTime> = filters.map(|filter| filter.expires_at).collect();
         let expiries: Vec<ClusterTime> = expiries.into_iter().collect();
-        let too_early = expiries.partition_point(|at| self.run(&view, *at).is_empty());
-        let until = expiries.get(too_early).or(expiries.last()).copied();
+        let n_too_early = expiries.partition_point(|at| self.run(&view, *at).is_empty());
+        let until = expiries.get(n_too_early).or(expiries.last()).copied();
         let until = until.unwrap_or(self.snapshot.cycle.now);
         (until, self.run(&view, until))
     }

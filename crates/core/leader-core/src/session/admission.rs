@@ -53,6 +53,27 @@ impl AttachRequest {
         self.cluster.filter(|own| *own != cluster)
     }
 
+    fn registration(&self, state: &State) -> Command {
+        Command::RegisterAgent(RegisterAgent {
+            epoch: self.epoch,
+            boot: self.boot,
+            spec: self.storable_spec(state),
+        })
+    }
+
+    fn reregistration(&self, state: &State, agent: &AgentId) -> ReregisterAgent {
+        ReregisterAgent {
+            agent: agent.clone(),
+            epoch: self.epoch,
+            boot: self.boot,
+            spec: self.storable_spec(state),
+        }
+    }
+
+    fn adoption(&self, state: &State, agent: &AgentId) -> Command {
+        Command::AdoptAgent(AdoptAgent(self.reregistration(state, agent)))
+    }
+
     /// The part of the agent's description that `state` can store at its feature level.
     fn storable_spec(&self, state: &State) -> AgentSpec {
         let mut spec = self.spec.clone();
@@ -241,31 +262,16 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
         needs_barrier: former.is_some(),
         answer,
     };
-    let register = || {
-        AdmissionDecision::Propose(Command::RegisterAgent(RegisterAgent {
-            epoch: attach.epoch,
-            boot: attach.boot,
-            spec: attach.storable_spec(state),
-        }))
-    };
-    let reregistration = |agent: &AgentId| ReregisterAgent {
-        agent: agent.clone(),
-        epoch: attach.epoch,
-        boot: attach.boot,
-        spec: attach.storable_spec(state),
-    };
     // Adoption needs this feature level. Below it, an agent of a former cluster registers or reregisters instead.
     let is_adopted = former.is_some() && state.feature_level() >= FEATURE_LEVEL_ORPHANS;
-    let adopt = |agent: &AgentId| {
-        AdmissionDecision::Propose(Command::AdoptAgent(AdoptAgent(reregistration(agent))))
-    };
+    let propose = |command| admission(AdmissionDecision::Propose(command));
     let Some(agent) = find_known_agent(state, attach, former.is_some()) else {
         return match &attach.agent {
             // The agent registered after the snapshot from which this cluster was restored.
-            Some(id) if is_adopted => admission(adopt(id)),
+            Some(id) if is_adopted => propose(attach.adoption(state, id)),
             // Likewise, but without adoption it has to start over under a new id.
-            Some(_) if former.is_some() => admission(register()),
-            None => admission(register()),
+            Some(_) if former.is_some() => propose(attach.registration(state)),
+            None => propose(attach.registration(state)),
             Some(id) => refuse_permanently(format!(
                 "agent {id} was removed; give it an empty --work-dir to come back, without its persistent volumes"
             )),
@@ -278,16 +284,16 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
     if is_adopted && !agent.awaits_inventory {
         // The agent has been in the other cluster since its last inventory here, so its record is outdated. Adoption
         // makes it send a new inventory, which is needless if one is still due.
-        return admission(adopt(&agent.id));
+        return propose(attach.adoption(state, &agent.id));
     }
     let spec = attach.storable_spec(state);
     if agent.is_registered() && agent.boot == attach.boot && agent.spec == spec {
         // Nothing about it is new, so that its attachment needs no log entry.
         return admission(AdmissionDecision::Known(agent.id.clone()));
     }
-    admission(AdmissionDecision::Propose(Command::ReregisterAgent(
-        reregistration(&agent.id),
-    )))
+    propose(Command::ReregisterAgent(
+        attach.reregistration(state, &agent.id),
+    ))
 }
 
 /// Why an agent of the cluster `former` may not move here, and what to do about it.

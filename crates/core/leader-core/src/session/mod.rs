@@ -252,13 +252,13 @@ impl Session {
         &self.attach
     }
 
-    /// Sets the agent's current faults. The next [`Input::Contact`] commits them.
+    /// Sets the agent's current faults, for which it cannot run new tasks. The next [`Input::Contact`] commits them.
     pub fn set_faults(&mut self, faults: &[String]) {
         self.attach.spec.set_faults(faults);
     }
 
-    /// Sets the ports that the agent's discovery cannot bind, or that it has none. The next [`Input::Contact`] commits
-    /// a change.
+    /// Sets the ports that `regency discovery` cannot bind on the agent's machine; `None` if it does not run there. The
+    /// next [`Input::Contact`] commits a change.
     pub fn set_discovery(&mut self, unbound_ports: Option<&[u16]>) {
         self.attach.spec.set_discovery(unbound_ports);
     }
@@ -371,7 +371,8 @@ impl AttachedSession {
             &attach.spec,
         ));
         if !commands.is_empty() {
-            self.propose_first(commands, None, step);
+            let resync_command_seq = None;
+            self.propose_first(commands, resync_command_seq, step);
         }
         Phase::Attached(self)
     }

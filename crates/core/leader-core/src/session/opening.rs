@@ -97,6 +97,7 @@ impl ResyncDecision {
         let inventory = record.awaits_inventory || is_from_former_cluster;
         // The agent has executed commands that this state does not know, as when the state comes from a backup.
         let is_ahead = attach.command_seq > record.command_seq;
+        // The state has applied reports with numbers that the agent no longer knows it has used.
         let has_lost_reports = attach.report_seq < record.report_seq;
         let cursors_agree =
             attach.command_seq == record.command_seq && attach.report_seq == record.report_seq;

@@ -83,6 +83,12 @@ fn remove_needless_stand_ins(objects: &mut BTreeMap<ObjectKey, MergedObject>) {
 }
 
 impl MergedObject {
+    /// A router that names no entry point gets all default ones.
+    fn may_have_several_entry_points(&self) -> bool {
+        let entry_points = self.settings.get("entryPoints").and_then(Value::as_array);
+        entry_points.is_none_or(|entry_points| entry_points.len() != 1)
+    }
+
     /// Merges the settings and the servers of one app into the object.
     fn add(&mut self, protocol: Protocol, route: &RouteObject, endpoints: &[&Endpoint]) {
         let mut settings = route.settings.as_object().cloned().unwrap_or_default();
@@ -93,6 +99,7 @@ impl MergedObject {
             .unwrap_or(json!({}));
         // The apps that publish settings all have the same settings.
         self.settings.append(&mut settings);
+        // A fixed URL is a server in itself, whatever instances the app has.
         if let Some(url) = template["url"].as_str() {
             self.servers.insert(url.to_owned(), template.clone());
         }
@@ -152,16 +159,16 @@ fn document_name(key: &ObjectKey, objects: &BTreeMap<ObjectKey, MergedObject>) -
     if (key.protocol, key.kind) != (Protocol::Http, ObjectKind::Router) {
         return key.name.clone();
     }
+    // The names of the entry points are unknown here, so each hyphen may be the one in `ENTRYPOINT-NAME`.
     let hyphens = key.name.match_indices('-').map(|(position, _)| position);
     let may_collide = hyphens.clone().any(|position| {
         let original = ObjectKey {
             name: key.name[position + 1..].to_owned(),
             ..*key
         };
-        objects.get(&original).is_some_and(|router| {
-            let entry_points = router.settings.get("entryPoints").and_then(Value::as_array);
-            entry_points.is_none_or(|entry_points| entry_points.len() != 1)
-        })
+        objects
+            .get(&original)
+            .is_some_and(MergedObject::may_have_several_entry_points)
     });
     if may_collide {
         // The copied router may be renamed too, but it has fewer hyphens, so the suffixes differ.

@@ -1,6 +1,6 @@
 //! A router, service or middleware while its labels are read.
 //!
-//! Each label sets one field of a `ObjectDraft`, such as `rule` or `tls.options`. `ObjectDraft::finish` then adds
+//! Each label sets one field of an `ObjectDraft`, such as `rule` or `tls.options`. `ObjectDraft::finish` then adds
 //! defaults, checks the fields together, and nests them into the JSON of a `TraefikObject`.
 
 use std::collections::BTreeMap;
@@ -93,26 +93,13 @@ impl<'a> ObjectDraft<'a> {
                 ObjectKind::Service => backend = self.complete_service(ports),
             }
         }
-        let values: Vec<_> = self
-            .settings
-            .iter()
-            .map(|(path, setting)| (&path[..], &setting.value))
-            .collect();
-        let depth = 0;
-        let mut settings = nest(&values, depth);
+        let mut settings = self.nested_settings();
         let server_template = match self.key.kind {
             ObjectKind::Service => take_server_template(&mut settings),
             _ => None,
         };
         diagnostics.errors.append(&mut self.errors);
-        // If this router is invalid or refused, a stand-in answers its requests with 503. Otherwise they would reach a
-        // router with a wider rule, which may lack its authentication.
-        let stand_in = match self.settings.get(&path("rule")) {
-            Some(rule) if self.key.protocol == Protocol::Http => {
-                StandInRouter::new(&settings, &rule.requirements)
-            }
-            _ => None,
-        };
+        let stand_in = self.stand_in_router(&settings);
         let requirements = self
             .settings
             .into_values()
@@ -127,6 +114,27 @@ impl<'a> ObjectDraft<'a> {
             stand_in,
             server_template,
             backend,
+        }
+    }
+
+    fn nested_settings(&self) -> Value {
+        let values: Vec<_> = self
+            .settings
+            .iter()
+            .map(|(path, setting)| (&path[..], &setting.value))
+            .collect();
+        let depth = 0;
+        nest(&values, depth)
+    }
+
+    /// If this router is invalid or refused, a stand-in answers its requests with 503. Otherwise they would reach a
+    /// router with a wider rule, which may lack its authentication.
+    fn stand_in_router(&self, settings: &Value) -> Option<StandInRouter> {
+        match self.settings.get(&path("rule")) {
+            Some(rule) if self.key.protocol == Protocol::Http => {
+                StandInRouter::new(settings, &rule.requirements)
+            }
+            _ => None,
         }
     }
 

@@ -46,8 +46,6 @@ impl GroupSizer<'_, '_> {
     }
 
     /// The failed machine requests of a group that neither its minimum nor its spare agents need.
-    /// No request is cancelled while work waits for a machine of any group: the failing group would stop
-    /// backing off, and be chosen again.
     pub(super) fn needless_requests(
         &self,
         trial: &Trial<'_>,
@@ -59,21 +57,26 @@ impl GroupSizer<'_, '_> {
             .snapshot
             .members_in(name)
             .filter(|member| member.is_staying());
-        let (failed, others): (Vec<_>, Vec<_>) =
+        let (failed, not_failed): (Vec<_>, Vec<_>) =
             members.partition(|member| self.has_create_failed(member));
         let is_awaited_by_work =
             |node: &Node<'_>| node.kind != NodeKind::Active && node.n_placed > 0;
-        if failed.is_empty() || trial.nodes().iter().any(is_awaited_by_work) {
+        if failed.is_empty() {
+            return Vec::new();
+        }
+        // Cancelling the failed requests ends the group's backoff. Work that waits for a machine, even of another
+        // group, would then choose the failing group again.
+        if trial.nodes().iter().any(is_awaited_by_work) {
             return Vec::new();
         }
         let (agent, host) = self.template_agent(name, group);
-        if tasks_without_room
+        let could_serve_waiting_work = tasks_without_room
             .iter()
-            .any(|tasks| fits_empty_agent(tasks, &agent, &host))
-        {
+            .any(|tasks| fits_empty_agent(tasks, &agent, &host));
+        if could_serve_waiting_work {
             return Vec::new();
         }
-        let n_below_minimum = (group.min as usize).saturating_sub(others.len());
+        let n_below_minimum = (group.min as usize).saturating_sub(not_failed.len());
         let n_missing_spares =
             (group.spare as usize).saturating_sub(count_spare_nodes(trial, name));
         let n_needed = n_below_minimum.max(n_missing_spares);

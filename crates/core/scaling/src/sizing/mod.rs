@@ -94,8 +94,8 @@ impl GroupSizer<'_, '_> {
         if !stuck_claim_owners.is_empty() {
             plan.agents_kept_for_claims =
                 self.agents_to_keep_for_claims(&trial, &stuck_claim_owners);
-            // These claims will keep waiting even with new machines, so other work cannot have their room. The first
-            // trial has treated that room as available, so it is repeated with the claims in place.
+            // The first trial left most claims out, since it places their tasks itself. A claim is stuck if its tasks found
+            // no room even with new machines. It will go on keeping other work out, so the trial is repeated with it.
             (trial, unplaced_work) = self.place_pending(&potential_agents, &stuck_claim_owners);
         }
         for UnplacedWork { tasks, obstacle } in unplaced_work.iter().take(UNSERVED_MAX) {

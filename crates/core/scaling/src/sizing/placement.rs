@@ -56,11 +56,12 @@ impl<'a> GroupSizer<'a, '_> {
                 let is_excluded = node.group.is_some_and(|group| excluded.contains(&group));
                 is_excluded || (has_gpus(node.agent) && *avoids_gpus)
             };
-            // Only machines that are yet to be requested are ruled out. Those that exist may take any task that fits.
-            let placement = trial.place(tasks, |node| {
-                node.kind != NodeKind::New || !is_unsuitable(node)
-            });
-            if let Err(obstacle) = placement {
+            let may_use = |node: &Node<'_>| match node.kind {
+                NodeKind::New => !is_unsuitable(node),
+                // A machine that exists may take any task that fits.
+                NodeKind::Active | NodeKind::Booting | NodeKind::Leaving => true,
+            };
+            if let Err(obstacle) = trial.place(tasks, may_use) {
                 unplaced_work.push(UnplacedWork { tasks, obstacle });
             }
         }

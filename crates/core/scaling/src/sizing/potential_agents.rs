@@ -43,31 +43,45 @@ impl<'a> GroupSizer<'a, '_> {
                 .any(|(name, group)| self.may_need_machines(name, group));
         let mut potential_agents = Vec::new();
         for (name, group) in groups {
-            for member in self.snapshot.members_in(name) {
-                if member.is_booting() && !self.has_create_failed(member) {
-                    potential_agents.push(self.future_agent(
-                        NodeKind::Booting,
-                        name,
-                        group,
-                        &member.name,
-                    ));
-                }
-            }
+            self.add_booting_agents(name, group, &mut potential_agents);
             self.add_leaving_agents(name, group, &mut potential_agents);
             if may_grow && !self.is_backing_off(name, group) {
                 let n_new = self.snapshot.headroom(name).min(new_machines_max);
-                for number in 0..n_new {
-                    let placeholder = MachineName::from(format!("new-{name}-{number}").as_str());
-                    potential_agents.push(self.future_agent(
-                        NodeKind::New,
-                        name,
-                        group,
-                        &placeholder,
-                    ));
-                }
+                self.add_new_agents(name, group, n_new, &mut potential_agents);
             }
         }
         potential_agents
+    }
+
+    fn add_booting_agents(
+        &self,
+        name: &'a GroupName,
+        group: &Group,
+        potential_agents: &mut Vec<PotentialAgent<'a>>,
+    ) {
+        for member in self.snapshot.members_in(name) {
+            if member.is_booting() && !self.has_create_failed(member) {
+                potential_agents.push(self.future_agent(
+                    NodeKind::Booting,
+                    name,
+                    group,
+                    &member.name,
+                ));
+            }
+        }
+    }
+
+    fn add_new_agents(
+        &self,
+        name: &'a GroupName,
+        group: &Group,
+        n_new: usize,
+        potential_agents: &mut Vec<PotentialAgent<'a>>,
+    ) {
+        for number in 0..n_new {
+            let placeholder = MachineName::from(format!("new-{name}-{number}").as_str());
+            potential_agents.push(self.future_agent(NodeKind::New, name, group, &placeholder));
+        }
     }
 
     fn future_agent(
@@ -144,10 +158,11 @@ impl<'a> GroupSizer<'a, '_> {
             evacuation: None,
             ..leaving.clone()
         };
-        if !self.inputs.on_every_agent.is_empty() && !has_ordinary_tasks(leaving) {
-            agent.allocated = agent
-                .total
-                .saturating_sub(&self.free_after_every_agent_apps(&agent, &host));
+        let has_stopped_every_agent_apps =
+            !self.inputs.on_every_agent.is_empty() && !has_ordinary_tasks(leaving);
+        if has_stopped_every_agent_apps {
+            let free = self.free_after_every_agent_apps(&agent, &host);
+            agent.allocated = agent.total.saturating_sub(&free);
         }
         (agent, host)
     }

@@ -26,8 +26,14 @@ struct ShrinkProgress {
     n_staying: usize,
     /// Whether a leaving agent has tasks other than those of the apps that run on every agent.
     is_agent_with_tasks_leaving: bool,
-    /// Whether the trial uses a booting, leaving or new machine of the group.
     is_growing: bool,
+}
+
+/// Whether the active agents did not suffice, so that the trial uses a booting, leaving or new machine of a group.
+fn needs_further_machine(trial: &Trial<'_>, group: &GroupName) -> bool {
+    trial.nodes().iter().any(|node| {
+        node.group == Some(group.as_str()) && node.is_in_use && node.kind != NodeKind::Active
+    })
 }
 
 impl<'a> GroupSizer<'a, '_> {
@@ -47,9 +53,7 @@ impl<'a> GroupSizer<'a, '_> {
             n_staying: self.n_staying(name),
             is_agent_with_tasks_leaving: members
                 .any(|member| member.is_leaving() && member.agent.is_some_and(has_ordinary_tasks)),
-            is_growing: trial.nodes().iter().any(|node| {
-                node.group == Some(name.as_str()) && node.is_in_use && node.kind != NodeKind::Active
-            }),
+            is_growing: needs_further_machine(trial, name),
         };
         let node_indexes: BTreeMap<_, _> = trial
             .nodes()
@@ -128,6 +132,7 @@ impl<'a> GroupSizer<'a, '_> {
             .collect();
         candidates.sort_by_cached_key(|(agent, record)| {
             let tasks = agent.tasks.iter();
+            // Only the instances of apps can be moved.
             let unmovable = tasks.filter(|task| !SERVICES.has_id(task.framework.as_str()));
             (unmovable.count(), agent.tasks.len(), record.revision)
         });

@@ -36,7 +36,7 @@ pub(super) enum RemovalObstacle {
 
 impl<'a> GroupSizer<'a, '_> {
     /// Takes an agent out of the trial, and places its instances on the other nodes. After an error, the caller must
-    /// roll the trial back.
+    /// roll the trial back. `node_index` is `None` if the trial has no node for the agent.
     pub(super) fn try_without_agent<'t>(
         &self,
         trial: &mut Trial<'t>,
@@ -70,6 +70,7 @@ impl<'a> GroupSizer<'a, '_> {
         if trial.n_victims_of_frameworks() > n_victims_before {
             return Err(RemovalObstacle::FrameworkGuarantee);
         }
+        // The agent may itself be one of the empty agents that its group keeps ready.
         if self.n_wanted_spares_present(trial) != n_spares_before {
             return Err(RemovalObstacle::SpareAgents);
         }

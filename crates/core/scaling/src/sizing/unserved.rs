@@ -21,13 +21,14 @@ impl GroupSizer<'_, '_> {
         obstacle: Obstacle,
         at_maximum: &mut BTreeSet<GroupName>,
     ) -> String {
+        let at_limit_of =
+            |role: &str| format!("waits at the limit of pool '{}'", PoolName::from_role(role));
         match (obstacle, tasks.shapes.first()) {
             (Obstacle::Budget, _) => "was not tried, because too much else waits".to_owned(),
             (Obstacle::NoRoom, Some(shape)) => self.explain_lack_of_room(tasks, shape, at_maximum),
-            (Obstacle::PoolLimit, shape) | (Obstacle::NoRoom, shape @ None) => {
-                let role = shape.map_or("", |shape| shape.role());
-                format!("waits at the limit of pool '{}'", PoolName::from_role(role))
-            }
+            (Obstacle::PoolLimit, Some(shape)) => at_limit_of(shape.role()),
+            // Without a shape, there is no agent to check and no role to name.
+            (Obstacle::PoolLimit | Obstacle::NoRoom, None) => at_limit_of(""),
         }
     }
 
@@ -70,6 +71,7 @@ impl GroupSizer<'_, '_> {
                     "{name} grows by {NEW_MACHINES_PER_ROUND_MAX} at a time"
                 ));
             } else {
+                // This round could use every machine that the maximum allows, and the tasks still found no room.
                 reasons.push(format!(
                     "needs more than the maximum of {name}, {}",
                     group.max
@@ -83,7 +85,7 @@ impl GroupSizer<'_, '_> {
         if !reasons.is_empty() {
             return reasons.join("; ");
         }
-        // The nearest miss goes first.
+        // A miss is greater the more checks the agent has passed, so the nearest goes first.
         misses.sort_by(|(left, _), (right, _)| right.cmp(left));
         let nearest = nearest_miss(
             &shape.needs.demand,

@@ -95,8 +95,8 @@ fn finish_accept(
         mut effects,
         operations,
     } = cx;
-    // Converted resources are offered again immediately (Mesos 1.11); a filter on the rest does not block an offer that
-    // contains them.
+    // A framework that has just made a reservation or volume wants it offered immediately (Mesos 1.11). So the decline
+    // filter covers only the other unused resources.
     let converted_entries = converted.entries();
     let refused_resources =
         remaining.filter(|unused| !converted_entries.iter().any(|new| new.key == unused.key));
@@ -126,7 +126,7 @@ fn finish_accept(
         });
     }
     if !converted.is_empty() {
-        // New reservations or volumes are available, which takes a whole allocation.
+        // New reservations or volumes are available, so the allocator runs in full, and not only for this agent.
         effects.push(Effect::WakeAllocator);
     } else if n_launched == 0 {
         // The call amounts to a DECLINE, so other frameworks get the resources first.

@@ -21,14 +21,16 @@ use crate::commands::agent::{
     agent_with_epoch, register_as, reregister, rescind_offers_on_agent, withdraw_launches,
 };
 use crate::commands::{executor, framework, inventory, outbox, report};
-use crate::model::AgentCommand;
+use crate::model::{AgentCommand, Task};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
 pub(crate) mod reservations;
 
-/// Registers or reregisters the agent, and requires its inventory. The commands queued for the agent keep their
-/// sequence numbers, because this entry may be repeated after the agent has begun to count by them.
+/// Registers or reregisters the agent, and requires its inventory.
+///
+/// The agent's queued commands are not renumbered here. `AdoptAgent` may be applied twice, and by the second time the
+/// agent may have confirmed some commands by their present numbers.
 pub(crate) fn adopt_agent(state: &mut State, AdoptAgent(command): &AdoptAgent) -> ApplyResult {
     let mut result = if state.agents.contains_key(&command.agent) {
         reregister(state, command)
@@ -172,18 +174,21 @@ fn complete_superseded_launches(state: &mut State, command: &PrepareInventory) {
             !listed.contains(&(key, known.generation))
         } else {
             // The backup has the task on another agent, and the framework may since have relaunched it on this one.
-            // The newer launch wins only if that other agent has lost the task, or has not listed its tasks yet.
-            let is_unconfirmed = known.is_lost_by_agent
-                || state
-                    .agent(&known.agent)
-                    .is_some_and(|agent| agent.awaits_inventory);
-            is_unconfirmed && known.generation < running.generation
+            is_unconfirmed_by_its_agent(state, known) && known.generation < running.generation
         };
         if !is_known_launch_over || inventory::is_completed(state, running) {
             continue;
         }
         complete_without_update(state, key);
     }
+}
+
+/// Whether the task's agent has lost it, or has not listed its tasks since the restore.
+fn is_unconfirmed_by_its_agent(state: &State, task: &Task) -> bool {
+    task.is_lost_by_agent
+        || state
+            .agent(&task.agent)
+            .is_some_and(|agent| agent.awaits_inventory)
 }
 
 fn complete_without_update(state: &mut State, key: &TaskKey) {

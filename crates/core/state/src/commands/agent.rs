@@ -137,7 +137,8 @@ pub(crate) fn mark_task_lost_as(
     if let Some(task) = state.task_mut(key) {
         task.is_lost_by_agent = true;
     }
-    if task.unacked.as_ref().is_some_and(|u| u.state.is_terminal()) {
+    let has_unacked_terminal_update = task.unacked.as_ref().is_some_and(|u| u.state.is_terminal());
+    if has_unacked_terminal_update {
         // The framework learns of the end from this update, and its acknowledgement completes the task.
         return;
     }
@@ -221,7 +222,8 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
     )
 }
 
-/// Restores the previous state of an unreachable task whose agent has returned; Mesos reports this without a uuid.
+/// Restores the previous state of an unreachable task whose agent has returned.
+/// Unless the task is still staging, its framework gets a status that needs no acknowledgement, as in Mesos.
 fn restore_unreachable_task(state: &mut State, key: &TaskKey, effects: &mut Vec<Effect>) {
     let Some(task) = state.tasks.get(key).cloned() else {
         return;

@@ -151,7 +151,7 @@ fn rescind_offers_of_claimed_resources(
     effects: &mut Vec<Effect>,
 ) {
     let claimed_by_agent = state.unoffered_claims_by_agent();
-    let takes_from_claim = |state: &State, offer: &Offer| {
+    let holds_missing_resources = |state: &State, offer: &Offer| {
         let Some(agent) = state.agent(&offer.agent) else {
             return false;
         };
@@ -170,7 +170,7 @@ fn rescind_offers_of_claimed_resources(
     for id in newest_first.filter(|id| !claim_offers.contains(id)) {
         if state
             .offer(id)
-            .is_some_and(|offer| takes_from_claim(state, offer))
+            .is_some_and(|offer| holds_missing_resources(state, offer))
         {
             rescind_offer(state, id, effects);
         }
@@ -187,17 +187,18 @@ fn rescind_offers_above_pool_limits(
     let quota = state.quota_of(pool);
     let mut usage = state.quota_usage_with_offers_and_claims(pool);
     let is_over_limits = exceeded_limits(&quota, &usage).next().is_some();
-    if is_over_limits {
-        let in_pool = state
-            .offers()
-            .rev()
-            .filter(|offer| top(&offer.role) == pool && !claim_offers.contains(&offer.id));
-        for offer in in_pool.cloned().collect::<Vec<_>>() {
-            let amounts = quota_amounts(&offer.resources);
-            if exceeded_limits(&quota, &usage).any(|name| amounts.has(name)) {
-                rescind_offer(state, offer.id, effects);
-                usage = usage.less(&amounts);
-            }
+    if !is_over_limits {
+        return;
+    }
+    let in_pool = state
+        .offers()
+        .rev()
+        .filter(|offer| top(&offer.role) == pool && !claim_offers.contains(&offer.id));
+    for offer in in_pool.cloned().collect::<Vec<_>>() {
+        let amounts = quota_amounts(&offer.resources);
+        if exceeded_limits(&quota, &usage).any(|name| amounts.has(name)) {
+            rescind_offer(state, offer.id, effects);
+            usage = usage.less(&amounts);
         }
     }
 }

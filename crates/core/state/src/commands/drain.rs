@@ -48,11 +48,7 @@ pub(crate) fn drain(state: &mut State, command: &DrainAgent) -> ApplyResult {
     if state.scheduled_machine_of(&agent.spec).is_some() {
         return Refusal::AgentScheduled(command.agent.clone()).into();
     }
-    let ongoing = if agent.is_draining() {
-        agent.drain
-    } else {
-        None
-    };
+    let ongoing = ongoing_drain(&agent);
     let drain = Drain {
         progress: DrainProgress::Draining,
         max_grace: command.max_grace,
@@ -71,6 +67,15 @@ pub(crate) fn drain(state: &mut State, command: &DrainAgent) -> ApplyResult {
     let is_selected = |task: &Task| !repeated || task.kill.is_none();
     kill_all(state, &command.agent, is_selected, &mut effects);
     ApplyResult::done(effects)
+}
+
+/// The agent's drain, unless that has finished.
+fn ongoing_drain(agent: &Agent) -> Option<Drain> {
+    if agent.is_draining() {
+        agent.drain
+    } else {
+        None
+    }
 }
 
 /// Kills the tasks of a draining agent that match `is_selected`.
@@ -126,17 +131,20 @@ pub(crate) fn mark_drained(state: &mut State, command: &AgentDrained) -> ApplyRe
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    let empty = agent.is_registered() && state.is_empty_of_work(&agent);
+    let is_known_empty = agent.is_registered() && state.is_empty_of_work(&agent);
+    if !is_known_empty {
+        return Refusal::AgentNotEmpty(command.agent.clone()).into();
+    }
     let mut effects = Vec::new();
     let is_evacuated_for_removal = matches!(
         agent.evacuation,
         Some(Evacuation::Decommission | Evacuation::ScaleIn)
     );
-    if empty && is_evacuated_for_removal {
+    if is_evacuated_for_removal {
         remove_as_gone(state, &command.agent, &mut effects);
         return ApplyResult::done(effects);
     }
-    let Some(drain) = agent.drain.filter(|_| empty && agent.is_draining()) else {
+    let Some(drain) = ongoing_drain(&agent) else {
         return Refusal::AgentNotEmpty(command.agent.clone()).into();
     };
     if drain.mark_gone {

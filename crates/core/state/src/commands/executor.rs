@@ -2,6 +2,9 @@
 //!
 //! An *instance* is one launch of an executor id. Commands for an agent are numbered: `launch_seq` is the number of an
 //! executor's launch, and the agent reports the highest number that it has *checkpointed* (written to its disk).
+//!
+//! After a restore from a backup, an agent may run executors that the state lacks, and the reverse. It then
+//! `awaits_inventory`: the masters wait for its list of all that it runs, and adopt the unknown executors in that list.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -243,6 +246,7 @@ pub(crate) fn resync(state: &mut State, command: &ResyncExecutors) -> ApplyResul
             let existing = a.executors.get(&reported.key);
             existing.is_some_and(|e| e.instance == reported.instance)
         });
+        // A long list takes several log entries. An executor is handled in the entry that has its `spec`.
         let is_described_later = command.continues_in_next_entry && reported.spec.is_none();
         if is_known || is_described_later {
             continue;
@@ -291,8 +295,7 @@ pub(crate) fn remove_unlisted(
     }
 }
 
-/// Adds an executor that the former cluster launched, and returns whether it was added. It is not if its framework is
-/// unknown, its id is taken, it cannot be decoded, or it does not fit.
+/// Adds an executor that the former cluster launched, and returns whether it was added.
 fn try_adopt(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) -> bool {
     let (Some(spec), Some(record), Some(framework)) = (
         &reported.spec,
@@ -301,24 +304,27 @@ fn try_adopt(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
     ) else {
         return false;
     };
-    let fits = record
+    let is_agent_down = matches!(record.phase, AgentPhase::Down { .. });
+    let is_id_taken = record.executors.contains_key(&reported.key);
+    if is_agent_down || is_id_taken {
+        return false;
+    }
+    let has_conflicting_ids = spec.executor != reported.key.executor;
+    // A number above the counter would be given out again, to a later launch.
+    let is_instance_unissued = reported.instance.0 > state.counters.generation;
+    if has_conflicting_ids || is_instance_unissued {
+        return false;
+    }
+    let fits_now = record
         .total
         .without_used(&record.allocated)
         .is_ok_and(|rest| rest.contains(&spec.resources));
-    // From `FEATURE_LEVEL_ORPHANS` on, `try_make_room` below may still make the executor fit by changing reservations.
-    let cannot_fit = !fits && state.feature_level() < FEATURE_LEVEL_ORPHANS;
-    let is_agent_down = matches!(record.phase, AgentPhase::Down { .. });
-    let is_instance_unissued = reported.instance.0 > state.counters.generation;
-    if cannot_fit
-        || is_agent_down
-        || spec.executor != reported.key.executor
-        || record.executors.contains_key(&reported.key)
-        || is_instance_unissued
-    {
+    let may_change_reservations = state.feature_level() >= FEATURE_LEVEL_ORPHANS;
+    if !fits_now && !may_change_reservations {
         return false;
     }
-    let first = framework.spec.roles.first();
-    let role = reported.role.as_ref().or(first).cloned();
+    let default_role = framework.spec.roles.first();
+    let role = reported.role.as_ref().or(default_role).cloned();
     let executor = Executor {
         key: reported.key.clone(),
         instance: reported.instance,

@@ -1,8 +1,8 @@
 //! Handlers of the framework life cycle: subscribe, disconnect, expire, tear down, revive, suppress.
 //!
-//! A framework is *confirmed* once it has shown that it knows its id. An unconfirmed one may never have received the
-//! id, so its failover timeout is capped. A framework is *undescribed* if it is known only from an agent that sent no
-//! description of it. The ids that this cluster issues contain a number from `counters.framework`.
+//! A framework is *confirmed* (`has_used_its_id`) once it has shown that it knows its id. An unconfirmed one may never
+//! have received the id, so its failover timeout is capped. After a restore from a backup, a framework is *undescribed*
+//! if it is known only from an agent that sent no `FrameworkInfo` of it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,19 +50,8 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
             cluster.framework_id(state.counters.framework)
         }
     };
-    if let Some(n) = state.own_framework_number(&id)
-        && n >= state.counters.framework
-    {
-        // A new framework, or one whose id was issued after the backup that this cluster was
-        // restored from. A number far ahead was never issued, and accepting it would waste all
-        // numbers below it.
-        if n - state.counters.framework >= bounds::FRAMEWORK_NUMBER_GAP_MAX {
-            return Refusal::FrameworkUnknown(id).into();
-        }
-        let Some(next) = n.checked_add(1) else {
-            return Refusal::FrameworkUnknown(id).into();
-        };
-        state.counters.framework = next;
+    if let Err(refusal) = advance_counter_past(state, &id) {
+        return refusal.into();
     }
     match state.frameworks.get(&id).cloned() {
         None => {
@@ -74,6 +63,22 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
         }
         Some(old) => resubscribe(state, &old, command, suppressed),
     }
+}
+
+/// Makes sure that `id` is not issued again. The ids of this cluster contain a number from `counters.framework`. The
+/// counter has not passed the number of a new framework, nor one that was issued after a restored backup.
+fn advance_counter_past(state: &mut State, id: &FrameworkId) -> Result<(), Refusal> {
+    if let Some(number) = state.own_framework_number(id)
+        && number >= state.counters.framework
+    {
+        let unknown = || Refusal::FrameworkUnknown(id.clone());
+        // A number far ahead was never issued, and accepting it would waste all numbers below it.
+        if number - state.counters.framework >= bounds::FRAMEWORK_NUMBER_GAP_MAX {
+            return Err(unknown());
+        }
+        state.counters.framework = number.checked_add(1).ok_or_else(unknown)?;
+    }
+    Ok(())
 }
 
 fn add_subscribed(
@@ -102,15 +107,16 @@ pub(crate) fn add_recovered(state: &mut State, recovered: &RecoveredFramework) {
         spec,
         subscribe_timeout,
     } = recovered;
-    // An undescribed framework counts as unknown if this agent supplies its description.
-    let is_known = state
-        .frameworks
-        .get(id)
-        .is_some_and(|known| !known.is_undescribed() || spec.info.is_empty());
+    let has_description = !spec.info.is_empty();
+    let adds_information = match state.frameworks.get(id) {
+        Some(known) => known.is_undescribed() && has_description,
+        None => true,
+    };
+    // An id that this cluster has yet to issue would later be given to a second framework.
     let is_unissued = state
         .own_framework_number(id)
         .is_some_and(|n| n >= state.counters.framework);
-    if is_known || is_unissued || state.is_framework_removed(id) {
+    if !adds_information || is_unissued || state.is_framework_removed(id) {
         return;
     }
     let phase = FrameworkPhase::Disconnected {
@@ -188,6 +194,45 @@ fn resubscribe(
             reason: CloseReason::FailedOver,
         });
     }
+    drop_unfitting_offers(state, old, command, &suppressed);
+    let now = state.now;
+    let wall = state.wall;
+    let term = current_term(state);
+    if let Some(framework) = state.framework_mut(&old.id) {
+        framework.spec = command.spec.clone();
+        // Mesos silently keeps the old value of these two.
+        framework.spec.user.clone_from(&first_spec.user);
+        framework.spec.checkpoint = first_spec.checkpoint;
+        framework.suppressed = suppressed;
+        framework.phase = FrameworkPhase::Subscribed {
+            stream: command.stream,
+        };
+        framework.reregistered = Some(wall);
+        framework.has_used_its_id = true;
+        // The scheduler may have died with the old leader, and would then never revive the offers that it declined.
+        // So its first subscription under a new leader shortens its decline filters.
+        if framework.subscribed_term != term {
+            framework.subscribed_term = term;
+            let latest = now + bounds::FILTER_LIFE_AT_FAILOVER_MAX;
+            cap_filters(framework, latest);
+        }
+    }
+    effects.push(Effect::WakeAllocator);
+    ApplyResult::ok(
+        Outcome::Subscribed {
+            framework: old.id.clone(),
+        },
+        effects,
+    )
+}
+
+/// Drops the offers that do not fit the roles or the description with which a framework subscribes again.
+fn drop_unfitting_offers(
+    state: &mut State,
+    old: &Framework,
+    command: &SubscribeFramework,
+    suppressed: &BTreeSet<String>,
+) {
     for offer in &old.offers {
         let fits = state
             .offers
@@ -207,34 +252,6 @@ fn resubscribe(
             offers_to_keep,
         );
     }
-    let now = state.now;
-    let wall = state.wall;
-    let term = current_term(state);
-    if let Some(framework) = state.framework_mut(&old.id) {
-        framework.spec = command.spec.clone();
-        // Mesos silently keeps the old value of these two.
-        framework.spec.user.clone_from(&first_spec.user);
-        framework.spec.checkpoint = first_spec.checkpoint;
-        framework.suppressed = suppressed;
-        framework.phase = FrameworkPhase::Subscribed {
-            stream: command.stream,
-        };
-        framework.reregistered = Some(wall);
-        framework.has_used_its_id = true;
-        // Its first subscription after a change of leader shortens its decline filters.
-        if framework.subscribed_term != term {
-            framework.subscribed_term = term;
-            let latest = now + bounds::FILTER_LIFE_AT_FAILOVER_MAX;
-            cap_filters(framework, latest);
-        }
-    }
-    effects.push(Effect::WakeAllocator);
-    ApplyResult::ok(
-        Outcome::Subscribed {
-            framework: old.id.clone(),
-        },
-        effects,
-    )
 }
 
 /// Makes all decline filters of the framework expire no later than `latest`.

@@ -42,6 +42,7 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
             agent.awaits_inventory = command.continues_in_next_entry;
             agent.suspect_since = None;
             if !command.continues_in_next_entry {
+                // The complete inventory covers all reports that the agent has numbered so far.
                 agent.report_seq = agent.report_seq.max(command.report_seq);
             }
         }
@@ -62,8 +63,9 @@ fn adopt_listed_tasks(state: &mut State, command: &TakeInventory, effects: &mut 
     for task in &command.tasks {
         let framework = &task.report.task.framework;
         if state.frameworks.contains_key(framework) {
-            let is_described_later = command.continues_in_next_entry && task.spec.is_none();
-            if is_described_later && !is_known_on_agent(state, &command.agent, task) {
+            // An unknown task cannot be added without its `spec`. Only the last entry rejects it for that.
+            let may_be_described_later = command.continues_in_next_entry && task.spec.is_none();
+            if may_be_described_later && !is_known_on_agent(state, &command.agent, task) {
                 continue;
             }
             adopt_or_reject_task(state, &command.agent, task, effects);
@@ -129,8 +131,8 @@ fn adopt_or_reject_task(
         }
     }
     apply_task_report(state, agent, report, effects);
-    // A report has no status once all updates of its task are acknowledged. From this feature level on, the newest
-    // status is then taken from `last_status`.
+    // `report` carries a status only while an update of the task is unacknowledged. If the framework acknowledged all
+    // of them in the former cluster, only `last_status` has the newest status.
     if state.feature_level() >= FEATURE_LEVEL_ORPHANS
         && let Some(last) = &task.last_status
         && let Some(known) = state.task_mut(&report.task)
@@ -162,8 +164,34 @@ fn is_known_on_agent(state: &State, agent: &AgentId, task: &InventoryTask) -> bo
     })
 }
 
-/// Adds a task that the former cluster launched, unless its id is taken, it cannot be decoded, it does not fit, or its
-/// terminal state was already reported, which is final. Returns whether it was added.
+/// Whether the agent, the task id and the generation permit adding a task that the state does not have on this agent.
+fn may_adopt(state: &State, agent: &Agent, report: &TaskReport, spec: &TaskSpec) -> bool {
+    let is_agent_down = matches!(agent.phase, AgentPhase::Down { .. });
+    let describes_other_task = spec.task != report.task.task;
+    let is_id_taken = state.tasks.contains_key(&report.task);
+    // A restore advances the counter past the generations that the former cluster may have issued. One beyond the
+    // counter could be issued again to a later launch.
+    let is_generation_unissued = report.generation.0 > state.counters.generation;
+    !is_completed(state, report)
+        && !is_agent_down
+        && !describes_other_task
+        && !is_id_taken
+        && !is_generation_unissued
+}
+
+/// The `launch_seq` of an adopted task. Commands to an agent are numbered, and a task keeps the number of its launch
+/// command. This cluster never sent one, so the task gets a number that already counts as confirmed by the agent.
+fn adopted_launch_seq(state: &State, agent: &Agent) -> u64 {
+    if state.feature_level() >= FEATURE_LEVEL_ORPHANS {
+        Task::LAUNCH_SEQ_ADOPTED
+    } else {
+        // Masters of older releases store this number, and all masters must reach the same state.
+        agent.confirmed_seq
+    }
+}
+
+/// Adds a task that the former cluster launched, if it is described, may be adopted and fits on its agent. Returns
+/// whether it was added.
 fn try_add_task(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
     let InventoryTask {
         report, spec, role, ..
@@ -175,30 +203,17 @@ fn try_add_task(state: &mut State, agent: &AgentId, task: &InventoryTask) -> boo
     ) else {
         return false;
     };
-    let is_agent_down = matches!(record.phase, AgentPhase::Down { .. });
-    let is_generation_unissued = report.generation.0 > state.counters.generation;
-    if is_completed(state, report)
-        || is_agent_down
-        || spec.task != report.task.task
-        || state.tasks.contains_key(&report.task)
-        || is_generation_unissued
-    {
+    if !may_adopt(state, record, report, spec) {
         return false;
     }
     let role = role.clone().unwrap_or_else(|| default_role(framework));
     let executor = executor_of(record, report, spec);
-    // The next two rules changed at this feature level. Entries below it must be applied as they always were.
-    let has_orphans_level = state.feature_level() >= FEATURE_LEVEL_ORPHANS;
-    // No launch command is queued. Any number up to `confirmed_seq` marks the launch as one that the agent has
-    // confirmed, so both values do.
-    let launch_seq = if has_orphans_level {
-        Task::LAUNCH_SEQ_ADOPTED
-    } else {
-        record.confirmed_seq
-    };
+    let launch_seq = adopted_launch_seq(state, record);
     // An ended task needs no room: its report frees its resources in this entry, and others may use them by now.
-    let has_ended = has_orphans_level && report.latest_state.is_terminal();
-    if !has_ended {
+    // Below this feature level, masters of older releases require room for it all the same.
+    let needs_room =
+        !report.latest_state.is_terminal() || state.feature_level() < FEATURE_LEVEL_ORPHANS;
+    if needs_room {
         let has_room = try_make_room(state, agent, &spec.resources);
         if !has_room {
             return false;

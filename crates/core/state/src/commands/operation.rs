@@ -99,10 +99,12 @@ fn apply_for_framework(
     convert_agent_resources(state, &agent, operation, &conversion)?;
     // Other frameworks may hold offers with the shared resources; these are rescinded, as in Mesos.
     rescind_offers_of_shared(state, &agent, &conversion.consumed, &mut cx.effects);
-    // Further copies of a consumed shared resource leave the offered resources too.
+    // The offers may contain a shared volume several times. Once it is consumed, no copy of it may remain.
     cx.remaining = rest.filter(|entry| {
         let has_same_key = |consumed: &Resource| consumed.key == entry.key;
-        !entry.key.shared || !conversion.consumed.entries().iter().any(has_same_key)
+        let is_copy_of_consumed =
+            entry.key.shared && conversion.consumed.entries().iter().any(has_same_key);
+        !is_copy_of_consumed
     });
     cx.converted += &conversion.converted;
     // As in Mesos, later operations of the call cannot use a resized volume.
@@ -311,7 +313,7 @@ pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) ->
     if let Err(OperationError(message)) =
         convert_agent_resources(state, &command.agent, &command.operation, &conversion)
     {
-        // A refusal changes nothing but the time.
+        // A refused operation must have no effect, so the rescinded offers are put back.
         *state = before;
         return Refusal::OperationInvalid(message).into();
     }

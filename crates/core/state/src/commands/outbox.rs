@@ -13,8 +13,8 @@ use crate::state::State;
 /// Renumbers the pending commands of an agent that is ahead of this state (which was restored from a backup), to above
 /// the numbers that the agent has already used.
 ///
-/// Launches are not renumbered: the agent may have checkpointed any of them under another number, run it and forgotten
-/// it. They count as checkpointed, so the resync decides: the tasks that it lists run there, the rest are gone.
+/// Launches are not queued again: the agent may have run one since the backup, and would run it twice. They count as
+/// checkpointed instead. When the agent next lists its tasks, those that it omits are therefore taken as gone.
 pub(crate) fn renumber_if_agent_is_ahead(state: &mut State, id: &AgentId, checkpointed_seq: u64) {
     if state
         .agent(id)
@@ -61,9 +61,9 @@ pub(crate) fn renumber_after(state: &mut State, id: &AgentId, checkpointed_seq: 
                 let seq = state
                     .agent_mut(id)
                     .map(|agent| agent.queue_command(command));
-                let pending = state.task_mut(&key).and_then(|task| task.kill.as_mut());
-                if let (Some(seq), Some(pending)) = (seq, pending) {
-                    pending.command_seq = seq;
+                let pending_kill = state.task_mut(&key).and_then(|task| task.kill.as_mut());
+                if let (Some(seq), Some(pending_kill)) = (seq, pending_kill) {
+                    pending_kill.command_seq = seq;
                 }
             }
             AgentCommand::Acknowledge { .. }

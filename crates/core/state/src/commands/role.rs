@@ -93,7 +93,7 @@ pub(crate) fn remove_quota(state: &mut State, command: &RemoveQuota) -> ApplyRes
 /// Sets the weights of roles. If a weight actually changes for a subscribed framework, all offers are rescinded, so
 /// that the next ones follow the new weights (Mesos 1.11).
 ///
-/// The initial weights of a new cluster are ignored once any weight has been set.
+/// The initial weights of a new cluster (`only_if_none_set`) are ignored once any weight has been set.
 pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> ApplyResult {
     for (role, weight) in &command.weights {
         if let Err(error) = check_weight(role, *weight, state.feature_level()) {
@@ -312,35 +312,41 @@ fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &
         .into_iter()
         .map(|(role, consumption)| (role, consumption.including_offers()))
         .collect();
-    let mut shortfall = Quantities::new();
+    let mut unmet_guarantees = Quantities::new();
     for (role, guarantee) in &guarantees {
-        shortfall.add_all(&guarantee.less(&consumed_or_offered[role.as_str()]));
+        unmet_guarantees.add_all(&guarantee.less(&consumed_or_offered[role.as_str()]));
     }
-    let mut free = Quantities::new();
-    for agent in state.agents.values().filter(|a| a.is_registered()) {
-        free.add_all(&quota_amounts(&agent.unused_and_unoffered()));
-    }
+    let mut free = free_amounts(state);
     let offers: Vec<Arc<Offer>> = state.offers.values().rev().cloned().collect();
     for offer in offers {
         let amounts = quota_amounts(&offer.resources);
-        let is_wanted = |(name, _): (&str, Milli)| free.get(name) < shortfall.get(name);
-        if !amounts.iter().any(is_wanted) {
+        let is_still_lacking =
+            |(name, _): (&str, Milli)| free.get(name) < unmet_guarantees.get(name);
+        if !amounts.iter().any(is_still_lacking) {
             continue;
         }
         let role = role::top(&offer.role);
         if let Some(consumption) = consumed_or_offered.get_mut(role) {
-            let rest = consumption.less(&amounts);
-            let guarantee = &guarantees[role];
-            // Without this offer, the unmet part of the role's own guarantee would grow.
-            let is_needed_for_own_guarantee = guarantee.less(&rest) != guarantee.less(consumption);
-            if is_needed_for_own_guarantee {
+            let without_offer = consumption.less(&amounts);
+            // `less` stops at zero, so both are empty if the role has enough without this offer.
+            let unmet_with_offer = guarantees[role].less(consumption);
+            let unmet_without_offer = guarantees[role].less(&without_offer);
+            if unmet_without_offer != unmet_with_offer {
                 continue;
             }
-            *consumption = rest;
+            *consumption = without_offer;
         }
         rescind_offer(state, offer.id, effects);
         free.add_all(&amounts);
     }
+}
+
+fn free_amounts(state: &State) -> Quantities {
+    let mut free = Quantities::new();
+    for agent in state.agents.values().filter(|a| a.is_registered()) {
+        free.add_all(&quota_amounts(&agent.unused_and_unoffered()));
+    }
+    free
 }
 
 #[cfg(test)]

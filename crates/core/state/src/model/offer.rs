@@ -29,7 +29,7 @@ pub struct Offer {
 pub enum Consumption {
     /// Used by a call; a repetition with the same content gets the same verdict.
     Call {
-        /// Digest of the call's content as the edge computed it.
+        /// Digest of the call's content as computed by the master that received it.
         content_digest: u64,
         /// The verdict of the first call.
         verdict: Verdict,

@@ -1,7 +1,7 @@
 //! Validation of the role names in quotas and weights, by feature level.
 //!
-//! All masters must give an entry the same verdict, including those of older versions. So their rule applies until the
-//! state has a level that they do not support.
+//! All masters must give an entry the same verdict, including those of older versions. So `validate_legacy`, the rule
+//! of those versions, applies until the cluster's feature level shows that none of them is left.
 
 use regency_resources::role::{self, BYTES_MAX, DEFAULT, Error};
 

@@ -13,7 +13,7 @@ use regency_resources::{Resources, Sign, Tally, role};
 use regency_types::{AgentId, FrameworkId};
 
 use super::State;
-use super::role::{ConsumedQuota, is_charged};
+use super::role::{ConsumedQuota, is_charged as consumes_quota};
 use crate::model::{Agent, Executor, Offer, Task};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -155,7 +155,8 @@ impl Indexes {
         }
     }
 
-    /// Counts the resources that quotas apply to in the `part` of the tally of the role's top-level role.
+    /// Counts resources against the quota of the top-level role; `part` selects `allocated` or `offered`. Reserved ones
+    /// are skipped, since they count with their agent, and so are revocable and shared ones.
     fn charge(
         &mut self,
         sign: Sign,
@@ -163,7 +164,10 @@ impl Indexes {
         resources: &Resources,
         part: fn(&mut QuotaTally) -> &mut Tally,
     ) {
-        let charged = resources.entries().iter().filter(|entry| is_charged(entry));
+        let charged = resources
+            .entries()
+            .iter()
+            .filter(|entry| consumes_quota(entry));
         let amounts = charged.filter_map(|entry| entry.scalar_sum());
         self.change_quota(role, |tally| part(tally).count(sign, amounts));
     }

@@ -93,6 +93,24 @@ pub enum PartsError {
     },
 }
 
+/// Resets the derived fields of an agent. Its total includes its checkpointed reservations and volumes.
+fn agent_without_tasks_and_offers(mut agent: Agent) -> Result<Agent, PartsError> {
+    agent.total = agent
+        .spec
+        .total
+        .with_checkpointed(&agent.checkpointed)
+        .map_err(|shortage| PartsError::Checkpointed {
+            agent: agent.id.clone(),
+            shortage,
+        })?;
+    agent.allocated = agent.executors.values().map(|e| &e.resources).sum();
+    agent.offered = Resources::default();
+    agent.tasks = OrdSet::new();
+    agent.offers = OrdSet::new();
+    agent.inverse_offers = OrdSet::new();
+    Ok(agent)
+}
+
 impl State {
     /// Builds the state from these records, and rebuilds every index.
     ///
@@ -141,22 +159,9 @@ impl State {
                 .collect(),
             ..Self::default()
         };
-        // Derived fields are reset here, and filled in again as tasks and offers are inserted below.
-        for mut agent in parts.agents {
-            agent.total = agent
-                .spec
-                .total
-                .with_checkpointed(&agent.checkpointed)
-                .map_err(|shortage| PartsError::Checkpointed {
-                    agent: agent.id.clone(),
-                    shortage,
-                })?;
-            agent.allocated = agent.executors.values().map(|e| &e.resources).sum();
-            agent.offered = Resources::default();
-            agent.tasks = OrdSet::new();
-            agent.offers = OrdSet::new();
-            agent.inverse_offers = OrdSet::new();
-            state.insert_agent(agent);
+        // Agents and frameworks come first: inserting tasks and offers fills in their derived fields.
+        for agent in parts.agents {
+            state.insert_agent(agent_without_tasks_and_offers(agent)?);
         }
         for mut framework in parts.frameworks {
             framework.tasks = OrdSet::new();
@@ -224,6 +229,7 @@ impl State {
         Ok(())
     }
 
+    /// Adds a task to the derived fields of its agent and its framework, and to the indexes of the state.
     fn index_task(&mut self, task: &Task) -> Result<(), PartsError> {
         // A task that waits for the acknowledgement of its end may outlive its agent.
         if let Some(agent) = self.agent_mut(&task.agent) {

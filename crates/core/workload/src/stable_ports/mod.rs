@@ -202,7 +202,7 @@ impl<'a> PortTable<'a> {
         range: PortRange,
         owner: Owner,
     ) -> Option<u16> {
-        // Beyond its shared size, the range is kept for principals with fewer ports than the largest user.
+        // The last fifth of the range is refused to the principal with the most ports, so that it cannot take all.
         if !has_free_slot(&self.n_ports_by_owner, &owner, range.shared_size()) {
             return None;
         }
@@ -222,6 +222,7 @@ impl<'a> PortTable<'a> {
     pub fn put(&mut self, port: u16, record: PortRecord, principal: Option<&str>) {
         let stored = self.state.document(&document_key(port));
         let principal = stored.map_or(principal, |it| it.principal.as_deref());
+        // This clears the old record from both maps. Its write is replaced by the one below.
         self.remove(port);
         self.writes.insert(
             port,

@@ -9,8 +9,8 @@
 //! | above 1062 (7/8 of the size, and 3/4 of the reserve) | all owners lose history |
 //! | above 1250 | nobody may write more |
 //!
-//! Writes of apps and jobs are checked against a `limit` somewhat below the size, which takes the place of the 1000
-//! in both rules on writing.
+//! Apps and jobs stop writing somewhat earlier: with a `limit` of 940, the largest user stops at 940, and all at 1190.
+//!
 //! *History* is what is kept only for looking back, such as old versions and finished runs.
 
 use std::collections::BTreeMap;

@@ -156,14 +156,17 @@ impl SecretSources {
                 violations.add(format!("/secrets/{key}/source"), why);
             }
         }
-        for (field, key) in uses.filter(|(_, key)| !self.0.contains_key(*key)) {
-            if !self.is_empty() {
+        for (field, key) in uses {
+            if self.is_empty() {
+                // Without declarations, the key is itself the name of a stored secret.
+                if let Err(why) = secret_name(key) {
+                    violations.add(field, why);
+                }
+            } else if !self.0.contains_key(key) {
                 violations.add(
                     field,
                     format!("is '{key}', which 'secrets' does not declare"),
                 );
-            } else if let Err(why) = secret_name(key) {
-                violations.add(field, why);
             }
         }
     }

@@ -29,12 +29,14 @@ impl ListedVolume<'_> {
         if !self.volume.is_secret {
             return false;
         }
+        // This is a secret file within an ordinary volume. Without an image that volume may be a symbolic link, through
+        // which the secret would be written into it. With an image both are mounts, which clash only at the same path.
         !has_image || self.normalized_path == outer.normalized_path
     }
 }
 
 /// Records the volumes of the list at `field` that lie at or below a secret file, and the secret files that lie within
-/// another volume. A task with an image may have the latter, because its volumes are mounts and never links.
+/// another volume. Only a task with an image may have a secret file below an ordinary volume.
 pub fn validate_secret_paths<'a>(
     volumes: impl Iterator<Item = VolumePath<'a>>,
     has_image: bool,

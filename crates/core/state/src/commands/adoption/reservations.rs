@@ -63,8 +63,9 @@ fn try_recreate_reservations(state: &mut State, id: &AgentId, needs: &Resources)
     let missing = needs
         .checkpointed()
         .filter(|entry| !free.contains(&Resources::from(vec![entry.clone()])));
+    let before_reservation = missing.origin();
     let conversion = Conversion {
-        consumed: missing.origin(),
+        consumed: before_reservation,
         converted: missing.clone(),
     };
     let fits = conversion
