@@ -43,7 +43,7 @@ pub struct Pool {
     pub lend: bool,
     /// It lends only after no external framework has wanted offers in it for this long.
     pub lend_after_seconds: f64,
-    /// Its attempts are not preempted before they are this old.
+    /// Tasks in this pool are not preempted before they have run this long.
     pub min_run_time_seconds: f64,
     /// Set if bids order its jobs.
     pub price: Option<PoolPrice>,

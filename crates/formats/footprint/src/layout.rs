@@ -61,6 +61,9 @@ impl std::fmt::Debug for Layout {
 
 impl Field {
     /// The memory of one value, including the spare capacity of its list. A message outside a list counts as boxed.
+    ///
+    /// The first element of a list is charged for the initial capacity. Each further one is charged twice, since a
+    /// list that has just grown is half empty.
     pub(crate) fn value_bytes(&self, is_first: bool) -> usize {
         let size = match self.kind {
             Kind::Text if !self.is_repeated => 0,

@@ -121,6 +121,7 @@ impl Stored<proto::Claim> for Claim {
 impl Stored<proto::ClaimChange> for ClaimChange {
     fn store(&self) -> proto::ClaimChange {
         let change = match self {
+            // A request is stored as a claim without an expiry or offers.
             Self::Put(request) => Change::Put(proto::Claim {
                 owner: request.owner.clone(),
                 framework: request.framework.as_str().to_owned(),

@@ -20,7 +20,7 @@ const RECENT_MAX: usize = 32;
 
 thread_local! {
     /// Resources that were loaded recently, by their cpus, mem, disk and gpus. Tasks come in few sizes, and equal ones
-    /// share one allocation, which is larger than the rest of a task's record.
+    /// share their heap memory. A separate copy would be larger than the rest of a task's record.
     static RECENTLY_LOADED: RefCell<VecDeque<([u64; 4], Resources)>> = const { RefCell::new(VecDeque::new()) };
 }
 

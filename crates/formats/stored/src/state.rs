@@ -115,6 +115,7 @@ pub(crate) fn encode_head(state: &State) -> Vec<u8> {
         wall_ms: state.wall().0,
         term: state.term().map(Stored::store),
         counters: Some(state.counters().store()),
+        // The first level is stored as 0, which protobuf omits. `load_parts` turns it back.
         feature_level: if is_level_raised {
             state.feature_level()
         } else {

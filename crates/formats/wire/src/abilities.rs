@@ -167,14 +167,8 @@ pub fn needed_by_task(task: &TaskInfo) -> BTreeSet<Ability> {
     // A custom executor interprets its task's container itself, so that needs nothing of the agent.
     if !has_custom_executor && let Some(container) = &task.container {
         needed.extend(needed_by_container(container, Ability::Docker));
-        // No mount is needed for a secret within the sandbox (a relative path), or for a directory that a group shares.
-        let is_mounted = |volume: &Volume| {
-            if is_secret(volume) {
-                volume.container_path.starts_with('/')
-            } else {
-                !is_in_group || !is_parent_sandbox_path(volume)
-            }
-        };
+        let is_mounted = |volume: &Volume| needs_mount(volume, is_in_group);
+        // With an image, Docker mounts the volumes.
         if !has_image(container) && container.volumes.iter().any(is_mounted) {
             needed.insert(Ability::Volumes);
         }
@@ -187,6 +181,7 @@ pub fn needed_by_task(task: &TaskInfo) -> BTreeSet<Ability> {
     if !task.config_files().is_empty() {
         needed.insert(Ability::ConfigFiles);
     }
+    // The members are the task's init steps and sidecars.
     for member in task.members() {
         needed.insert(Ability::Members);
         if member.image.is_some() && !needed.contains(&Ability::Docker) {
@@ -206,7 +201,8 @@ pub fn needed_by_executor(executor: &ExecutorInfo) -> BTreeSet<Ability> {
     if !has_image(container) && !container.volumes.is_empty() {
         needed.insert(Ability::Volumes);
     }
-    // No agent runs the default executor in an image: only its tasks run, in their own images.
+    // No agent runs the default executor in an image: only its tasks run, in their own images. No agent has
+    // `ImageVolumes` either, so needing it refuses the executor, with a message that covers both cases.
     if has_image(container) && executor.r#type() == ExecutorType::Default {
         needed.insert(Ability::ImageVolumes);
     }
@@ -273,6 +269,15 @@ fn needed_by_container(container: &ContainerInfo, ability_if_docker: Ability) ->
         }
     }
     needed
+}
+
+fn needs_mount(volume: &Volume, is_task_in_group: bool) -> bool {
+    if is_secret(volume) {
+        // With a relative path, the secret is a file in the sandbox.
+        return volume.container_path.starts_with('/');
+    }
+    let is_shared_by_group = is_task_in_group && is_parent_sandbox_path(volume);
+    !is_shared_by_group
 }
 
 fn is_secret(volume: &Volume) -> bool {

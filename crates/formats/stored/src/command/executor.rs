@@ -18,6 +18,7 @@ impl Stored<proto::ExecutorSpec> for ExecutorSpec {
             executor: self.executor.as_str().to_owned(),
             resources: Some(self.resources.store()),
             info: self.info.clone(),
+            // Only `AcceptOffers` uses this, to refer to its list of executors instead of repeating `info`.
             shared: None,
         }
     }

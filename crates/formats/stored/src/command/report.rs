@@ -1,4 +1,6 @@
 //! Stored protobuf form of the commands that apply the task reports of agents.
+//!
+//! A report has a task's newest state and, as `head`, its oldest status update that is not acknowledged.
 
 use regency_state::{ApplyReports, ReportedUpdate, ResyncAgent, TaskReport};
 use regency_stored_field::{

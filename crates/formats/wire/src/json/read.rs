@@ -370,6 +370,7 @@ pub(super) fn value<'de, C: FieldCodec, A: MapAccess<'de>>(
     ))
 }
 
+/// Reads a required field, and records at `bit` of `seen` whether it had a value.
 pub(super) fn required<'de, C: FieldCodec, A: MapAccess<'de>>(
     destination: &mut C::Output,
     bit: u32,

@@ -194,7 +194,7 @@ fn read_reservations(resource: &v1::Resource) -> Result<Vec<Reservation>, ValueF
     Ok(stack)
 }
 
-/// The reservation in the older form: the role, and more about it when it is dynamic.
+/// The reservation in the older form: `role` alone is a static ("fixed") one, and with `reservation` a dynamic one.
 fn read_older_reservation(resource: &v1::Resource) -> Result<Option<Reservation>, ValueFault> {
     let role = resource.role.as_deref().unwrap_or(role::DEFAULT);
     check_role(role, "role")?;

@@ -1,5 +1,5 @@
-//! Validation of a task's config files and members. Any framework can send them, so they must give it nothing that the
-//! task itself lacks.
+//! Validation of a task's config files and members. Any framework can send them, so a member must not get another
+//! user, other URIs or more resources than its task.
 //!
 //! The *members* of a task are its init steps, which run before its command, and its sidecars, which run beside it.
 
@@ -81,6 +81,7 @@ fn validate_member(member: &Member, task_has_image: bool) -> Result<(), Extensio
     if command.user.is_some() || !command.uris.is_empty() {
         return Err(ExtensionError::OwnUserOrUris(name));
     }
+    // The entrypoint of an image can supply the program, so the command need not name one.
     let may_use_entrypoint = (task_has_image || member.image.is_some()) && !command.shell();
     let result = if may_use_entrypoint {
         super::task::validate_uris_and_environment(command)

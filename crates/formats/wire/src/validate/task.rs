@@ -143,17 +143,15 @@ fn validate_secret_variable(variable: &Variable) -> Result<(), InvalidTask> {
 /// What is wrong, for the message of a TASK_ERROR.
 pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, InvalidTask> {
     use health_check::Type;
-    let inferred = match (&check.command, &check.http, &check.tcp) {
-        (Some(_), None, None) => Some(Type::Command),
-        (None, Some(_), None) => Some(Type::Http),
-        (None, None, Some(_)) => Some(Type::Tcp),
-        _ => None,
+    let kind = match check.r#type {
+        Some(number) => Type::try_from(number).unwrap_or(Type::Unknown),
+        None => match (&check.command, &check.http, &check.tcp) {
+            (Some(_), None, None) => Type::Command,
+            (None, Some(_), None) => Type::Http,
+            (None, None, Some(_)) => Type::Tcp,
+            _ => Type::Unknown,
+        },
     };
-    let declared = match check.r#type {
-        Some(number) => Type::try_from(number).ok(),
-        None => inferred,
-    };
-    let kind = declared.unwrap_or(Type::Unknown);
     match kind {
         Type::Unknown => {
             return Err(InvalidTask(
@@ -195,7 +193,8 @@ pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, InvalidTa
     Ok(kind)
 }
 
-/// Validates a check and returns its type, which must be set.
+/// Validates a check and returns its type, which must be set. Unlike a health check, a check only reports its result,
+/// and never kills the task.
 ///
 /// # Errors
 /// What is wrong, for the message of a TASK_ERROR.
