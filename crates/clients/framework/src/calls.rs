@@ -436,10 +436,7 @@ impl Framework {
             let subscription = timeout_at(deadline, wait_for_subscription(&mut states, name))
                 .await
                 .map_err(|_elapsed| unanswered(was_sent))??;
-            call.framework_id = Some(subscription.framework_id.clone());
-            if let Some(update) = &mut call.update_framework {
-                update.framework_info.id = Some(subscription.framework_id.clone());
-            }
+            set_framework_id(&mut call, &subscription.framework_id);
             let response = tokio::select! {
                 biased;
                 response = timeout_at(deadline, self.attempt(&subscription, &call)) => {
@@ -450,7 +447,7 @@ impl Framework {
                     Ok(CallReply::TryAgain("the subscription was replaced".to_owned()))
                 }
             };
-            let reason = match response {
+            let retry_reason = match response {
                 Ok(CallReply::Done) => return Ok(()),
                 Ok(CallReply::TryAgain(reason)) => {
                     was_sent = true;
@@ -463,22 +460,21 @@ impl Framework {
                     // Masters respond with 403 to a framework that is not subscribed.
                     let may_be_subscribing =
                         status == StatusCode::FORBIDDEN && n_refusals < NOT_SUBSCRIBED_MAX;
-                    if replaced || may_be_subscribing {
-                        message
-                    } else {
+                    if !replaced && !may_be_subscribing {
                         return Err(CallError::Refused {
                             call: name,
                             status,
                             message,
                         });
                     }
+                    message
                 }
                 Err(error) => {
                     was_sent |= !error.was_not_sent();
                     error.to_string()
                 }
             };
-            tracing::debug!(call = name, master = %subscription.leader, %reason, "retrying call");
+            tracing::debug!(call = name, master = %subscription.leader, reason = %retry_reason, "retrying call");
             // Back off, but retry immediately if the subscription changes.
             let pause = backoff.next_delay().min(deadline - Instant::now());
             let replaced = states.wait_for(|state| !is_connected_with(state, &subscription));
@@ -550,11 +546,19 @@ fn empty_call(call_type: Type) -> Call {
     }
 }
 
+fn set_framework_id(call: &mut Call, id: &FrameworkId) {
+    call.framework_id = Some(id.clone());
+    if let Some(update) = &mut call.update_framework {
+        update.framework_info.id = Some(id.clone());
+    }
+}
+
 fn is_connected_with(state: &SessionState, subscription: &ActiveSubscription) -> bool {
     matches!(state, SessionState::Connected(current) if current.generation == subscription.generation)
 }
 
-/// Waits for a later subscription. The end of `subscription` is not enough: a TEARDOWN is answered after it.
+/// Waits for a later subscription. A call is not given up merely because `subscription` ends, since a master closes
+/// the subscription before it responds to a TEARDOWN.
 async fn wait_for_later_subscription(
     states: &mut watch::Receiver<SessionState>,
     subscription: &ActiveSubscription,

@@ -45,6 +45,14 @@ pub(crate) struct Subscription {
     pub(crate) generation: u64,
 }
 
+/// The response to an accepted SUBSCRIBE.
+struct OpenedStream {
+    /// The master that accepted it, after any redirects.
+    leader: Leader,
+    stream: EventStream,
+    stream_id: String,
+}
+
 /// The reason why a SUBSCRIBE returned no stream.
 enum SubscribeError {
     /// Worth another attempt, perhaps elsewhere.
@@ -95,7 +103,11 @@ impl Subscription {
                 },
             };
             let opened = self.open_stream(leader.clone()).await;
-            let (leader, stream, stream_id) = match opened {
+            let OpenedStream {
+                leader,
+                stream,
+                stream_id,
+            } = match opened {
                 Ok(opened) => opened,
                 Err(SubscribeError::Refused(reason)) => return Some(reason),
                 Err(SubscribeError::Retryable(reason)) => {
@@ -128,11 +140,8 @@ impl Subscription {
         }
     }
 
-    /// Sends SUBSCRIBE, following redirects. Returns the master that accepted it, its stream, and the stream id.
-    async fn open_stream(
-        &self,
-        mut leader: Leader,
-    ) -> Result<(Leader, EventStream, String), SubscribeError> {
+    /// Sends SUBSCRIBE, following redirects. If a newer leader appears before the response, it is sent there instead.
+    async fn open_stream(&self, mut leader: Leader) -> Result<OpenedStream, SubscribeError> {
         let content_type = self.content_type;
         let body = encode(content_type, &self.subscribe_call());
         let media_type = content_type.media_type();
@@ -164,7 +173,11 @@ impl Subscription {
                         return Err(SubscribeError::Retryable(reason));
                     };
                     let stream = EventStream::new(response.into_body(), content_type);
-                    return Ok((leader, stream, stream_id));
+                    return Ok(OpenedStream {
+                        leader,
+                        stream,
+                        stream_id,
+                    });
                 }
                 StatusCode::TEMPORARY_REDIRECT => match redirected_to(response.headers()) {
                     Some(address) => {
@@ -179,13 +192,7 @@ impl Subscription {
                 status => {
                     let whole_response = read_whole(&leader.address, response);
                     let text = whole_response.await.map_err(retryable)?.text();
-                    return Err(
-                        if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS {
-                            SubscribeError::Refused(format!("{status}: {text}"))
-                        } else {
-                            SubscribeError::Retryable(format!("{status}: {text}"))
-                        },
-                    );
+                    return Err(error_for_status(status, &text));
                 }
             }
         }
@@ -287,6 +294,15 @@ fn silence_timeout(subscribed: &event::Subscribed) -> Duration {
             HEARTBEAT_INTERVAL_SECONDS_MAX,
         );
     Duration::from_secs_f64(interval * HEARTBEATS_MISSED_MAX)
+}
+
+fn error_for_status(status: StatusCode, body: &str) -> SubscribeError {
+    let reason = format!("{status}: {body}");
+    if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS {
+        SubscribeError::Refused(reason)
+    } else {
+        SubscribeError::Retryable(reason)
+    }
 }
 
 fn retryable(error: RequestError) -> SubscribeError {

@@ -157,7 +157,7 @@ impl OperatorClient {
         }
     }
 
-    /// Whether it comes from [`Self::for_cluster`].
+    /// Whether the masters pass its requests on to another cluster; see [`Self::for_cluster`].
     #[must_use]
     pub fn is_for_peer(&self) -> bool {
         self.http.cluster().is_some()
@@ -224,7 +224,8 @@ impl OperatorClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(String, Bytes), CallError> {
-        // Unlike the idempotency key, this id identifies a retry even after other changes to the same app.
+        // The idempotency key is shared by all requests of this client, but this id only by the attempts of this one.
+        // So it identifies a retry even after other changes to the same app.
         let request_id = format!("{:032x}", rand::random::<u128>());
         let request = &Request::new(method.clone(), path, ATTEMPT_TIMEOUT)
             .json(body)
@@ -240,15 +241,15 @@ impl OperatorClient {
         loop {
             history.tls_mismatches.clear();
             let mut search = self.search(request.kind());
-            // The wait for further masters starts short, so that a frozen one does not delay the next round. It grows,
-            // so that a distant one gets its turn.
+            // Once one master has responded, the search waits only this long for the others. The wait starts short, so
+            // that a frozen master does not delay the next round. It grows, so that a distant one gets its turn.
             search.further_masters_timeout = start
                 .elapsed()
                 .clamp(HEDGE_DELAY, FURTHER_MASTERS_TIMEOUT_MAX);
             while let Some(master) = search.next_master().await {
                 let send = |master: String| async move {
                     request
-                        .follow_redirects(&self.http, &master, REDIRECTS_MAX, |_| true)
+                        .follow_redirects(&self.http, &master, REDIRECTS_MAX, |_target| true)
                         .await
                 };
                 let hedged = self
@@ -269,26 +270,34 @@ impl OperatorClient {
                 let reason = self.reason_to_retry(request, &response, &mut history)?;
                 history.last_response = Some((address, reason));
             }
-            // A possible delivery or a TLS mismatch says more than the error of the search.
-            if !history.may_be_done
-                && history.tls_mismatches.is_empty()
-                && let Some(failure) = search.failure
-            {
+            // The error of an attempt that may have arrived, or that failed in TLS, says more than that of the search.
+            let has_better_error = history.may_be_done || !history.tls_mismatches.is_empty();
+            if !has_better_error && let Some(failure) = search.failure {
                 history.last_error = failure;
             }
-            let fits_no_master = history.tls_mismatches.len() >= self.masters.len();
-            if fits_no_master && let Some(denied) = history.tls_mismatches.pop() {
-                return Err(denied.into());
-            }
-            let timeout = if history.has_found_master {
-                self.leader_timeout
-            } else {
-                NO_RESPONSE_TIMEOUT
-            };
-            if start.elapsed() >= timeout {
+            self.fail_if_tls_failed_everywhere(&mut history)?;
+            if start.elapsed() >= self.retry_timeout(&history) {
                 return Err(self.timeout_error(request, history));
             }
             sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Another round is pointless if the TLS settings of this client fit none of the masters.
+    fn fail_if_tls_failed_everywhere(&self, history: &mut AttemptHistory) -> Result<(), CallError> {
+        let has_tls_failed_everywhere = history.tls_mismatches.len() >= self.masters.len();
+        if has_tls_failed_everywhere && let Some(denied) = history.tls_mismatches.pop() {
+            return Err(denied.into());
+        }
+        Ok(())
+    }
+
+    /// A cluster that responds gets time to elect a leader. Addresses that have never responded are probably wrong.
+    const fn retry_timeout(&self, history: &AttemptHistory) -> Duration {
+        if history.has_found_master {
+            self.leader_timeout
+        } else {
+            NO_RESPONSE_TIMEOUT
         }
     }
 

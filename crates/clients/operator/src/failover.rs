@@ -81,18 +81,20 @@ impl OperatorClient {
                 }
             }
             result = &mut second => {
-                // If both copies went to one address, such as a load balancer, they are treated alike.
-                let is_same_address = other == master;
-                // The second copy of a write may have been refused only because the first was carried out.
-                let is_worth_waiting = kind == RequestKind::Write || is_same_address;
-                if !is_success(&result)
-                    && is_worth_waiting
-                    && let Ok(later) = timeout(RESPONSE_GRACE, first).await
-                    && (is_success(&later) || is_same_address)
-                {
-                    (master, later)
+                let late_result = if is_success(&result) {
+                    None
+                } else if other == master {
+                    // Both copies went to one address, such as a load balancer, so the later result counts.
+                    timeout(RESPONSE_GRACE, first).await.ok()
+                } else if kind == RequestKind::Write {
+                    // The second copy may have been refused only because the first was carried out.
+                    timeout(RESPONSE_GRACE, first).await.ok().filter(&is_success)
                 } else {
-                    (other.as_str(), result)
+                    None
+                };
+                match late_result {
+                    Some(later) => (master, later),
+                    None => (other.as_str(), result),
                 }
             }
         };
@@ -191,18 +193,7 @@ impl OperatorClient {
 
     /// The time for which `master` may be silent before it is abandoned.
     fn tolerated_silence(&self, master: &str) -> Duration {
-        // If `master` is the first address and yet another is preferred, an earlier search has already waited for
-        // `master` in vain, so this wait is shorter.
-        let is_first_address = self
-            .cluster
-            .addresses()
-            .first()
-            .is_some_and(|first| first == master);
-        let was_passed_over = is_first_address
-            && self
-                .preferred()
-                .is_some_and(|preferred| preferred != master);
-        let silence_max = if was_passed_over {
+        let silence_max = if self.was_passed_over(master) {
             HEDGE_DELAY
         } else {
             SILENCE_MAX
@@ -210,6 +201,20 @@ impl OperatorClient {
         // Connecting to a distant master can take longer than that. The election timeout that the masters report
         // grows with the distance between them, so it serves as a lower bound.
         silence_max.max(self.cluster.election_timeout())
+    }
+
+    /// Whether an earlier search has already waited for `master` in vain: it is the first address, and yet another
+    /// one is preferred.
+    fn was_passed_over(&self, master: &str) -> bool {
+        let is_first_address = self
+            .cluster
+            .addresses()
+            .first()
+            .is_some_and(|first| first == master);
+        is_first_address
+            && self
+                .preferred()
+                .is_some_and(|preferred| preferred != master)
     }
 
     /// Runs `work`, which waits for `master`, until [`Self::silence`].

@@ -205,6 +205,7 @@ impl OperatorClient {
     /// passed.
     async fn send_to_leader(&self, request: Request<'_>) -> Result<Value, MembersError> {
         let request = &request.wait_for_rate_limit();
+        let is_transfer = request.path() == routes::MEMBERS_TRANSFER_LEADER;
         let start = Instant::now();
         let mut redirect: Option<String> = None;
         // The reason, once any attempt may have made the change.
@@ -215,14 +216,8 @@ impl OperatorClient {
                 None => self.find_leader().await,
             };
             let attempt = match search {
-                // A transfer is not hedged: a second copy would depose the leader that the first has made.
-                LeaderSearch::Leader(address)
-                    if request.path() == routes::MEMBERS_TRANSFER_LEADER =>
-                {
-                    let attempt = self
-                        .cancel_if_leader_replaced(self.attempt(&address, request))
-                        .await;
-                    attempt.map_err(|error| MembersError::OutcomeUnknown(error.to_string()))?
+                LeaderSearch::Leader(address) if is_transfer => {
+                    self.attempt_transfer(&address, request).await
                 }
                 LeaderSearch::Leader(address) => {
                     let send = |master: String| async move { self.attempt(&master, request).await };
@@ -231,6 +226,7 @@ impl OperatorClient {
                             matches!(attempt, Ok(AttemptOutcome::Succeeded(_)))
                         })
                         .await;
+                    // Whatever the response to one copy says, the other may have made the change.
                     if hedged.was_repeated && !request.is_read() {
                         unknown_outcome = Some(format!("no response from {address}"));
                     }
@@ -280,6 +276,21 @@ impl OperatorClient {
             if redirect.is_none() {
                 sleep(RETRY_INTERVAL).await;
             }
+        }
+    }
+
+    /// Sends a transfer of leadership to one master only: a second copy would depose the leader that the first has made.
+    async fn attempt_transfer(
+        &self,
+        address: &str,
+        request: &Request<'_>,
+    ) -> Result<AttemptOutcome, MembersError> {
+        match self
+            .cancel_if_leader_replaced(self.attempt(address, request))
+            .await
+        {
+            Ok(result) => result,
+            Err(replaced) => Err(MembersError::OutcomeUnknown(replaced.to_string())),
         }
     }
 

@@ -132,20 +132,7 @@ impl Access {
             }
         }
         let files = PolicyFiles::open(flags)?;
-        let is_insecure =
-            !ip.to_canonical().is_loopback() && !missing_protection.is_empty() && !flags.insecure;
-        let insecure = is_insecure.then(|| {
-            format!(
-                "listening on {ip} without {}",
-                missing_protection.join(", ")
-            )
-        });
-        if let Some(reason) = &insecure {
-            tracing::warn!(
-                "insecure: {reason}; see docs/security/security.md, or acknowledge this with --insecure"
-            );
-            metrics::gauge!(INSECURE).set(1);
-        }
+        let insecure = warn_if_insecure(flags, ip, &missing_protection);
         let shared = Arc::new(Shared {
             server_kind,
             authenticated_realms,
@@ -239,8 +226,8 @@ impl Access {
         Ok(caller)
     }
 
-    /// Sets the caller's principal from the request's token or password, if that decides; an invalid one clears it.
-    /// Returns the reason if an issued token was rejected.
+    /// Sets the caller's principal from the request's token or password, unless its certificate or peer cluster takes
+    /// precedence. An invalid credential clears the principal. Returns the reason if an issued token was rejected.
     async fn apply_credential(&self, head: &Parts, caller: &mut Caller) -> Option<String> {
         let credential = Credential::from_headers(&head.headers, &caller.policy)?;
         if !self.decides_principal(&credential, caller) {
@@ -372,6 +359,19 @@ impl Access {
     }
 }
 
+/// Warns if other hosts can reach `ip` while protecting flags are missing, and returns the reason.
+fn warn_if_insecure(flags: &AccessFlags, ip: IpAddr, missing_flags: &[&str]) -> Option<String> {
+    if ip.to_canonical().is_loopback() || missing_flags.is_empty() || flags.insecure {
+        return None;
+    }
+    let reason = format!("listening on {ip} without {}", missing_flags.join(", "));
+    tracing::warn!(
+        "insecure: {reason}; see docs/security/security.md, or acknowledge this with --insecure"
+    );
+    metrics::gauge!(INSECURE).set(1);
+    Some(reason)
+}
+
 /// The flag that switches on authentication for a realm.
 struct RealmFlag {
     realm: Realm,
@@ -419,7 +419,7 @@ fn certificate_principal(head: &Parts) -> Option<Arc<str>> {
     }
 }
 
-/// Runs as long as the [`Access`] is in use.
+/// Reloads changed policy files and forgets idle clients of the rate limit, as long as the [`Access`] is in use.
 async fn reload_periodically(shared: Weak<Shared>, mut files: PolicyFiles) {
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;

@@ -82,6 +82,7 @@ impl Caller {
         action: Action,
         object: Option<&str>,
     ) -> Result<(), AccessDenied> {
+        // This records a refusal, but returns it only if the ACLs are enforced.
         self.authorize(action, object)?;
         if !self.is_allowed(action, object) {
             return Err(self.denial(action, object));
@@ -192,12 +193,12 @@ impl Caller {
         self.revalidate_after_change().await;
     }
 
-    /// Waits for other policy files, or for the end of an issued token. Returns whether the credential is still valid.
+    /// Waits until the policy changes, and adopts the new one. Returns whether the caller is still authenticated. If its
+    /// issued token expires or is revoked first, returns `false` at that time.
     async fn revalidate_after_change(&mut self) -> bool {
         let changed = self.access.wait_for_policy_after(self.revision());
-        if let (Some(Credential::Issued(digest)), Some(store)) =
-            (self.credential.as_deref(), self.access.0.issued.get())
-        {
+        let token_store = self.access.0.issued.get();
+        if let (Some(digest), Some(store)) = (self.issued_token(), token_store) {
             tokio::select! {
             () = changed => {}
             () = Box::pin(store.wait_until_invalid(digest)) => return false,
@@ -206,10 +207,10 @@ impl Caller {
             changed.await;
         }
         self.policy = self.access.current_policy();
-        let is_listed = self
+        let is_from_removed_peer = self
             .peer_cluster()
-            .is_none_or(|name| self.policy.peers.listed.contains(name));
-        is_listed && self.policy_accepts_credential()
+            .is_some_and(|name| !self.policy.peers.listed.contains(name));
+        !is_from_removed_peer && self.policy_accepts_credential()
     }
 
     fn policy_accepts_credential(&self) -> bool {

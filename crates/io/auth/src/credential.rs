@@ -12,6 +12,7 @@ use crate::secrets::SecretDigest;
 #[derive(Debug, Clone)]
 pub(crate) enum Credential {
     Token(SecretDigest),
+    /// The digest of `user:password`.
     Password(SecretDigest),
     /// A token that is in no policy file, and that has the prefix of the tokens that the cluster issues.
     Issued(SecretDigest),
@@ -54,7 +55,8 @@ impl Credential {
         }
     }
 
-    /// The principal that it proves under this policy.
+    /// The principal that it proves under this policy. Issued tokens are not in the policy; the caller looks them up
+    /// in the cluster's token store.
     pub(crate) fn principal<'a>(&self, policy: &'a Policy) -> Option<&'a str> {
         match self {
             Self::Token(digest) => policy.tokens.principal(digest),

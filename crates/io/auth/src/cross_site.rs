@@ -21,7 +21,8 @@ pub(crate) fn is_forged(head: &Parts, is_authenticated: bool) -> bool {
 
 fn is_cross_site(head: &Parts) -> bool {
     if let Some(site) = head.headers.get("sec-fetch-site") {
-        // Not `same-site`: a task may serve pages on another port or host of the same domain.
+        // `none` means that the user entered the address or chose a bookmark.
+        // `same-site` is not trusted: a task may serve pages on another port or host of the same domain.
         return site != "same-origin" && site != "none";
     }
     let Some(origin) = head.headers.get(ORIGIN) else {

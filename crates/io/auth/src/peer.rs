@@ -1,4 +1,5 @@
-//! The requests of peer clusters. A peer is a client that may name its caller, who becomes `CLUSTER:NAME` here.
+//! The requests of peer clusters. A peer is another Regency cluster that sends requests on behalf of its users: the
+//! user `alice` of the peer `east` has the principal `east:alice` here.
 //!
 //! A request *claims* its cluster in a header, and is *certified* by a client certificate for `CLUSTER@peer-cluster`.
 //! The two must agree, and the cluster must be *listed* in `--peer-clusters`.
@@ -52,8 +53,8 @@ pub(crate) enum PeerRefusal {
 }
 
 impl PeerNames {
-    /// Identifies the peer cluster that sent a request; `None` for other requests. Without `needs_certificate`,
-    /// a peer is accepted without a principal.
+    /// Identifies the peer cluster that sent a request; `None` for other requests. `needs_certificate` is false
+    /// if this cluster has neither authentication nor ACLs; a listed peer is then accepted without a principal.
     pub(crate) fn identify(
         &self,
         head: &Parts,
@@ -87,7 +88,8 @@ impl PeerNames {
         }
         let principal = if matches!(identity, Some(Identity::Master(_))) {
             // One of our masters has forwarded the request, so the principal already begins with `CLUSTER:`.
-            forwarded_principal(head).filter(|name| name.starts_with(&principal(cluster, None)))
+            let prefix = principal(cluster, None);
+            forwarded_principal(head).filter(|name| name.starts_with(&prefix))
         } else if certified_cluster.is_some() {
             Some(principal(cluster, forwarded_principal(head).as_deref()))
         } else {

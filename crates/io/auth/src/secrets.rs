@@ -91,13 +91,13 @@ impl Secrets {
     }
 
     /// Parses `{LIST: [{"principal": …, KEY: …}]}`, and returns the secrets with warnings. A principal may have several
-    /// entries, so that a secret can be changed without a failed call. `presented` maps a principal and its secret to
+    /// entries, so that a secret can be changed without a failed call. `to_presented` maps a principal and its secret to
     /// the text that a caller sends, or to `None` if no header can carry that.
     fn parse(
         text: &str,
         list: &'static str,
         key: &'static str,
-        presented: fn(&str, &str) -> Option<String>,
+        to_presented: fn(&str, &str) -> Option<String>,
     ) -> Result<(Self, Vec<String>), ParseError> {
         let hint = format!(r#"write {{"{list}": [{{"principal": "…", "{key}": "…"}}]}}"#);
         let mut secrets = Self::default();
@@ -128,7 +128,7 @@ impl Secrets {
             }
             match &entry[key] {
                 Value::String(secret) if !secret.is_empty() => {
-                    let Some(presented) = presented(principal, secret) else {
+                    let Some(presented) = to_presented(principal, secret) else {
                         warnings.push(format!(
                             "{location}: {principal:?} cannot send its {key}; write printable ASCII, without blanks or a line end around it"
                         ));

@@ -27,7 +27,7 @@ pub enum ForwarderError {
     /// A wildcard would collide with the listeners on loopback and gateways.
     #[error("--expose-stable-ports needs one address of this machine as --ip, not {0}")]
     WildcardAddress(IpAddr),
-    /// The rules would cut off a real network.
+    /// Redirecting the VIP range would cut off a real network.
     #[error("--vip-range contains {0}, an address of this machine; choose an unused range")]
     RangeInUse(Ipv4Addr),
     /// The ranges could not be checked.
@@ -44,7 +44,7 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    /// Starts in the current tokio runtime. Ports and rules stay as they are until the first [`Self::update`].
+    /// Starts in the current tokio runtime. Ports and VIP redirections stay as they are until the first [`Self::update`].
     ///
     /// # Errors
     /// When the flags do not suit this machine.
@@ -90,7 +90,8 @@ impl Forwarder {
         });
     }
 
-    /// Sets why the list may be outdated. Ports keep working, but agents start no tasks with upstreams.
+    /// Sets why the ports of the last [`Self::update`] may be outdated. They keep working, but agents start no tasks
+    /// that depend on stable ports (`upstreams`).
     pub fn set_staleness(&self, reason: Option<String>) {
         self.desired.send_if_modified(|desired| {
             let is_modified = desired.staleness != reason;
@@ -117,6 +118,7 @@ impl Forwarder {
     pub async fn shutdown(&self) {
         self.desired
             .send_modify(|desired| desired.is_stopped = true);
+        // The supervisor drops its receiver when it has stopped.
         self.desired.closed().await;
         self.limits.drain().await;
     }

@@ -1,4 +1,5 @@
-//! The task that owns listeners, gateways and VIPs. It also answers the agents, so they notice when it stalls.
+//! The main loop of port forwarding in a discovery process: it owns listeners, gateways and VIPs. It also answers
+//! agents that ask whether a task's ports are ready, so they notice when it stalls.
 //!
 //! A *stable port* forwards connections to the instances of an app, and a *VIP* is a virtual address that leads to one.
 //! A *gateway* is this machine's address on a bridge of containers. The *link* is the Unix socket for agents: while
@@ -45,6 +46,7 @@ pub(crate) struct DesiredState {
 }
 
 pub(crate) struct Supervisor {
+    /// Identifies this start of the process to agents.
     instance: Uuid,
     desired: DesiredState,
     listeners: Listeners,
@@ -173,7 +175,7 @@ impl Supervisor {
                 ));
             }
         }
-        // In an old list, the same number may lead to another app.
+        // In an outdated list of ports, a port that the task will call may still lead to another app.
         if let Some(reason) = &self.desired.staleness
             && !request.ports.is_empty()
         {

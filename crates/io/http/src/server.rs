@@ -292,7 +292,8 @@ async fn serve_connection<S, B>(
         if let Some(exceeded_timeout) = progress.exceeded_timeout(&timeouts_in_force) {
             metrics::counter!(timeouts.closed_counter_name, "reason" => exceeded_timeout.name())
                 .increment(1);
-            if exceeded_timeout != TimeoutKind::Idle {
+            let is_stalled = exceeded_timeout != TimeoutKind::Idle;
+            if is_stalled {
                 return;
             }
             break;

@@ -218,6 +218,13 @@ impl MetaFile {
     }
 }
 
+/// The decoded content of one slot.
+#[derive(Clone, Copy, PartialEq)]
+struct Slot {
+    sequence: u64,
+    meta: Meta,
+}
+
 /// The content of the slot that is in force.
 struct NewestSlot {
     sequence: u64,
@@ -227,21 +234,16 @@ struct NewestSlot {
 }
 
 /// Chooses between the two decoded slots. The error describes the damage to the file.
-fn newest_slot(slots: &[Result<(u64, Meta), SlotError>; 2]) -> Result<NewestSlot, String> {
-    let ((sequence, meta), slot_to_repair) = match slots {
+fn newest_slot(slots: &[Result<Slot, SlotError>; 2]) -> Result<NewestSlot, String> {
+    let (Slot { sequence, meta }, slot_to_repair) = match slots {
+        [Ok(first), Ok(second)] if first == second => (*first, None),
+        // The first slot is written first, so a crash can leave the second slot behind by one save.
+        [Ok(first), Ok(second)] if first.sequence == second.sequence + 1 => (*first, Some(1)),
         [Ok(first), Ok(second)] => {
-            let (first_sequence, _) = *first;
-            let (second_sequence, _) = *second;
-            if first == second {
-                (*first, None)
-            } else if first_sequence == second_sequence + 1 {
-                // The first slot is written first, so a crash can leave the second slot behind by one save.
-                (*first, Some(1))
-            } else {
-                return Err(format!(
-                    "its slots with sequence numbers {first_sequence} and {second_sequence} contradict each other"
-                ));
-            }
+            return Err(format!(
+                "its slots with sequence numbers {} and {} contradict each other",
+                first.sequence, second.sequence
+            ));
         }
         [Ok(first), Err(_)] => (*first, Some(1)),
         [Err(_), Ok(second)] => (*second, Some(0)),
@@ -305,8 +307,7 @@ enum SlotError {
     Version(u8),
 }
 
-/// Returns a slot's sequence number and content.
-fn decode_slot(slot: &[u8]) -> Result<(u64, Meta), SlotError> {
+fn decode_slot(slot: &[u8]) -> Result<Slot, SlotError> {
     if slot.len() < SLOT_BYTES {
         return Err(SlotError::Short(slot.len()));
     }
@@ -326,9 +327,9 @@ fn decode_slot(slot: &[u8]) -> Result<(u64, Meta), SlotError> {
             index: u64_at(slot, at + 8),
         })
     };
-    Ok((
-        u64_at(slot, 8),
-        Meta {
+    Ok(Slot {
+        sequence: u64_at(slot, 8),
+        meta: Meta {
             vote: has(HAS_VOTE).then(|| Vote {
                 term: u64_at(slot, 16),
                 node: u64_at(slot, 24),
@@ -341,7 +342,7 @@ fn decode_slot(slot: &[u8]) -> Result<(u64, Meta), SlotError> {
                 chain: u64_at(slot, 80),
             }),
         },
-    ))
+    })
 }
 
 fn encode_tail_hint(sequence: u64, durable: &DurableEntry) -> [u8; HINT_BYTES] {

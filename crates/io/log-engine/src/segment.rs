@@ -1,5 +1,8 @@
 //! The segment engine: a log in append-only segment files, plus one metadata file for the vote and the markers.
 //!
+//! A *frame* is an entry as it is stored in a segment. The *markers* are the positions of the last committed, purged
+//! and durable entries. A *group* is the entries that are synced together.
+//!
 //! Invariants, and where each is enforced:
 //!
 //! 1. Every entry continues a checksum chain over all earlier entries (`segment/frame.rs`).
@@ -14,9 +17,6 @@
 //!    later segments before it shortens the one in the middle. Segments are deleted from the front only after the purge
 //!    marker is synced.
 //! 5. After an error nothing more is written, not even when the engine is dropped.
-//!
-//! A *frame* is an entry as it is stored in a segment. The *markers* are the positions of the last committed, purged
-//! and durable entries.
 
 mod file;
 mod frame;
@@ -77,6 +77,18 @@ pub(crate) struct SegmentEngine {
     watch: Arc<DiskWatch>,
     /// Set during each write, and left set if the write fails or panics.
     is_poisoned: bool,
+}
+
+/// The segment in which the log ends after a truncation, while the files are still unchanged.
+struct TruncatedSegment {
+    file: Arc<File>,
+    /// The offset after its last remaining frame.
+    end: u64,
+    capacity: u64,
+    /// The running checksum before its first entry.
+    chain_before: ChecksumChain,
+    /// The segments to delete.
+    later_segments: Vec<SegmentFile>,
 }
 
 impl SegmentEngine {
@@ -284,6 +296,7 @@ impl SegmentEngine {
     fn retire_purged_segments(&mut self) {
         let first_live = self.first_live_index();
         let mut segments = self.segments.write();
+        // A segment ends where the next one begins. The last one always stays, for appends.
         while segments
             .get(1)
             .is_some_and(|next| next.first_index <= first_live)
@@ -333,28 +346,8 @@ impl SegmentEngine {
             Some(previous_index) => self.position_and_checksum(previous_index)?,
             None => None,
         };
-        // Shorten the segments in memory under the lock. The files are changed after it is released.
-        let (removed, file, end, capacity, chain) = {
-            let mut segments = self.segments.write();
-            let n_kept = segments.partition_point(|segment| segment.first_index <= index);
-            let removed = segments.split_off(n_kept);
-            let segment = segments.last_mut().ok_or_else(no_segment)?;
-            if let Some(range) = segment.frame_range(index) {
-                segment.end = range.start;
-                segment
-                    .offsets
-                    .truncate(usize::try_from(index - segment.first_index).unwrap_or(usize::MAX));
-            }
-            let chain = last_kept.map_or(segment.chain_before, |(_, chain)| chain);
-            (
-                removed,
-                Arc::clone(&segment.file),
-                segment.end,
-                segment.capacity,
-                chain,
-            )
-        };
-        self.chain = chain;
+        let cut = self.truncate_in_memory(index)?;
+        self.chain = last_kept.map_or(cut.chain_before, |(_, chain)| chain);
         self.next_index = index;
         self.last_entry = last_kept
             .map(|(at, _)| at)
@@ -362,12 +355,32 @@ impl SegmentEngine {
         // Move the durable marker back first, or recovery would report the removed entries as lost.
         self.save_meta()?;
         failpoint!("segment.truncate.marked");
-        for segment in removed.iter().rev() {
+        for segment in cut.later_segments.iter().rev() {
             std::fs::remove_file(&segment.path)?;
             failpoint!("segment.truncate.removed");
             sync_dir(&self.dir)?;
         }
-        SegmentFile::zero_from(&file, end, capacity)
+        SegmentFile::zero_from(&cut.file, cut.end, cut.capacity)
+    }
+
+    /// Hides the entries from `index` on from readers. It changes no file, so that the lock is not held during I/O.
+    fn truncate_in_memory(&self, index: u64) -> io::Result<TruncatedSegment> {
+        let mut segments = self.segments.write();
+        let n_kept = segments.partition_point(|segment| segment.first_index <= index);
+        let later_segments = segments.split_off(n_kept);
+        let segment = segments.last_mut().ok_or_else(no_segment)?;
+        if let Some(range) = segment.frame_range(index) {
+            let n_entries = usize::try_from(index - segment.first_index).unwrap_or(usize::MAX);
+            segment.end = range.start;
+            segment.offsets.truncate(n_entries);
+        }
+        Ok(TruncatedSegment {
+            file: Arc::clone(&segment.file),
+            end: segment.end,
+            capacity: segment.capacity,
+            chain_before: segment.chain_before,
+            later_segments,
+        })
     }
 }
 
@@ -396,13 +409,14 @@ impl LogEngine for SegmentEngine {
 
     fn sync(&mut self) -> io::Result<()> {
         self.poison_on_failure(|engine| {
-            let written = !engine.pending_frames.is_empty();
+            let has_new_entries = !engine.pending_frames.is_empty();
             engine.write_pending()?;
             if engine.saved_at.elapsed() >= META_SAVE_INTERVAL {
                 return engine.save_meta();
             }
+            // Between saves, only the tail hint records how far the log is durable. It costs no second sync.
             match engine.last_entry {
-                Some(at) if written => engine.meta_file.write_tail_hint(&DurableEntry {
+                Some(at) if has_new_entries => engine.meta_file.write_tail_hint(&DurableEntry {
                     at,
                     chain: engine.chain.0,
                 }),

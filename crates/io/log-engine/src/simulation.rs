@@ -48,8 +48,7 @@ impl IgnoredSyncs {
 pub struct DiskBehavior {
     /// Delay of each group of writes.
     pub delay: Duration,
-    /// Whether a write is durable before the call that asked for it returns, so that nothing ever waits. Else a
-    /// task writes, as the log writer's thread does in the program.
+    /// Whether the caller of a write syncs it immediately. Otherwise a background task does, after `delay`.
     pub inline: bool,
     /// The syncs that report success without making anything durable.
     pub ignored_syncs: IgnoredSyncs,
@@ -68,7 +67,7 @@ pub struct DiskCounts {
     pub cuts: u64,
     /// Files whose content went back at a power cut, wholly or in part.
     pub reverted: u64,
-    /// Names that came or went at a power cut.
+    /// Directories whose unsynced changes were lost at a power cut.
     pub names: u64,
 }
 
@@ -133,7 +132,7 @@ pub(crate) fn record_sync(file: &File) -> io::Result<()> {
     })
 }
 
-/// Whether the disk of `dir` syncs inline, asked for each write.
+/// Whether the disk of `dir` has [`DiskBehavior::inline`]. If so, the call counts one inline write.
 #[must_use]
 pub fn syncs_inline(dir: &Path) -> bool {
     let inline = with_disk(dir, |disk| {
@@ -214,10 +213,10 @@ impl Disk {
                 std::fs::remove_file(path)?;
             }
         }
-        for (path, bytes) in tree {
-            match bytes {
-                Some(bytes) => std::fs::write(dir.join(path), bytes)?,
-                None => std::fs::create_dir(dir.join(path))?,
+        for survivor in tree {
+            match survivor {
+                Survivor::File { path, content } => std::fs::write(dir.join(path), content)?,
+                Survivor::Dir { path } => std::fs::create_dir(dir.join(path))?,
             }
         }
         self.synced_files.clear();
@@ -225,25 +224,25 @@ impl Disk {
         self.mark_tree_durable(dir)
     }
 
-    /// Adds to `tree` what survives a power cut below a directory: each file with its content, each directory with
-    /// `None`.
+    /// Adds to `tree` what survives a power cut below a directory, each directory before its entries.
     fn collect_survivors(
         &mut self,
         dir_id: FileId,
         relative_path: PathBuf,
         newest: &BTreeMap<FileId, FileOrDir>,
         random: &mut dyn FnMut() -> u64,
-        tree: &mut Vec<(PathBuf, Option<Vec<u8>>)>,
+        tree: &mut Vec<Survivor>,
     ) {
         for (name, id) in self.surviving_names(dir_id, newest, random) {
             let path = relative_path.join(name);
             let is_dir = self.synced_names.contains_key(&id)
                 || matches!(newest.get(&id), Some(FileOrDir::Dir(_)));
             if is_dir {
-                tree.push((path.clone(), None));
+                tree.push(Survivor::Dir { path: path.clone() });
                 self.collect_survivors(id, path, newest, random, tree);
             } else {
-                tree.push((path, Some(self.surviving_content(id, newest, random))));
+                let content = self.surviving_content(id, newest, random);
+                tree.push(Survivor::File { path, content });
             }
         }
     }
@@ -284,6 +283,12 @@ impl Disk {
             _ => durable,
         }
     }
+}
+
+/// A file or directory that exists after a power cut.
+enum Survivor {
+    File { path: PathBuf, content: Vec<u8> },
+    Dir { path: PathBuf },
 }
 
 /// The newest content of a file or directory, synced or not.

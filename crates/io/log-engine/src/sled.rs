@@ -4,15 +4,14 @@
 //! files that are never synced, and a large unsynced window can lose everything at a power cut. The rules below hold
 //! under crash models that keep or drop any unsynced write. This file enforces them, and each is needed:
 //!
-//! 1. The file `conf` is whole and durable before a database is made beside it; after opening, the
-//!    other files and directories that creation leaves unsynced are synced. A database that is there
-//!    is opened in two steps (`sled/open.rs`).
-//! 2. Values are cut into pieces of at most [`PIECE_BYTES_MAX`], so that no node spills.
+//! 1. sled's settings file, `conf`, is complete and synced before the database is created. The other
+//!    files and directories that sled creates are synced after opening (see also `sled/open.rs`).
+//! 2. Values are cut into pieces of at most [`PIECE_BYTES_MAX`], so that no node of sled's tree reaches 128 KiB.
 //! 3. At most [`STEP_BYTES_MAX`] bytes, or [`DELETES_MAX`] deletions, lie between two syncs.
 //! 4. A sync is `flush` *and* `fdatasync` on the database file. Both results count, and neither
 //!    is tried again.
 //! 5. A purge writes its marker first; a truncation removes the last key first.
-//! 6. Opening may panic on damage; that is caught and is damage.
+//! 6. Opening may panic on damage; the panic is caught, and reported as a damaged log.
 //!
 //! A file that is much larger than its live data is replaced while in use (`sled/rebuild.rs`).
 //!
@@ -199,6 +198,7 @@ impl SledEngine {
         }
         let mut packed_value = std::mem::take(&mut self.packed_value);
         self.put(&entry_key(self.packed_first_index, 0), &packed_value)?;
+        // The buffer is put back to reuse its allocation.
         packed_value.clear();
         self.packed_value = packed_value;
         self.packed_bytes = 0;

@@ -131,6 +131,15 @@ impl Listener {
         }
     }
 
+    /// The memory for messages in progress, which reports its use under the name of this port.
+    fn message_budget(&self) -> Arc<MemoryBudget> {
+        let report_memory: fn(usize) = match self.agent_port {
+            Some(_) => |bytes| gauge!(MESSAGE_MEMORY, "port" => "agent").set(bytes as f64),
+            None => |bytes| gauge!(MESSAGE_MEMORY, "port" => "raft").set(bytes as f64),
+        };
+        MemoryBudget::new(self.memory_bytes_max, report_memory)
+    }
+
     /// The TLS of this port.
     #[must_use]
     pub const fn tls(&self) -> &Tls {
@@ -194,11 +203,7 @@ pub async fn serve(
     routes: Routes,
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    let report_memory: fn(usize) = match listener.agent_port {
-        Some(_) => |bytes| gauge!(MESSAGE_MEMORY, "port" => "agent").set(bytes as f64),
-        None => |bytes| gauge!(MESSAGE_MEMORY, "port" => "raft").set(bytes as f64),
-    };
-    let budget = MemoryBudget::new(listener.memory_bytes_max, report_memory);
+    let budget = listener.message_budget();
     let is_for_masters = listener.agent_port.is_none();
     let budget_layer = MapRequestLayer::new(move |request| {
         let request = ConnectionInfo::unpack_into_extensions(request);
@@ -210,10 +215,8 @@ pub async fn serve(
         };
         message_budget::with_memory_budget(counted, &budget)
     });
-    let direct_service = listener
-        .agent_port
-        .as_ref()
-        .map(|_| budget_layer.layer(routes.clone().prepare()));
+    let accepts_direct_calls = !is_for_masters;
+    let direct_service = accepts_direct_calls.then(|| budget_layer.layer(routes.clone().prepare()));
     let server = Server::builder()
         .http2_keepalive_interval(is_for_masters.then_some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(BULK_KEEPALIVE_TIMEOUT))
@@ -255,7 +258,8 @@ pub async fn serve(
             let stream = connection.inspect_err(
                 |error| tracing::debug!(%error, "connection ended before its preface"),
             );
-            std::future::ready(stream.ok().flatten().map(io::Result::Ok))
+            let http2_stream = stream.ok().flatten();
+            std::future::ready(http2_stream.map(io::Result::Ok))
         });
     server
         .serve_with_incoming_shutdown(http2, stop)

@@ -68,8 +68,14 @@ struct LineWriter {
     n_unreported_drops: u64,
     /// Only the beginning of a line was written.
     is_mid_line: bool,
-    /// Start of the current period, and the time that lines have waited in it.
-    waited: Option<(Instant, Duration)>,
+    period: Option<WaitPeriod>,
+}
+
+/// One `WAIT_PERIOD`, with the time that lines have waited in it.
+#[derive(Clone, Copy)]
+struct WaitPeriod {
+    start: Instant,
+    waited: Duration,
 }
 
 impl LineWriter {
@@ -77,7 +83,7 @@ impl LineWriter {
         Self {
             n_unreported_drops: 0,
             is_mid_line: false,
-            waited: None,
+            period: None,
         }
     }
 
@@ -135,12 +141,16 @@ impl LineWriter {
         if self.n_unreported_drops > 0 {
             return Ok(false);
         }
-        let current = self
-            .waited
-            .filter(|(period_start, _)| now < *period_start + WAIT_PERIOD);
-        let (period_start, waited) = current.unwrap_or((now, Duration::ZERO));
-        let is_writable = is_writable(out, WAIT_MAX.saturating_sub(waited));
-        self.waited = Some((period_start, waited + now.elapsed()));
+        let mut period = match self.period {
+            Some(period) if now < period.start + WAIT_PERIOD => period,
+            _ => WaitPeriod {
+                start: now,
+                waited: Duration::ZERO,
+            },
+        };
+        let is_writable = is_writable(out, WAIT_MAX.saturating_sub(period.waited));
+        period.waited += now.elapsed();
+        self.period = Some(period);
         is_writable
     }
 }

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use sd_notify::NotifyState;
 use tracing::Level;
 
-/// Whether standard error is the journal: the variable names device and inode of that stream, and may have been
-/// inherited with another one (systemd.exec(5), `$JOURNAL_STREAM`).
+/// Whether standard error is the journal. `$JOURNAL_STREAM` has the device and inode of the journal's stream. They are
+/// compared, because a process whose standard error is redirected still inherits the variable (systemd.exec(5)).
 static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
     let stream = rustix::fs::fstat(std::io::stderr());
     let stream = stream.map(|it| format!("{}:{}", it.st_dev, it.st_ino));
@@ -24,7 +24,7 @@ pub(crate) fn is_journal() -> bool {
     *IS_JOURNAL
 }
 
-/// The lines of `text`, each behind the priority that the journal takes off again (sd-daemon(3)).
+/// Prefixes each line of `text` with its syslog priority, which the journal reads and strips (sd-daemon(3)).
 pub(crate) fn with_priority(level: Level, text: &[u8]) -> Vec<u8> {
     let prefix: &[u8] = match level {
         Level::ERROR => b"<3>",

@@ -116,6 +116,7 @@ impl Connector {
                 Some(shared.plain_peers.track_outgoing(address)),
             ));
         }
+        // This process logs the failure only if it is a master or an agent; a client just gets the error.
         if shared.material().trust.is_master_or_agent {
             shared.log_rate_limited("outgoing", || {
                 tracing::warn!(peer = address, "cannot connect with TLS: {error}");

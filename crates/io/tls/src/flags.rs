@@ -166,7 +166,10 @@ impl TlsFlags {
                     .map(PathBuf::from)
             };
             value.clone().or_else(from_env).ok_or_else(|| {
-                TlsError::Setting(format!("--tls={mode} needs {flag} (or LIBPROCESS_SSL_{}); `regency tls` makes the files", names[0]))
+                let variable = names[0];
+                TlsError::Setting(format!(
+                    "--tls={mode} needs {flag} (or LIBPROCESS_SSL_{variable}); `regency tls` makes the files"
+                ))
             })
         };
         let own = Some(KeyFiles {

@@ -30,8 +30,8 @@ pub(crate) enum ParseError {
 }
 
 impl RevocationList {
-    /// Parses a list, and verifies its signature if the issuer is among `cas`. The list of an intermediate CA that only
-    /// peers send cannot be verified.
+    /// Parses a list, and verifies its signature if the issuer is among `cas`. Otherwise it is accepted
+    /// unverified: the certificate of an intermediate CA may arrive only in the handshakes of peers.
     pub(crate) fn parse(der: &[u8], cas: &[&Certificate]) -> Result<Self, ParseError> {
         let (_, list) = x509_parser::parse_x509_crl(der).map_err(ParseError::Malformed)?;
         let issuer = NameAndKeyId::issuer(list.issuer(), list.extensions());

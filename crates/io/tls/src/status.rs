@@ -99,6 +99,7 @@ impl Status {
                 format_date(end + EXPIRY_GRACE.as_secs())
             ));
         }
+        // Nothing has expired yet. Warn ahead of time about what an operator has to replace.
         let (end, subject) = match &self.renewal {
             RenewalStatus::Manual => (end, subject),
             // The process replaces its own certificate, so only the CA needs an operator.

@@ -43,7 +43,8 @@ impl Verifier {
             intermediates.iter().map(Certificate::parse).collect();
         let intermediates = intermediates.map_err(invalid)?;
         let ca_not_after = trust.verify(&leaf, &intermediates, usage, now.as_secs())?;
-        // Clients also talk to load balancers and to Mesos, whose certificates have only host names.
+        // A cluster identity is a URI in the certificate that names a cluster and the holder's part in it. Masters and
+        // agents insist on one. Other clients also talk to load balancers and to Mesos, whose certificates have none.
         let checks_identity = trust.is_master_or_agent || leaf.cluster_identity.is_some();
         if checks_identity && let Some(expected) = self.expected {
             expected.check(&leaf)?;
@@ -124,8 +125,10 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verified = self.verify(leaf, intermediates, CertificateUsage::Server, now)?;
-        // The host name counts wherever the URI could not be compared with a known cluster.
-        if verified.cluster_identity.is_none() || self.material.trust.cluster.is_none() {
+        // A server that has proven to belong to our cluster may have any host name.
+        let is_of_our_cluster =
+            verified.cluster_identity.is_some() && self.material.trust.cluster.is_some();
+        if !is_of_our_cluster {
             verify_server_name(&ParsedCertificate::try_from(leaf)?, host)?;
         }
         Ok(ServerCertVerified::assertion())

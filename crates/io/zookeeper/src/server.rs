@@ -135,6 +135,13 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
+async fn sleep_until_or_forever(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+}
+
 /// The reason why the server closed a connection.
 #[derive(Debug, thiserror::Error)]
 enum DisconnectReason {
@@ -304,9 +311,7 @@ impl<S: LeaderSource> Facade<S> {
                     }
                 }
                 () = sleep_until(last_contact + session_timeout) => return Err(DisconnectReason::Silent),
-                () = sleep_until(no_leader_deadline.unwrap_or(last_contact)), if no_leader_deadline.is_some() => {
-                    return Err(DisconnectReason::NoLeader);
-                }
+                () = sleep_until_or_forever(no_leader_deadline) => return Err(DisconnectReason::NoLeader),
             }
         }
     }
@@ -328,6 +333,7 @@ impl<S: LeaderSource> Facade<S> {
                 return Err(DisconnectReason::NoLeader);
             }
         }
+        // The watch events of a leader change go out before a reply that shows the new leader.
         let current_view = changes.borrow().view.clone();
         let mut out = current_view.map_or_else(Vec::new, |view| session.advance_to(&view));
         let replies = session.answer(xid, &request);

@@ -1,7 +1,8 @@
 //! The detection of a master that does not respond while others do, also behind a load balancer.
 //!
 //! Callers race most of these waits against a request, and send the request again to the address that is returned. A
-//! *probe* requests the status of a master; a *ping* only shows whether its process responds.
+//! *probe* requests the status of a master; a *ping* only shows whether its process responds. A master counts as
+//! silent once it has not responded for `HEDGE_DELAY`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,6 +35,7 @@ impl ClusterView {
             };
             tokio::select! {
                 biased;
+                // `master` responds, so it is not silent. If the ping fails, the wait for `other` continues.
                 true = self.ping(master) => {}
                 Some(other) = other => return other,
                 else => {}
@@ -59,7 +61,8 @@ impl ClusterView {
             if let Some(status) = self.learn_from(&probe) {
                 responders.insert(status.node_id);
             }
-            if responders.len() > 1 && has_timed_out {
+            let is_balancer = responders.len() > 1;
+            if is_balancer && has_timed_out {
                 let leader = self.leader().address;
                 if self.responds_promptly(&leader).await {
                     return leader;

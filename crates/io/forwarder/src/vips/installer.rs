@@ -76,7 +76,8 @@ impl Installer {
         if !matches!(self.lock, Some(SocketClaim::Held(_))) {
             self.lock = Some(socket::claim(LOCK).await);
         }
-        // Any user can make the claim fail, so only another discovery prevents the installation.
+        // The lock is a socket name, which any local user could occupy. So a failure to take it is ignored, unless its
+        // holder is another `regency discovery` process, which writes the same table.
         if matches!(self.lock, Some(SocketClaim::HeldByOtherDiscovery)) {
             return Err(InstallError::Locked);
         }
@@ -85,7 +86,8 @@ impl Installer {
             execute("nft", "-f -", &ruleset.to_string()).await?;
             let listing = list_table().await?;
             // The rules refer to the map `@vips`. Without that text, they were removed right after their installation.
-            if !listing.contains("@vips") {
+            let has_rules = listing.contains("@vips");
+            if !has_rules {
                 return Err(InstallError::Flushed);
             }
             self.installed = Some(InstalledRules {

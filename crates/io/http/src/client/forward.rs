@@ -51,6 +51,7 @@ impl Http {
             .map_err(bad_url)?;
         let host = HeaderValue::from_str(address).map_err(|error| bad_url(error.into()))?;
         let mut headers = strip_hop_by_hop(head.headers.clone());
+        // The body is already complete: hyper sets its length, and there is no `100 Continue` to wait for.
         for name in [CONTENT_LENGTH, EXPECT] {
             headers.remove(name);
         }

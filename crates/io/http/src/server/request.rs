@@ -90,7 +90,7 @@ pub(super) fn wrap_body(
     timeouts: ConnectionTimeouts,
 ) -> Request<RequestBody> {
     let kind = BodyKind::from_headers(request.headers());
-    // A client that sends `Expect` does not send a refused body.
+    // A client with `Expect: 100-continue` holds its body back until it is read, so there is nothing to drain.
     let drains_on_drop = !request.headers().contains_key(EXPECT);
     let stream = (kind == BodyKind::Stream).then(InputStream::default);
     if let Some(stream) = &stream {
@@ -126,6 +126,15 @@ impl BodyKind {
             _ => Self::Text,
         }
     }
+}
+
+/// Copies nothing if `front` is empty.
+fn concatenate(mut front: BytesMut, back: Bytes) -> Bytes {
+    if front.is_empty() {
+        return back;
+    }
+    front.extend_from_slice(&back);
+    front.freeze()
 }
 
 /// The beginning of a text, without its mark.
@@ -170,8 +179,7 @@ impl RequestBody {
         Poll::Ready(Some(Err(error)))
     }
 
-    /// The time by which the next frame must arrive, and the error if it does not. The request timeout counts from now,
-    /// or, for a body that is behind the minimum rate, from the time at which its bytes so far were due.
+    /// The time by which the next frame must arrive, and the error if it does not.
     fn next_deadline(&mut self) -> (Instant, BodyError) {
         let now = Instant::now();
         if self
@@ -184,9 +192,12 @@ impl RequestBody {
                 BodyError::Silent(self.timeouts.idle),
             );
         }
-        let allowance = Duration::from_secs(self.received_bytes.div_ceil(BYTES_PER_SECOND_MIN));
-        let due_at = *self.started_at.get_or_insert(now) + allowance;
-        if due_at < now {
+        let time_at_minimum_rate =
+            Duration::from_secs(self.received_bytes.div_ceil(BYTES_PER_SECOND_MIN));
+        let due_at = *self.started_at.get_or_insert(now) + time_at_minimum_rate;
+        let is_below_minimum_rate = due_at < now;
+        if is_below_minimum_rate {
+            // The timeout does not restart with each frame, or a client could trickle single bytes for ever.
             (due_at + self.timeouts.request, BodyError::Slow)
         } else {
             (
@@ -223,16 +234,11 @@ impl Body for RequestBody {
                         continue;
                     }
                     Ok(data) => data,
-                    // Trailers are ignored.
-                    Err(_) => Bytes::new(),
+                    // Trailers follow the last data, so the body has ended in this case too.
+                    Err(_trailers) => Bytes::new(),
                 },
             };
-            let prefix = if bom_buffer.is_empty() {
-                new_bytes
-            } else {
-                bom_buffer.extend_from_slice(&new_bytes);
-                bom_buffer.freeze()
-            };
+            let prefix = concatenate(bom_buffer, new_bytes);
             return Poll::Ready(Some(strip_bom(prefix).map(Frame::data)));
         }
     }

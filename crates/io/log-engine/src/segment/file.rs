@@ -21,7 +21,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::frame::{self, u64_at};
+use super::frame::{self, DecodedFrame, u64_at};
 use super::spare::{self, TEMPORARY_NAME, ZEROS};
 use crate::checksum_chain::ChecksumChain;
 use crate::durable::{self, mark_sync_failure, sync_dir};
@@ -126,13 +126,16 @@ impl SegmentFile {
         })
     }
 
-    /// Reads the segment in `path` and checks every entry. `last` is the entry before the segment. If `durable` is in
-    /// this segment, its position and checksum must match.
+    /// Reads the segment in `path` and checks every entry.
+    ///
+    /// `newest_known` is the last entry of the earlier segments, or the last purged entry, which may lie within this
+    /// segment. No entry after it may have a lower term. `durable` is the entry that the metadata file records as
+    /// synced; if it is in this segment, its position and checksum must match.
     pub(super) fn load(
         path: &Path,
         first_index: u64,
         capacity: u64,
-        mut last: Option<Position>,
+        mut newest_known: Option<Position>,
         durable: Option<&DurableEntry>,
     ) -> Result<LoadedSegment, EngineError> {
         let file = File::options()
@@ -170,29 +173,16 @@ impl SegmentFile {
                 }
             };
             let at = frame.record.at;
-            let contradicts_frame = |durable: &DurableEntry| {
-                durable.at.index == index && (durable.at != at || durable.chain != frame.chain.0)
-            };
             // A frame with valid checksums is no torn write, so any inconsistency in it is damage.
-            let damage = if at.index != index || !frame.record.kind.is_entry() {
-                Some(format!("it is {:?} of {at:?}", frame.record.kind))
-            } else if last.is_some_and(|last| last.index < index && at.term < last.term) {
-                Some(format!("its term {} is below that before it", at.term))
-            } else if durable.is_some_and(contradicts_frame) {
-                Some("it is another entry than the one that was durable here".to_owned())
-            } else {
-                None
-            };
-            if let Some(detail) = damage {
+            if let Some(detail) = inconsistency(&frame, index, newest_known, durable) {
                 return Err(EngineError::damaged_at(path, segment.end, index, detail));
             }
             segment.offsets.push(segment.end);
             segment.end += frame.bytes as u64;
             chain = frame.chain;
             last_in_segment = Some(at);
-            // `last` may start as the purge marker, which can lie after the first entries of this segment.
-            if last.is_none_or(|last| last.index < index) {
-                last = last_in_segment;
+            if newest_known.is_none_or(|known| known.index < index) {
+                newest_known = Some(at);
             }
             rest = &rest[frame.bytes..];
         };
@@ -211,6 +201,29 @@ impl SegmentFile {
         file.set_len(capacity)?;
         mark_sync_failure(durable::sync_all(file))
     }
+}
+
+/// Describes why `frame` cannot be entry `index` of the log; `None` if it can.
+fn inconsistency(
+    frame: &DecodedFrame,
+    index: u64,
+    newest_known: Option<Position>,
+    durable: Option<&DurableEntry>,
+) -> Option<String> {
+    let at = frame.record.at;
+    if at.index != index || !frame.record.kind.is_entry() {
+        return Some(format!("it is {:?} of {at:?}", frame.record.kind));
+    }
+    if newest_known.is_some_and(|known| known.index < index && at.term < known.term) {
+        return Some(format!("its term {} is below that before it", at.term));
+    }
+    if let Some(durable) = durable
+        && durable.at.index == index
+        && (durable.at != at || durable.chain != frame.chain.0)
+    {
+        return Some("it is another entry than the one that was durable here".to_owned());
+    }
+    None
 }
 
 /// The segments in a directory, with the index of the first entry of each, in order.

@@ -109,20 +109,24 @@ pub(super) fn proof_of_durability(bytes: &[u8], index: u64) -> Option<u64> {
             break;
         };
         at += next;
-        let Some(start) = bytes.get(at..) else { break };
         // The 8 bytes before a record hold the index at which its sync group begins.
-        if let Ok(needed_bytes) = Record::size_from_header(start)
-            && let Some(record) = start.get(..needed_bytes)
-            && let Ok(record) = Record::decode(record)
+        let group_start = u64_at(bytes, at - 8);
+        if let Some(record) = intact_record_at(bytes, at)
             && record.kind.is_entry()
             && record.at.index > index
-            && u64_at(bytes, at - 8) > index
+            && group_start > index
         {
             return Some(record.at.index);
         }
         at += 1;
     }
     None
+}
+
+fn intact_record_at(bytes: &[u8], at: usize) -> Option<Record> {
+    let rest = bytes.get(at..)?;
+    let record_bytes = Record::size_from_header(rest).ok()?;
+    Record::decode(rest.get(..record_bytes)?).ok()
 }
 
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {

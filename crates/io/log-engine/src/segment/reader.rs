@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::file::SegmentFile;
@@ -57,6 +58,25 @@ fn spans_of_one_read(segment: &SegmentFile, indexes: Range<u64>) -> Vec<FrameSpa
     spans
 }
 
+/// Decodes the `frame` that was read at `span` of the file `path`, and checks that it has the expected entry.
+fn decode_entry(frame: &[u8], span: &FrameSpan, path: &Path) -> io::Result<Record> {
+    let location = || {
+        format!(
+            "entry {} in {} at offset {}",
+            span.entry_index,
+            path.display(),
+            span.start
+        )
+    };
+    let encoded = frame.get(PREFIX_BYTES..).unwrap_or_default();
+    let record = Record::decode(encoded).map_err(|e| damaged(location(), e))?;
+    if record.at.index != span.entry_index {
+        let text = format!("{} is that of {:?}", location(), record.at);
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    Ok(record)
+}
+
 /// Reads entries from the segments, on any thread.
 pub(super) struct SegmentReader(pub(super) Segments);
 
@@ -73,6 +93,7 @@ impl LogRead for SegmentReader {
                 let Some(segment) = segments.get(nth) else {
                     return Ok(records);
                 };
+                // Skip requested entries whose segment was purged.
                 index = index.max(segment.first_index);
                 let spans = spans_of_one_read(segment, index..range.end);
                 (Arc::clone(&segment.file), segment.path.clone(), spans)
@@ -83,31 +104,15 @@ impl LogRead for SegmentReader {
             let from = first.start;
             let mut buffer = vec![0; usize::try_from(last.end - from).map_err(io::Error::other)?];
             file.read_exact_at(&mut buffer, from)?;
-            for FrameSpan {
-                entry_index,
-                start,
-                end,
-            } in &spans
-            {
-                let frame = &buffer[(start - from) as usize..(end - from) as usize];
-                let location = || {
-                    format!(
-                        "entry {entry_index} in {} at offset {start}",
-                        path.display()
-                    )
-                };
-                let record = frame.get(PREFIX_BYTES..).unwrap_or_default();
-                let record = Record::decode(record).map_err(|e| damaged(location(), e))?;
-                if record.at.index != *entry_index {
-                    let text = format!("{} is that of {:?}", location(), record.at);
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-                }
+            for span in &spans {
+                let frame = &buffer[(span.start - from) as usize..(span.end - from) as usize];
+                let record = decode_entry(frame, span, &path)?;
                 bytes += record.payload.len();
                 if bytes > bytes_max && !records.is_empty() {
                     return Ok(records);
                 }
                 records.push(record);
-                index = entry_index + 1;
+                index = span.entry_index + 1;
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The layout of log entries as keys and values in sled.
 //!
-//! A key costs far more than a byte. So small entries that are synced together share one value, under the index of the
-//! first; only a large entry is split into pieces.
+//! sled has a high overhead for each key. So small entries that are synced together share one value, under the index
+//! of the first; only a large entry is split into pieces.
 //!
 //! The *chain* is a running checksum over all entries. Each value begins with a *link record*, which holds the chain up
 //! to the previous entry. If the log was truncated and rewritten, a value left over from before is intact in itself, but
@@ -169,7 +169,8 @@ impl EntryCursor {
         let entries_offset = self.read_link(index, &value)?;
         let needed_bytes = Record::size_from_header(&value[entries_offset..])
             .map_err(|e| damaged(format!("entry {index}"), e))?;
-        if entries_offset + needed_bytes <= value.len() {
+        let is_in_one_piece = entries_offset + needed_bytes <= value.len();
+        if is_in_one_piece {
             self.value = value;
             self.offset = entries_offset;
             self.index = index;
@@ -212,17 +213,10 @@ impl EntryCursor {
         let linked = Record::claimed_kind(value) == Some(RecordKind::Chain);
         self.chain_before_value = None;
         if linked {
-            let bytes = value.get(..LINK_BYTES).unwrap_or(value);
-            let link = Record::decode(bytes)
-                .map_err(|e| damaged(format!("what entry {index} continues"), e))?;
-            if link.at.index != index {
-                return Err(wrong_entry_error(index, link.at));
-            }
-            let before = <[u8; 8]>::try_from(&link.payload[..]).ok();
-            self.chain_before_value =
-                before.map(|before| ChecksumChain(u64::from_be_bytes(before)));
+            self.chain_before_value = decode_link(index, value)?;
         }
-        if self.verifies_chain && self.chain.is_some() && self.chain_before_value != self.chain {
+        let breaks_chain = self.chain.is_some() && self.chain_before_value != self.chain;
+        if self.verifies_chain && breaks_chain {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("entry {index} does not continue the entries before it"),
@@ -231,6 +225,18 @@ impl EntryCursor {
         self.chain = self.chain_before_value;
         Ok(if linked { LINK_BYTES } else { 0 })
     }
+}
+
+/// The checksum in the link record of the value that begins with entry `index`.
+fn decode_link(index: u64, value: &[u8]) -> io::Result<Option<ChecksumChain>> {
+    let bytes = value.get(..LINK_BYTES).unwrap_or(value);
+    let link =
+        Record::decode(bytes).map_err(|e| damaged(format!("what entry {index} continues"), e))?;
+    if link.at.index != index {
+        return Err(wrong_entry_error(index, link.at));
+    }
+    let before = <[u8; 8]>::try_from(&link.payload[..]).ok();
+    Ok(before.map(|before| ChecksumChain(u64::from_be_bytes(before))))
 }
 
 /// The record of entry `index`.

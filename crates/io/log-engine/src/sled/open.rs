@@ -35,6 +35,7 @@ pub(super) const BACKUP_PREFIX: &str = "kept-";
 pub(super) const TEMPORARY_COPY: &str = "index.new";
 /// The name of a directory that is put into `blobs` to interrupt sled's first open. After writing its index and before
 /// clearing anything, sled removes the blobs beyond the end of its log. It fails on this directory and stops.
+/// A blob is named by its position in the log, and this one, `i64::MAX`, is beyond any end.
 const BLOCKER_NAME: &str = "9223372036854775807";
 
 /// Opens or makes the database in `dir`.
@@ -59,6 +60,7 @@ fn recover_index(dir: &Path) -> Result<Option<Db>, EngineError> {
     std::fs::create_dir_all(&blocker).map_err(io_error)?;
     let db = match open_once(dir)? {
         Ok(db) => Some(db),
+        // sled has stopped at the blocker, as intended.
         Err(error) if error.kind() == io::ErrorKind::IsADirectory => None,
         Err(error) => return Err(io_error(error)),
     };
@@ -138,7 +140,7 @@ fn open_once(dir: &Path) -> Result<io::Result<Db>, EngineError> {
             Ok(db) => return Ok(Ok(db)),
             // A database closes in the background; one that was just dropped may hold its lock.
             Err(sled::Error::Io(error))
-                if error.to_string().contains("lock") && started_at.elapsed() < LOCK_WAIT =>
+                if is_locked(&error) && started_at.elapsed() < LOCK_WAIT =>
             {
                 std::thread::sleep(Duration::from_millis(20));
             }
@@ -146,6 +148,11 @@ fn open_once(dir: &Path) -> Result<io::Result<Db>, EngineError> {
             Err(error) => return Err(damaged(dir, error.to_string())),
         }
     }
+}
+
+/// Whether the database is still open elsewhere. sled reports that only in its text, "could not acquire lock on ...".
+fn is_locked(error: &io::Error) -> bool {
+    error.to_string().contains("lock")
 }
 
 /// Runs `read`, and reports a panic as damage. sled 0.34.7 panics on some damage: when it opens (`serialization.rs`),

@@ -77,24 +77,26 @@ impl Drop for Rebuild {
 impl SledEngine {
     /// Performs one step of a rebuild that is due or in progress. Returns `true` if work remains.
     pub(super) fn advance_rebuild(&mut self) -> io::Result<bool> {
-        if self.rebuild.target.is_none() {
-            if !self.rebuild_is_due()? {
-                return Ok(false);
-            }
-            match self.begin_rebuild() {
-                Ok(target) => self.rebuild.target = Some(target),
-                Err(error) => {
-                    self.abandon_rebuild(&error);
-                    return Ok(false);
-                }
-            }
-            return Ok(true);
+        if self.rebuild.target.is_some() {
+            return self.continue_rebuild();
         }
-        self.continue_rebuild()
+        if !self.rebuild_is_due()? {
+            return Ok(false);
+        }
+        match self.begin_rebuild() {
+            Ok(target) => {
+                self.rebuild.target = Some(target);
+                Ok(true)
+            }
+            Err(error) => {
+                self.abandon_rebuild(&error);
+                Ok(false)
+            }
+        }
     }
 
-    /// Copies some entries, and switches to the new database once all are copied. Returns `false` if the rebuild was
-    /// abandoned.
+    /// Copies some entries, and switches to the new database once all are copied. Returns whether work remains: more
+    /// to copy, or after the switch, purged entries to delete. That is so unless the rebuild was abandoned.
     fn continue_rebuild(&mut self) -> io::Result<bool> {
         self.sync()?;
         let Some(mut target) = self.rebuild.target.take() else {
@@ -103,8 +105,8 @@ impl SledEngine {
         let started_at = Instant::now();
         // Copy at least as many entries as were appended since the last step, or a busy log would never be caught up
         // with.
-        let step_end_min =
-            target.next_index_to_copy + self.next_index().saturating_sub(target.previous_log_end);
+        let n_appended = self.next_index().saturating_sub(target.previous_log_end);
+        let earliest_pause_index = target.next_index_to_copy + n_appended;
         while target.next_index_to_copy < self.next_index() {
             // A read error concerns the active log, so it is fatal.
             let range = target.next_index_to_copy..self.next_index();
@@ -120,8 +122,8 @@ impl SledEngine {
                 return Ok(false);
             }
             target.next_index_to_copy = last + 1;
-            let may_pause =
-                target.next_index_to_copy >= step_end_min && started_at.elapsed() >= STEP_TIME_MAX;
+            let may_pause = target.next_index_to_copy >= earliest_pause_index
+                && started_at.elapsed() >= STEP_TIME_MAX;
             if may_pause && target.next_index_to_copy < self.next_index() {
                 target.previous_log_end = self.next_index();
                 self.rebuild.target = Some(target);
@@ -143,8 +145,8 @@ impl SledEngine {
     /// rebuilds off.
     fn rebuild_is_due(&mut self) -> io::Result<bool> {
         let rebuild = &mut self.rebuild;
-        if rebuild.thresholds.factor == 0 || rebuild.retry_at.is_some_and(|at| Instant::now() < at)
-        {
+        let is_off = rebuild.thresholds.factor == 0;
+        if is_off || rebuild.retry_at.is_some_and(|at| Instant::now() < at) {
             return Ok(false);
         }
         let disk_bytes = self.file.metadata()?.len();
@@ -203,12 +205,14 @@ impl SledEngine {
     fn switch_to(&mut self, target: RebuildTarget) -> io::Result<()> {
         let mut new_engine = target.engine;
         self.db_number = target.number;
+        // Further entries continue the running checksum of the new database.
         self.chain = new_engine.chain;
         std::mem::swap(&mut self.file, &mut new_engine.file);
-        let old = std::mem::replace(&mut self.db, new_engine.db.clone());
+        let old_db = std::mem::replace(&mut self.db, new_engine.db.clone());
         *self.read_db.write().unwrap_or_else(|e| e.into_inner()) = new_engine.db.clone();
         // The new database may hold entries that were purged after they were copied. `tidy` deletes them.
         self.garbage_start = target.first_copied_index;
+        // One sled value packs several entries, and the value with the first live entry must stay.
         self.garbage_end = first_index_in_value(&self.db, self.first_live_index)?;
         let disk_bytes = self.file.metadata()?.len();
         self.rebuild.bytes_min = self
@@ -222,8 +226,9 @@ impl SledEngine {
         let number = self.db_number;
         let thread = std::thread::Builder::new().name("raft-log-close".to_owned());
         self.rebuild.cleanup_thread = Some(thread.spawn(move || {
+            // Since the swap, `new_engine` holds the old file.
             // Closing syncs, and removing a large file takes its time.
-            drop((old, new_engine));
+            drop((old_db, new_engine));
             active_db::remove_inactive(&dir, number)
         })?);
         Ok(())

@@ -11,8 +11,15 @@ use crate::checksum_chain::ChecksumChain;
 use crate::engine::{LogEngine as _, RecoveredLog};
 use crate::error::EngineError;
 use crate::progress::Progress;
-use crate::record::{Record, RecordKind};
+use crate::record::{Position, Record, RecordKind};
 use crate::vote::Vote;
+
+struct LogEnd {
+    /// The last complete entry, or else the last purged one.
+    last: Option<Position>,
+    /// An entry after it that was only partly written.
+    torn_entry_index: Option<u64>,
+}
 
 impl SledEngine {
     /// Reads the log that an earlier process left.
@@ -37,10 +44,40 @@ impl SledEngine {
         };
 
         let first = purged.map_or(0, |at| at.index + 1);
+        self.first_live_index = first;
+        let LogEnd {
+            last,
+            torn_entry_index,
+        } = self.scan_entries(dir, purged, progress)?;
+        if let Some(index) = torn_entry_index {
+            self.truncate_from(index)
+                .map_err(EngineError::io("repair", dir))?;
+        }
+        // Purged entries before `garbage_end` are deleted gradually. One sled value holds several entries, so the value
+        // with the first live entry stays whole.
+        self.garbage_end =
+            first_index_in_value(&self.db, first).map_err(EngineError::io("read", dir))?;
+        Ok(RecoveredLog {
+            purged,
+            last,
+            vote,
+            committed,
+            torn_entry_index,
+        })
+    }
+
+    /// Verifies the entries that follow `purged`, and restores their sizes and their running checksum.
+    fn scan_entries(
+        &mut self,
+        dir: &Path,
+        purged: Option<Position>,
+        progress: &Progress,
+    ) -> Result<LogEnd, EngineError> {
+        let damage = |detail: String| damaged(dir, detail);
+        let first = self.first_live_index;
         let mut last = purged;
         let mut torn_entry_index = None;
         let mut next = first;
-        self.first_live_index = first;
         let mut sizes = VecDeque::new();
         let mut entries =
             EntryCursor::verifying_from(&self.db, first).map_err(|e| damage(e.to_string()))?;
@@ -50,7 +87,7 @@ impl SledEngine {
                 return Err(damage(format!("entry {index} where {next} is expected")));
             }
             let Some(record) = record else {
-                // Only the very last entry can be cut short by a crash: later steps were never begun. That entry was
+                // Only the very last entry can be cut short by a crash: later writes were never begun. That entry was
                 // never acknowledged.
                 let more = entries.next().map_err(|e| damage(e.to_string()))?;
                 if more.is_some() {
@@ -59,7 +96,8 @@ impl SledEngine {
                 torn_entry_index = Some(index);
                 break;
             };
-            if last.is_some_and(|last| record.at.term < last.term) {
+            let has_term_decreased = last.is_some_and(|last| record.at.term < last.term);
+            if has_term_decreased {
                 return Err(damage(format!("entry {index} is that of {:?}", record.at)));
             }
             last = Some(record.at);
@@ -71,23 +109,14 @@ impl SledEngine {
         drop(entries);
         self.live_bytes = sizes.iter().map(|size| u64::from(*size)).sum();
         self.entry_sizes = sizes;
-        if let Some(index) = torn_entry_index {
-            self.truncate_from(index)
-                .map_err(EngineError::io("repair", dir))?;
-        }
-        // `tidy` gradually deletes the keys that an earlier purge left.
-        self.garbage_end =
-            first_index_in_value(&self.db, first).map_err(EngineError::io("read", dir))?;
-        Ok(RecoveredLog {
-            purged,
+        Ok(LogEnd {
             last,
-            vote,
-            committed,
             torn_entry_index,
         })
     }
 }
 
+/// The payload of a vote is 8 bytes of node id, and one byte that says whether it is committed.
 fn decode_vote(record: &Record) -> io::Result<Vote> {
     let bad = || io::Error::new(io::ErrorKind::InvalidData, "the vote is not a vote");
     if record.kind != RecordKind::Vote || record.payload.len() != 9 {

@@ -160,7 +160,9 @@ impl Authority {
             identity: identity.clone(),
         };
         let own = self.identity_files(identity);
-        if name::parse(&name.uri()).is_none() || own == self.ca_files(AGENT) {
+        // An agent named "ca" would get the files `agent-ca.pem` and `agent-ca.key`.
+        let would_overwrite_ca = own == self.ca_files(AGENT);
+        if name::parse(&name.uri()).is_none() || would_overwrite_ca {
             return Err(TlsError::Setting(format!(
                 "invalid {} name '{}'; it cannot be empty, hold control characters, or be that of the CA",
                 identity.kind(),
