@@ -314,22 +314,23 @@ pub(crate) fn vote_request_to_proto(
     }
 }
 
-/// Releases up to 0.3 only flag a leadership transfer. It then counts as one by the leader of `own_vote`, the vote of
-/// the receiver, if the candidate's term is the next one.
+/// In a leadership transfer, the request names the leader that hands over. Releases up to 0.3 only set a flag. That
+/// leader is then taken from `own_vote`, the vote of the receiver, if the candidate's term directly follows it.
 pub(crate) fn vote_request_from_proto(
     request: &proto::VoteRequest,
     own_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, ConvertError> {
-    let mut vote = VoteRequest::<TypeConfig>::new(
+    let mut converted = VoteRequest::<TypeConfig>::new(
         vote_from_proto(required(request.vote.as_ref(), "vote")?),
         request.last_log_id.as_ref().map(log_id_from_proto),
     );
-    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(vote.vote.leader_id.term);
-    vote.leadership_transfer_from = match &request.leadership_transfer_from {
+    let candidate_term = converted.vote.leader_id.term;
+    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(candidate_term);
+    converted.leadership_transfer_from = match &request.leadership_transfer_from {
         Some(leader) => Some(vote_from_proto(leader)),
         None => (request.leadership_transfer && is_next_term).then_some(own_vote),
     };
-    Ok(vote)
+    Ok(converted)
 }
 
 pub(crate) fn vote_response_to_proto(response: &VoteResponse<TypeConfig>) -> proto::VoteResponse {

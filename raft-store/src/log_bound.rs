@@ -84,16 +84,17 @@ impl PurgePlan {
         let surplus_entries = (entries * surplus_bytes).div_ceil(u128::from(bytes));
         let target_end = positions.purged + u64::try_from(surplus_entries).unwrap_or(u64::MAX);
         let purge_end = target_end.min(positions.snapshot);
+        let is_snapshot_too_old = target_end > positions.snapshot;
+        let would_new_snapshot_cover_more = positions.applied > positions.snapshot;
         Self {
             purge_upto: (purge_end > positions.purged).then(|| purge_end - 1),
-            write_snapshot: target_end > positions.snapshot
-                && positions.applied > positions.snapshot,
+            write_snapshot: is_snapshot_too_old && would_new_snapshot_cover_more,
         }
     }
 }
 
 impl LogPurger {
-    /// Runs until the core stops.
+    /// Runs until Raft stops.
     pub(crate) async fn run(self) {
         let mut server = self.server_changes.clone();
         let mut tick = tokio::time::interval(CHECK_INTERVAL);
@@ -102,7 +103,7 @@ impl LogPurger {
         loop {
             tokio::select! {
                 _ = tick.tick() => ticks += 1,
-                // Fails when the core has stopped.
+                // The changes do not matter here; the channel closes when Raft stops.
                 changed = server.changed() => match changed {
                     Ok(()) => continue,
                     Err(_) => return,
@@ -119,6 +120,7 @@ impl LogPurger {
                 return;
             }
             if plan.write_snapshot {
+                // The schedule may put off routine snapshots, but the log cannot shrink without this one.
                 self.outgoing.schedule.forbid_next_deferral();
                 if trigger.snapshot().await.is_err() {
                     return;

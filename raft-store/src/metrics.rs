@@ -240,7 +240,8 @@ pub(crate) fn log_bytes(disk: u64, live: u64) {
 
 pub(crate) fn proposal(outcome: &'static str, took: Duration) {
     counter!(PROPOSALS, OUTCOME => outcome).increment(1);
-    if matches!(outcome, "accepted" | "refused") {
+    let was_committed = matches!(outcome, "accepted" | "refused");
+    if was_committed {
         histogram!(COMMIT_SECONDS).record(took);
         LAST_COMMITS.record(took);
     }

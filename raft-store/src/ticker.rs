@@ -1,4 +1,6 @@
-//! The tick loop that drives heartbeats and the election timer. Time in which it ran late is not counted.
+//! The tick loop that drives heartbeats and the election timer.
+//!
+//! A tick that comes late does not count as silence of the leader, so a master that was paused starts no election for it.
 //!
 //! Each tick also reports delays to the adaptive timing, which lengthens the timeouts under overload.
 
@@ -33,29 +35,39 @@ pub(crate) struct Ticker {
 }
 
 impl Ticker {
-    /// Runs until the core stops.
+    /// Returns the log write in progress. If that of the previous tick has ended, reports its last known age to the
+    /// adaptive timing, as a lower bound of its duration.
+    fn observe_log_write(&self, previous: LogWrite) -> LogWrite {
+        let current = LogWrite {
+            mark: self.vitals.disk().mark(),
+            age: self.vitals.disk_stall(),
+        };
+        let has_previous_ended = previous.mark != current.mark;
+        if has_previous_ended && !previous.age.is_zero() {
+            self.timing.note_sync(previous.age);
+        }
+        current
+    }
+
+    /// Runs until Raft stops.
     pub(crate) async fn run(mut self) {
         let interval = self.timing.configured().heartbeat;
         let mut last_tick = Instant::now();
-        let mut pause = Duration::ZERO;
-        let mut demand = ProcessorDemand::new();
+        let mut sleep_time = Duration::ZERO;
+        let mut cpu_demand = ProcessorDemand::new();
         let mut previous_write = LogWrite::default();
         while self.raft.metrics().borrow_watched().running_state.is_ok() {
-            tokio::time::sleep(pause).await;
-            let elapsed = std::mem::replace(&mut last_tick, Instant::now()).elapsed();
-            let lateness = elapsed.saturating_sub(pause);
-            // Only time spent runnable counts as overload; the rest of the lateness was a pause of the process.
-            let runnable = demand.sample(lateness > self.timing.tolerated_delay());
-            self.timing.note_late_wake_up(lateness.min(runnable));
-            let current_write = LogWrite {
-                mark: self.vitals.disk().mark(),
-                age: self.vitals.disk_stall(),
-            };
-            let has_write_ended = previous_write.mark != current_write.mark;
-            if has_write_ended && !previous_write.age.is_zero() {
-                self.timing.note_sync(previous_write.age);
-            }
-            previous_write = current_write;
+            tokio::time::sleep(sleep_time).await;
+            let previous_tick = last_tick;
+            last_tick = Instant::now();
+            let elapsed = previous_tick.elapsed();
+            let lateness = elapsed.saturating_sub(sleep_time);
+            let is_late = lateness > self.timing.tolerated_delay();
+            // Lateness indicates overload only as far as this thread used or waited for a CPU. The rest was a pause of
+            // the whole process, as by SIGSTOP, which is no reason to lengthen the timeouts.
+            let runnable_time = cpu_demand.sample(is_late);
+            self.timing.note_late_wake_up(lateness.min(runnable_time));
+            previous_write = self.observe_log_write(previous_write);
             let term = self.raft.metrics().borrow_watched().vote.leader_id.term;
             let n_agents = self.states.borrow().state.n_agents();
             self.timing.refresh(term, n_agents);
@@ -63,13 +75,14 @@ impl Ticker {
             // After a late tick, the leader's messages may be waiting unread, so this master has not listened.
             let is_punctual = lateness <= interval / 2;
             let tick = TickDurations {
-                awake: elapsed.min(pause + interval),
+                // However long the process was paused, at most one heartbeat interval of that counts.
+                awake: elapsed.min(sleep_time + interval),
                 listened: if is_punctual { elapsed } else { Duration::ZERO },
             };
             let until_heartbeat = self.heartbeats.tick(tick.awake).await;
             let until_election_step = self.election.tick(tick);
             // Sleep until the next step of either is due, but for one heartbeat interval at most.
-            pause = interval
+            sleep_time = interval
                 .min(until_heartbeat.unwrap_or(interval))
                 .min(until_election_step.unwrap_or(interval));
         }

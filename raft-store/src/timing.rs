@@ -20,7 +20,8 @@ const ELECTION_MAX: Duration = Duration::from_secs(60);
 const HAND_OVER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Minimum number of heartbeats per minimum election timeout: one may be lost or late.
 const HEARTBEATS_MIN: u32 = 2;
-/// Each stretch level multiplies the silence timeout by this, so that it catches up with the election timer.
+/// Each stretch level multiplies the silence timeout by this. The election timeouts only double, so a fast election
+/// has less of a head start under overload.
 const SILENCE_GROWTH: u32 = 3;
 /// This many agents reconnect within 200 ms after a failover, and add nothing to the silence timeout.
 const SMALL_CLUSTER_AGENTS: usize = 1000;
@@ -257,7 +258,9 @@ impl Timing {
         if !self.fast_election || !is_below_wan {
             return None;
         }
-        let at_level_zero = self.election_min.max(self.election_max / 2) + self.heartbeat;
+        // The two are equal in all profiles; they differ only if flags set the timeouts.
+        let election_timeout = self.election_min.max(self.election_max / 2);
+        let at_level_zero = election_timeout + self.heartbeat;
         let at_level = at_level_zero.saturating_mul(SILENCE_GROWTH.saturating_pow(level));
         let earliest_election_timer = stretched.quorum_ack_age_max();
         Some(at_level.min(earliest_election_timer) + extra_silence_for_agents(n_agents))
@@ -272,7 +275,9 @@ impl Timing {
     /// then. A fast election may replace the leader sooner, so nothing that must be correct relies on this.
     #[must_use]
     pub fn quorum_ack_age_max(&self) -> Duration {
-        self.election_max + self.election_min
+        // A follower waits for the leader's lease to end, and then for its own election timeout.
+        let lease = self.election_max;
+        lease + self.election_min
     }
 
     /// For how long a leader without a majority pauses its heartbeats: enough for an election.

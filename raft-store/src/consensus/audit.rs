@@ -1,4 +1,6 @@
 //! Collection of state digests from all voters by the leader, and access to the result of their comparison.
+//!
+//! The leader writes each digest to the log as a `ReportStateHash`. They are compared when those entries are applied.
 
 use std::time::Duration;
 

@@ -59,14 +59,14 @@ impl Consensus {
     async fn propose_unmeasured(&self, command: Command) -> Result<Verdict, ProposeError> {
         let inner = &*self.inner;
         let started_at = tokio::time::Instant::now();
-        let deadline = started_at + inner.limits.lease_wait;
+        let session_deadline = started_at + inner.limits.lease_wait;
         let guards = Arc::new(ProposalGuards {
             _pending: PendingProposal::begin(&inner.proposals),
             permits: OnceLock::new(),
         });
         let mut command = command;
         loop {
-            let session = self.wait_for_session(deadline).await?;
+            let session = self.wait_for_session(session_deadline).await?;
             self.check_disk_space()?;
             self.check_no_divergence(&command)?;
             self.check_feature_level(&command)?;
@@ -76,6 +76,7 @@ impl Consensus {
                 command,
             };
             let bytes = Bytes::from(regency_stored::encode_proposal(&proposal));
+            // Taken back for a retry, which encodes it with a new time.
             command = proposal.command;
             let bytes_max = inner.limits.proposal_bytes_max;
             if bytes.len() > bytes_max {
@@ -97,8 +98,8 @@ impl Consensus {
             match self.write(bytes, &session, Arc::clone(&guards)).await {
                 Ok(verdict) => return Ok(verdict),
                 Err(WriteError::NoLease) if started_at.elapsed() < inner.limits.propose_timeout => {
-                    // The leader's lease has expired, which may change in a moment. Nothing was appended, so it is
-                    // safe to try again.
+                    // No majority has answered this leader recently, which may change in a moment. Nothing was
+                    // appended, so it is safe to try again.
                     tokio::time::sleep(self.timing_in_force().lease_retry()).await;
                 }
                 Err(WriteError::NoLease | WriteError::NotLeader) => {
@@ -205,7 +206,8 @@ impl Consensus {
         if inner.peer_statuses.all_have_disk_space() {
             return Ok(());
         }
-        let voters: Vec<std::collections::BTreeSet<u64>> = {
+        // During a change of members there are two sets of voters, and each needs a majority.
+        let voter_sets: Vec<std::collections::BTreeSet<u64>> = {
             let server = inner.raft.server_metrics();
             let server = server.borrow_watched();
             server
@@ -214,7 +216,7 @@ impl Consensus {
                 .get_joint_config()
                 .clone()
         };
-        match inner.peer_statuses.quorum_disk_full(&voters) {
+        match inner.peer_statuses.quorum_disk_full(&voter_sets) {
             None => Ok(()),
             Some(disk_full) => Err(ProposeError::NoRoom(disk_full)),
         }

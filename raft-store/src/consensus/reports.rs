@@ -26,18 +26,22 @@ impl Consensus {
         }
     }
 
-    /// The leader, with its address for clients, if this master reaches it but has long had no entry from it.
+    /// The leader, with its address for clients, if its link to this master is one-way: it answers this master's status
+    /// probes, but its heartbeats and entries do not arrive.
     #[must_use]
     pub fn leader_out_of_touch(&self) -> Option<(NodeId, String)> {
         let has_recent_contact = self
             .last_leader_contact()
             .is_some_and(|age| age < ONE_WAY_AFTER);
-        if has_recent_contact || self.newest_entry_age() < Self::ENTRY_INTERVAL_MAX + ONE_WAY_AFTER
-        {
+        // Even an idle leader writes an entry every `ENTRY_INTERVAL_MAX`.
+        let has_recent_entry =
+            || self.newest_entry_age() < Self::ENTRY_INTERVAL_MAX + ONE_WAY_AFTER;
+        if has_recent_contact || has_recent_entry() {
             return None;
         }
         let mut members = self.status().members.into_iter();
-        let leader = members.find(|member| self.peer_statuses().serves(member.node))?;
+        let claims_to_lead = |node| self.peer_statuses().serves(node);
+        let leader = members.find(|member| claims_to_lead(member.node))?;
         Some((leader.node, leader.http))
     }
 

@@ -103,8 +103,6 @@ impl FastCampaign {
         silent_since: Instant,
         deadline: Instant,
     ) -> CampaignOutcome {
-        // Attempts are paced as configured. Waits for the result of an election use `for_log_syncs`, which is longer on
-        // slow disks, because each voter must sync its vote.
         let configured = self.networks.timing.configured();
         let rank_delay = configured.stagger() * leader.rank;
         let mut last_attempt = Instant::now();
@@ -112,14 +110,17 @@ impl FastCampaign {
         while Instant::now() < deadline {
             tokio::time::sleep(pause).await;
             pause = configured.campaign_retry();
-            let stagger = self.networks.timing.for_log_syncs().stagger();
+            // The time that one candidate gets to win. It is longer on slow disks, as each voter must sync its vote.
+            let candidate_time = self.networks.timing.for_log_syncs().stagger();
             let vote = self.vote();
-            if vote != leader.vote && vote.committed {
+            let has_election_begun = vote != leader.vote;
+            if has_election_begun && vote.committed {
                 return CampaignOutcome::Elected;
             }
-            if vote != leader.vote {
-                // An election has begun, and has no winner yet. If it takes too long, an ordinary one is started.
-                let is_election_overdue = last_attempt.elapsed() > stagger * 2 + rank_delay;
+            if has_election_begun {
+                // It has no winner yet, and the votes may be split. If it takes too long, openraft starts another, with
+                // its own pre-vote. `rank_delay` keeps the followers from doing so at the same time.
+                let is_election_overdue = last_attempt.elapsed() > candidate_time * 2 + rank_delay;
                 if is_election_overdue {
                     last_attempt = Instant::now();
                     let with_pre_vote = true;
@@ -132,13 +133,15 @@ impl FastCampaign {
             if self.evidence.has_contact_since(silent_since) {
                 return CampaignOutcome::FalseAlarm;
             }
-            let is_other_candidate_ahead = self.evidence.has_granted_pre_vote_within(stagger);
+            let is_other_candidate_ahead =
+                self.evidence.has_granted_pre_vote_within(candidate_time);
             let may_elect =
                 !is_other_candidate_ahead && self.passes_pre_vote(leader, silent_since).await;
             last_attempt = Instant::now();
             if !may_elect {
                 continue;
             }
+            // The pre-vote was just won, so openraft need not repeat it.
             let with_pre_vote = false;
             if self.raft.trigger().elect(with_pre_vote).await.is_err() {
                 break;

@@ -39,6 +39,20 @@ pub(crate) struct TickDurations {
     pub(crate) listened: Duration,
 }
 
+impl TickDurations {
+    const ZERO: Self = Self {
+        awake: Duration::ZERO,
+        listened: Duration::ZERO,
+    };
+
+    fn at_most(self, limit: Duration) -> Self {
+        Self {
+            awake: self.awake.min(limit),
+            listened: self.listened.min(limit),
+        }
+    }
+}
+
 /// This master's vote and role, as the Raft core reports them.
 struct VoterStatus {
     vote: Vote,
@@ -70,7 +84,7 @@ struct ElectionWait {
     leader_made_contact: bool,
     /// The silence that counts towards an ordinary campaign: the sum of the ticks' `awake` times.
     silence: Duration,
-    /// The part of the silence that counts towards a fast election.
+    /// The silence that counts towards a fast election: the sum of the ticks' `listened` times.
     observed_silence: Silence,
     probe_response: Option<oneshot::Receiver<()>>,
     /// The silence at the last campaign.
@@ -158,36 +172,38 @@ impl ElectionTimer {
     fn count_silence(&mut self, vote: Vote, tick: TickDurations) {
         let last_contact = self.contact.last_contact();
         let longest_gap = self.contact.take_longest_gap();
-        // Caps the part of this tick that counts. Without a restart there is no cap.
-        let mut since_restart = Duration::MAX;
-        if self.wait.vote != Some(vote) {
-            let is_new_term = self
-                .wait
-                .vote
-                .is_some_and(|old| old.leader_id.term < vote.leader_id.term);
-            let had_no_contact =
-                !self.wait.leader_made_contact && self.wait.last_contact == last_contact;
-            if is_new_term && had_no_contact {
+        let counted = if self.wait.vote != Some(vote) {
+            if self.term_ended_without_contact(vote, last_contact) {
                 self.set_failed_campaigns(self.failed_campaigns.saturating_add(1));
             }
-            since_restart = Duration::ZERO;
             self.restart_wait(vote, last_contact);
+            TickDurations::ZERO
         } else if self.wait.last_contact != last_contact {
-            since_restart = self.contact.time_since_last().unwrap_or_default();
+            let since_contact = self.contact.time_since_last().unwrap_or_default();
             if self.wait.leader_made_contact {
-                let listened_before_contact = tick.listened.saturating_sub(since_restart);
+                let listened_before_contact = tick.listened.saturating_sub(since_contact);
                 self.note_heartbeat_delay(listened_before_contact, longest_gap);
             }
             self.set_failed_campaigns(0);
             self.restart_wait(vote, last_contact);
             self.wait.leader_made_contact = vote.committed;
-        }
-        self.wait.silence += tick.awake.min(since_restart);
-        self.wait
-            .observed_silence
-            .extend(tick.listened.min(since_restart));
+            tick.at_most(since_contact)
+        } else {
+            tick
+        };
+        self.wait.silence += counted.awake;
+        self.wait.observed_silence.extend(counted.listened);
         self.poll_probe_response();
         self.evidence.set_leader_silence(self.wait.silence);
+    }
+
+    fn term_ended_without_contact(&self, new_vote: Vote, last_contact: Option<Instant>) -> bool {
+        let is_new_term = self
+            .wait
+            .vote
+            .is_some_and(|old| old.leader_id.term < new_vote.leader_id.term);
+        let had_contact = self.wait.leader_made_contact || self.wait.last_contact != last_contact;
+        is_new_term && !had_contact
     }
 
     /// Reports how late the contact was that ended the silence, so that the timing can stretch for a slow leader.
@@ -229,7 +245,8 @@ impl ElectionTimer {
         }
     }
 
-    /// Probes or suspects a silent leader. Returns the time until the next of these steps.
+    /// Probes a silent leader, and starts a fast election if it does not respond. Returns the time until the next of
+    /// these two steps.
     fn check_silence(&mut self) -> Option<Duration> {
         let timeout = self.timing.silence_timeout()?;
         let last_contact = self.wait.last_contact?;
@@ -279,21 +296,20 @@ impl ElectionTimer {
 
     /// The silence at which the next ordinary campaign begins.
     fn silence_at_next_campaign(&self, vote: Vote) -> Duration {
-        // The timing in force is only for detecting a failed leader. Any other wait may include a sync of the log, and
-        // takes the longer timing for votes.
-        let is_detection = self.wait.leader_made_contact
+        // Heartbeats need no disk, so a leader that has stopped sending them gets the short timing. A master that waits
+        // for votes, for a new leader, or for one that has answered the probe may be waiting for a sync of the log.
+        let suspects_leader = self.wait.leader_made_contact
             && self.wait.campaigned_at.is_none()
             && !self.wait.observed_silence.leader_is_alive();
-        let timing = if is_detection {
+        let timing = if suspects_leader {
             self.timing.in_force()
         } else {
             self.timing.for_log_syncs()
         };
         let has_lease = vote.committed && self.wait.last_contact.is_some();
         let lease = if has_lease {
-            timing
-                .election_max
-                .max(self.timing.silence_timeout().unwrap_or_default())
+            let silence_at_fast_election = self.timing.silence_timeout().unwrap_or_default();
+            timing.election_max.max(silence_at_fast_election)
         } else {
             Duration::ZERO
         };
@@ -312,10 +328,11 @@ impl ElectionTimer {
         let contact = Arc::clone(&self.contact);
         let last_contact = self.wait.last_contact;
         let openraft_timing = self.timing.configured().ceiling();
-        // A restarted leader has no lease: openraft demotes its vote in memory, but reports the stored one.
-        let follows =
+        // A leader that has restarted still reports the committed vote for itself, but openraft keeps no lease for it.
+        let follows_other_master =
             vote.committed && vote.leader_id.voted_for != networks.gate.identity().member().node.0;
-        let has_openraft_lease = follows && contact.lease_age() <= openraft_timing.election_max;
+        let has_openraft_lease =
+            follows_other_master && contact.lease_age() <= openraft_timing.election_max;
         // A trigger fails only if the core has stopped.
         regency_runtime::spawn(async move {
             if !has_openraft_lease {

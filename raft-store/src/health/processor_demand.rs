@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
-/// The counters of the machine and the cgroup cost more to read, so punctual ticks read them only this often.
+/// The counters of the machine and the cgroup cost more to read, so a thread that is not late reads them only this often.
 const BASELINE_INTERVAL: Duration = Duration::from_secs(1);
 /// The unit of `/proc/stat`: `USER_HZ` is 100 on the supported architectures (proc_stat(5)).
 const CLOCK_TICK: Duration = Duration::from_millis(10);
@@ -38,6 +38,7 @@ impl ProcessorDemand {
     }
 
     /// Returns for how long the calling thread ran or was kept from running since the previous readings.
+    /// `is_late` says that it has just woken up from a sleep later than is tolerated.
     pub(crate) fn sample(&mut self, is_late: bool) -> Duration {
         if regency_runtime::simulated() {
             return Duration::ZERO;
@@ -50,6 +51,7 @@ impl ProcessorDemand {
         } else {
             None
         };
+        // The two times can overlap, so the larger one counts, not their sum.
         self.sample_runnable()
             .max(throttled_and_stolen)
             .unwrap_or_default()

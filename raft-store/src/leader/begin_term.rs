@@ -74,7 +74,8 @@ impl TermTask {
             loop {
                 let current_level = states.borrow().state.feature_level();
                 let raise_to = initial_level.filter(|level| *level > current_level);
-                // A cluster change that is dropped here returns with the next refusal of `BeginTerm`.
+                // The feature level is raised first. That discards a pending cluster change, but the state then
+                // refuses `BeginTerm` again, which makes the change pending again.
                 let command = match (raise_to, pending_cluster_change.take()) {
                     (Some(level), _) => Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
                     (None, Some(change)) => Command::ChangeCluster(change),
@@ -107,7 +108,12 @@ impl TermTask {
                         continue;
                     }
                 };
-                let refusal = match verdict {
+                let refused = |refusal| BeginTermError::Refused {
+                    term,
+                    refusal,
+                    cluster,
+                };
+                match verdict {
                     Ok(_) if is_begin_term => {
                         return Ok(TermStart {
                             term,
@@ -117,26 +123,23 @@ impl TermTask {
                     }
                     Ok(_) if is_cluster_change => {
                         tracing::warn!(cluster_id = %cluster, "state continues under a new cluster id");
-                        continue;
                     }
-                    Ok(_) => continue,
-                    Err(refusal) => refusal,
-                };
-                // One refusal has a remedy: a restored state still has the id of the cluster that it came from.
-                if matches!(refusal, Refusal::WrongCluster) && !is_cluster_change {
-                    pending_cluster_change =
-                        change_from_parent_cluster(&states, &identity, cluster);
-                }
-                if pending_cluster_change.is_none() {
-                    return Err(BeginTermError::Refused {
-                        term,
-                        refusal,
-                        cluster,
-                    });
-                }
-                // After a recovery without a snapshot, the state was still empty when `is_new_cluster` looked at it.
-                if initial_level.is_none() {
-                    initial_level = initial_feature_level(&raft, &peer_statuses).await;
+                    // The feature level was raised.
+                    Ok(_) => {}
+                    // A restored state still has the id of the cluster that it came from. `ChangeCluster` corrects that.
+                    Err(Refusal::WrongCluster) if !is_cluster_change => {
+                        let Some(change) = change_from_parent_cluster(&states, &identity, cluster)
+                        else {
+                            return Err(refused(Refusal::WrongCluster));
+                        };
+                        pending_cluster_change = Some(change);
+                        // So this is a new cluster. `is_new_cluster` misses that after a recovery without a snapshot,
+                        // where the old cluster's id appears only once the log has been applied.
+                        if initial_level.is_none() {
+                            initial_level = initial_feature_level(&raft, &peer_statuses).await;
+                        }
+                    }
+                    Err(refusal) => return Err(refused(refusal)),
                 }
             }
         }

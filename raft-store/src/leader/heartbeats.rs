@@ -1,4 +1,4 @@
-//! The leader's heartbeats, sent at the interval in force.
+//! The leader's heartbeats, whose interval the adaptive timing lengthens while the masters are slow.
 //!
 //! openraft's heartbeats are disabled: their interval cannot change, and they pause as soon as the lease lapses
 //! (`heartbeat_is_allowed` in openraft's `src/engine/handler/leader_handler/mod.rs`), which turns each delay of a
@@ -61,17 +61,7 @@ impl Heartbeats {
             self.since_ack += awake;
         } else {
             self.since_ack = Duration::ZERO;
-            // The gap includes pauses of this process. It still leads after them, so they too are delays that longer
-            // timeouts should cover.
-            let gap = std::mem::replace(&mut self.acked_at, Instant::now()).elapsed();
-            // An acknowledgement is noticed up to one tick after it arrived.
-            let delay = gap.saturating_sub(interval + self.timing.configured().heartbeat);
-            let had_earlier_ack = self.acked.is_some();
-            self.acked = acked;
-            if had_earlier_ack {
-                self.timing
-                    .note_late_heartbeat(delay, StretchCause::SlowQuorum);
-            }
+            self.record_new_ack(acked, interval);
         }
         self.since_sent += awake;
         if self.since_sent >= interval {
@@ -84,14 +74,37 @@ impl Heartbeats {
         Some(interval - self.since_sent)
     }
 
-    /// Whether heartbeats are paused: a leader that stepped down after losing its quorum is silent every other period.
-    /// Otherwise a master that hears it and both halves of a partition would never vote for another one.
+    /// Stores a new acknowledgement of a majority, and reports how much later than expected it followed the last one.
+    fn record_new_ack(&mut self, acked: Option<SerdeInstantOf<TypeConfig>>, interval: Duration) {
+        // Unlike `since_ack`, the gap includes pauses of this process. It still leads after them, so they too are
+        // delays that longer timeouts should cover.
+        let gap = std::mem::replace(&mut self.acked_at, Instant::now()).elapsed();
+        // An acknowledgement is noticed up to one tick after it arrived.
+        let tick_max = self.timing.configured().heartbeat;
+        let delay = gap.saturating_sub(interval + tick_max);
+        let had_earlier_ack = self.acked.is_some();
+        self.acked = acked;
+        if had_earlier_ack {
+            self.timing
+                .note_late_heartbeat(delay, StretchCause::SlowQuorum);
+        }
+    }
+
+    /// Whether to skip a heartbeat, so that the other masters can elect a new leader.
+    ///
+    /// A leader that has lost its quorum stops serving, but openraft keeps it as leader. Suppose it still reaches one
+    /// follower, whose vote the other masters need. That follower votes for nobody while heartbeats arrive. So the
+    /// leader alternates between silence, long enough for an election, and an equal period of heartbeats.
     fn is_paused(&self) -> bool {
         let timing = self.timing.for_log_syncs();
-        let step_down_after = timing.quorum_ack_age_max() + timing.doubt_max();
+        // The leader stops serving when its lease has lapsed, and a grace period after that has passed too.
+        let lease = timing.quorum_ack_age_max();
+        let grace_period = timing.doubt_max();
+        let step_down_after = lease + grace_period;
         let Some(since_step_down) = self.since_ack.checked_sub(step_down_after) else {
             return false;
         };
+        // The silence must last long enough for the master with the longest timeouts.
         let period = self
             .timing
             .longest_among_members()

@@ -68,11 +68,7 @@ impl PeerProbe {
                     self.networks.peers.high_water.sample_own_disk();
                     if ticks.is_multiple_of(FOLLOWER_PROBE_TICKS) || self.leads() {
                         self.probe_all().await;
-                        if self.networks.peers.high_water.own_rollback().is_some() {
-                            // This probe informs the other members of the rollback.
-                            self.probe_all().await;
-                            self.networks.peers.high_water.halt_if_rolled_back();
-                        }
+                        self.announce_and_halt_if_rolled_back().await;
                     }
                     ticks += 1;
                     if ticks.is_multiple_of(SAVE_TICKS) {
@@ -82,6 +78,15 @@ impl PeerProbe {
                 // Fails when the core has stopped.
                 changed = server.changed() => if changed.is_err() { return },
             }
+        }
+    }
+
+    /// If this master was rolled back, one more probe informs the other members of that before it halts.
+    async fn announce_and_halt_if_rolled_back(&self) {
+        let high_water = &self.networks.peers.high_water;
+        if high_water.own_rollback().is_some() {
+            self.probe_all().await;
+            high_water.halt_if_rolled_back();
         }
     }
 
@@ -259,6 +264,7 @@ impl PeerProbe {
             response,
         );
         match addresses.advertised_to_probe(member, response, address) {
+            // The member has just responded at its advertised address, so that needs no second probe.
             None if response.raft_address == address => {
                 let is_reachable = true;
                 addresses.note_advertised(member, response, is_reachable)

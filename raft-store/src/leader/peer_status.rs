@@ -182,29 +182,21 @@ impl PeerStatuses {
     /// neither low nor full.
     pub(crate) fn quorum_disk_full(&self, voters: &[BTreeSet<u64>]) -> Option<QuorumDiskFull> {
         let own = self.disk_monitor.disk_space();
-        let voter_ids: BTreeSet<u64> = voters.iter().flatten().copied().collect();
-        let lacking: BTreeMap<NodeId, DiskSpace> = voter_ids
-            .iter()
-            .map(|node| NodeId(*node))
+        let voter_ids: BTreeSet<NodeId> = voters.iter().flatten().copied().map(NodeId).collect();
+        let other_voters = || voter_ids.iter().copied().filter(|node| *node != self.own);
+        let lacking: BTreeMap<NodeId, DiskSpace> = other_voters()
             .chain([self.own])
             .filter_map(|node| Some((node, self.disk_space(node)?)))
             .filter(|(_, disk_space)| disk_space.level != DiskSpaceLevel::Enough)
             .collect();
-        let may_hand_over = || {
-            let others = voter_ids.iter().map(|node| NodeId(*node));
-            others
-                .filter(|node| *node != self.own)
-                .any(|node| self.has_disk_space(node))
-        };
+        let may_hand_over = || other_voters().any(|node| self.has_disk_space(node));
         let is_leader_blocked = match own.level {
             DiskSpaceLevel::Enough => false,
             DiskSpaceLevel::Low => !may_hand_over(),
             DiskSpaceLevel::Full => true,
         };
-        let silent: BTreeSet<NodeId> = voter_ids
-            .iter()
-            .map(|node| NodeId(*node))
-            .filter(|node| *node != self.own && self.unresponsive_for(*node) >= UNRESPONSIVE_MAX)
+        let silent: BTreeSet<NodeId> = other_voters()
+            .filter(|node| self.unresponsive_for(*node) >= UNRESPONSIVE_MAX)
             .collect();
         let cannot_append = |node| self.is_disk_full(node) || silent.contains(&node);
         let lacks_space = |node: NodeId| lacking.contains_key(&node);

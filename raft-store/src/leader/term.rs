@@ -92,6 +92,12 @@ struct DiskTransfers {
     next_attempt_at: Option<Instant>,
 }
 
+impl DiskTransfers {
+    fn is_attempt_due(&self) -> bool {
+        self.next_attempt_at.is_none_or(|at| Instant::now() >= at)
+    }
+}
+
 /// Ends with the term begun, or with the reason why this master can begin none.
 type BeginTermFuture = Pin<Box<dyn Future<Output = Result<TermStart, BeginTermError>> + Send>>;
 
@@ -129,7 +135,8 @@ impl TermTask {
             }
             term_start = term_start.filter(|start| view.is_elected_in(start.term));
             pending_begin = pending_begin.filter(|pending| view.is_elected_in(pending.term));
-            if view.elected && term_start.is_none() && pending_begin.is_none() {
+            let is_newly_elected = view.elected && term_start.is_none() && pending_begin.is_none();
+            if is_newly_elected {
                 former_leader = self.former_leader(&view, &observer);
                 pending_begin = Some(PendingBegin {
                     term: view.term,
@@ -149,6 +156,7 @@ impl TermTask {
                         self.halt(reason);
                         break;
                     }
+                    // A peer remembers a later vote or entry of this master than its disk now has.
                     if let Some(rollback) = self.peers.high_water.halt_reason() {
                         self.halt_and_stop_core(rollback_message(&rollback)).await;
                         break;
@@ -351,18 +359,15 @@ impl TermTask {
             view.elected && self.vitals.disk_stall() > self.timing.disk_stall_max();
         let is_disk_low =
             term_start.is_some() && !self.peer_statuses.has_disk_space(self.master.node);
-        if is_disk_low
-            && transfers
-                .next_attempt_at
-                .is_none_or(|at| Instant::now() >= at)
-        {
+        if is_disk_low && transfers.is_attempt_due() {
             transfers.next_attempt_at = Some(Instant::now() + LOW_DISK_TRANSFER_INTERVAL);
             self.transfer_for_low_disk();
         }
         // Masters that share a disk stall together. So a leader that can still serve hands over only if a follower has
         // written more of the log than it has.
         let would_transfer_help = || view.unfit_reason.is_some() || has_follower_ahead(&self.raft);
-        if is_disk_stalled && transfers.transferred_term != view.term && would_transfer_help() {
+        let has_transferred_in_term = transfers.transferred_term == view.term;
+        if is_disk_stalled && !has_transferred_in_term && would_transfer_help() {
             let is_new_stall = transfers.no_target_term != view.term;
             let has_found_target = self.transfer_for_stalled_disk(is_new_stall);
             if has_found_target {

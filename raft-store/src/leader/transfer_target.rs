@@ -59,9 +59,10 @@ pub(super) fn has_follower_ahead(raft: &Raft) -> bool {
 
 /// Picks the best candidate: responsive ones first, then those with free disk space, then the one with the longest log.
 fn best(candidates: impl Iterator<Item = TransferCandidate>, timing: &Timing) -> Option<NodeId> {
-    candidates
-        .filter(|candidate| candidate.silent_for <= timing.member_silence_max())
+    let alive = candidates.filter(|candidate| candidate.silent_for <= timing.member_silence_max());
+    alive
         .max_by_key(|candidate| {
+            // This limit is stricter: one election timeout, whereas a member counts as alive for at least three.
             let is_responsive = candidate.silent_for <= timing.leader_silence_max();
             (
                 is_responsive,

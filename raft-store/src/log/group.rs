@@ -20,11 +20,7 @@ impl Writer {
         while let Some(request) = next {
             let outcome = match request {
                 WriteRequest::Truncate(from, done) => {
-                    let result = self.sync_and_acknowledge(&mut group).and_then(|()| {
-                        failpoint!("log.truncate");
-                        self.execute_durably(EngineOp::Truncate(from))
-                    });
-                    failpoint!("log.truncated");
+                    let result = self.sync_and_truncate(&mut group, from);
                     reply(done, result)
                 }
                 WriteRequest::Purge(at) => {
@@ -63,7 +59,16 @@ impl Writer {
         })
     }
 
-    /// Hands the operation that was just added to the engine, without a sync.
+    fn sync_and_truncate(&mut self, group: &mut WriteGroup, from: u64) -> io::Result<()> {
+        let result = self.sync_and_acknowledge(group).and_then(|()| {
+            failpoint!("log.truncate");
+            self.execute_durably(EngineOp::Truncate(from))
+        });
+        failpoint!("log.truncated");
+        result
+    }
+
+    /// Executes the group's newest operation in the storage engine, without a sync.
     fn execute_last(&mut self, group: &mut WriteGroup) -> io::Result<()> {
         let Some(op) = group.ops.last() else {
             return Ok(());
@@ -127,6 +132,14 @@ impl Writer {
         }
     }
 
+    /// Marks the entries of a synced group as durable in the log that readers see, as far as that log still has them.
+    fn mark_durable_and_shrink_cache(&self, group: &WriteGroup) {
+        let mut log = self.shared.write();
+        let durable_below = group.durable_below.min(log.next_index());
+        log.durable_below = log.durable_below.max(durable_below);
+        log.shrink(self.shared.bounds.cache_bytes_max);
+    }
+
     /// Syncs, and completes every request in the group.
     fn sync_and_acknowledge(&mut self, group: &mut WriteGroup) -> io::Result<()> {
         let mut group = std::mem::take(group);
@@ -146,10 +159,7 @@ impl Writer {
         self.note_synced(&group.ops);
         if group.entries > 0 {
             metrics::appended(group.entries);
-            let mut log = self.shared.write();
-            let durable_below = group.durable_below.min(log.next_index());
-            log.durable_below = log.durable_below.max(durable_below);
-            log.shrink(self.shared.bounds.cache_bytes_max);
+            self.mark_durable_and_shrink_cache(&group);
         }
         for done in group.votes.drain(..) {
             let _ = done.send(Ok(()));

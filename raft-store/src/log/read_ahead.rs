@@ -61,33 +61,42 @@ impl ReadAhead {
         let is_consecutive = self.next == range.start && self.removals == *removals;
         if !is_consecutive {
             *self = Self::default();
-            let entries = read(disk, range.clone(), *bytes_max).await??;
+            let entries = spawn_read(disk, range.clone(), *bytes_max).await??;
             self.next = range.start + entries.len() as u64;
             self.removals = *removals;
             return Ok(entries);
         }
         // Take nothing out until everything is ready: a request may be cancelled at any await.
-        let mut n_ready = self.n_ready(range, *bytes_max);
-        while n_ready.is_none() {
-            let Some(pending_read) = self.prefetch(disk, *until) else {
-                break;
-            };
-            let result = pending_read.await;
-            self.pending_read = None;
-            let prefetched = result??;
-            if prefetched.is_empty() {
-                break;
-            }
-            self.buffer.extend(prefetched);
-            n_ready = self.n_ready(range, *bytes_max);
-        }
-        let n_ready = n_ready.unwrap_or(self.buffer.len());
+        let n_ready = self.fill_buffer(disk, request).await?;
         let entries: Vec<Entry> = self.buffer.drain(..n_ready).collect();
         self.next += n_ready as u64;
         if (self.buffer.len() as u64) < AHEAD_ENTRIES_MAX {
             self.prefetch(disk, *until);
         }
         Ok(entries)
+    }
+
+    /// Reads until the buffer covers the request or the disk has no more. Returns the number of entries to hand out.
+    async fn fill_buffer(
+        &mut self,
+        disk: &Arc<dyn LogRead>,
+        request: &DiskRead,
+    ) -> io::Result<usize> {
+        loop {
+            if let Some(n_ready) = self.n_ready(&request.range, request.bytes_max) {
+                return Ok(n_ready);
+            }
+            let Some(pending_read) = self.prefetch(disk, request.until) else {
+                return Ok(self.buffer.len());
+            };
+            let result = pending_read.await;
+            self.pending_read = None;
+            let prefetched = result??;
+            if prefetched.is_empty() {
+                return Ok(self.buffer.len());
+            }
+            self.buffer.extend(prefetched);
+        }
     }
 
     /// Returns how many buffered entries cover the range, or as much of it as `bytes_max` allows; `None` if more must
@@ -113,14 +122,14 @@ impl ReadAhead {
         let from = self.next + self.buffer.len() as u64;
         let upto = until.min(from + AHEAD_ENTRIES_MAX);
         if self.pending_read.is_none() && from < upto {
-            self.pending_read = Some(read(disk, from..upto, AHEAD_BYTES_MAX));
+            self.pending_read = Some(spawn_read(disk, from..upto, AHEAD_BYTES_MAX));
         }
         self.pending_read.as_mut()
     }
 }
 
 /// Reads on a blocking thread, so that the disk cannot delay heartbeats.
-fn read(
+fn spawn_read(
     disk: &Arc<dyn LogRead>,
     range: Range<u64>,
     bytes_max: usize,

@@ -1,7 +1,7 @@
 //! The log reader for openraft, which serves entries from the cache where possible and otherwise from disk.
 //!
 //! The cache holds the newest entries. If it begins at entry 100, a read of `90..110` takes `90..100` from disk and
-//! `100..110` from the cache. A read is *bounded* if it has a byte limit other than `usize::MAX`; it may then end
+//! `100..110` from the cache. A read is *bounded* if it has a byte limit other than `UNBOUNDED`; it may then end
 //! early.
 
 use std::fmt::Debug;
@@ -17,17 +17,21 @@ use super::read_ahead::{DiskRead, ReadAhead};
 use super::shared::{SharedLog, stopped};
 use crate::types::{Entry, TypeConfig, Vote};
 
+/// The byte limit of a read that must return its whole range.
+const UNBOUNDED: usize = usize::MAX;
+
 impl SharedLog {
     /// Splits the existing entries of `range` into cached ones and those on disk.
     fn locate(&self, range: &Range<u64>, bytes_max: usize) -> ReadPlan {
         let log = self.read();
         let start = range.start.max(log.first_index());
         let end = range.end.min(log.next_index()).max(start);
-        let cached = start.max(log.cached_from).min(end)..end;
-        let on_disk = start..end.min(log.cached_from).max(start);
+        let boundary = log.cached_from.clamp(start, end);
+        let on_disk = start..boundary;
+        let cached = boundary..end;
         let mut entries = Vec::new();
         // A bounded read that starts on disk returns only that part; the caller requests the rest later.
-        if on_disk.is_empty() || bytes_max == usize::MAX {
+        if on_disk.is_empty() || bytes_max == UNBOUNDED {
             entries.reserve((cached.end - cached.start) as usize);
             let mut bytes = 0;
             for index in cached {
@@ -113,7 +117,7 @@ impl LogReader {
             }
             let mut entries = read?;
             let Range { start, end } = disk_read.range;
-            let is_bounded = bytes_max != usize::MAX;
+            let is_bounded = bytes_max != UNBOUNDED;
             let complete = is_bounded || entries.len() as u64 == end - start;
             let contiguous = entries
                 .iter()
@@ -136,7 +140,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        self.entries(to_range(&range), usize::MAX).await
+        self.entries(to_range(&range), UNBOUNDED).await
     }
 
     async fn limited_get_log_entries(

@@ -1,6 +1,5 @@
 //! Admission checks for a new master: identity, cluster, timing and feature level.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -42,7 +41,8 @@ impl Consensus {
                 expected: spec.id,
             });
         }
-        if !response.cluster_id.is_empty() {
+        let has_joined_a_cluster = !response.cluster_id.is_empty();
+        if has_joined_a_cluster {
             let theirs = convert::cluster_from_proto(&response.cluster_id)
                 .map_err(|error| no_response(error.to_string()))?;
             if self.cluster_id() != Some(theirs) {
@@ -61,21 +61,12 @@ impl Consensus {
                 level,
             });
         }
-        let incarnations: BTreeMap<u64, Incarnation> = {
-            let server = self.raft().server_metrics();
-            let server = server.borrow_watched();
-            let nodes = server.membership_config.membership().nodes();
-            nodes
-                .map(|(node, info)| (*node, info.incarnation))
-                .collect()
-        };
-        if let Some(incarnation) = incarnations
-            .get(&spec.id.0)
-            .filter(|incarnation| **incarnation != member.incarnation)
+        if let Some(known) = self.incarnation_in_membership(spec.id.0)
+            && known != member.incarnation
         {
             return Err(MemberError::IdTaken {
                 node: spec.id,
-                known: *incarnation,
+                known,
             });
         }
         let ours = self.timing();
@@ -96,5 +87,14 @@ impl Consensus {
             hostname: response.hostname,
             promote: false,
         })
+    }
+
+    /// The id of the data directory with which a node joined; `None` if the node is not a member.
+    fn incarnation_in_membership(&self, node: u64) -> Option<Incarnation> {
+        let metrics = self.raft().server_metrics();
+        let server = metrics.borrow_watched();
+        let mut nodes = server.membership_config.membership().nodes();
+        let (_, info) = nodes.find(|(id, _)| **id == node)?;
+        Some(info.incarnation)
     }
 }

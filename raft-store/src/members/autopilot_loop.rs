@@ -16,6 +16,19 @@ use crate::quorum::decide::{self, NodeIdList, QuorumHealth};
 /// Interval between two checks of the members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Logs the members that have stopped responding, or respond again.
+fn log_silence_changes(silence: &mut SilenceTracker, members: &Members, term: u64, now: Instant) {
+    // For each member, how long it has been silent; `None` unless it is known to be.
+    let silent = members.members.iter().map(|member| {
+        let is_silent = member.alive == Some(false);
+        let silent = is_silent.then(|| member.last_contact.unwrap_or_default());
+        (member.node, silent)
+    });
+    for event in silence.update(term, silent, now) {
+        event.log();
+    }
+}
+
 impl Consensus {
     /// The cluster's health as this leader sees it. On other masters, no member counts as responding.
     #[must_use]
@@ -51,6 +64,7 @@ impl Consensus {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // The members that have metrics, which must be cleared when they leave or this master stops leading.
         let mut exported_nodes = BTreeSet::new();
+        // An obstacle that lasts is logged once, not at each check.
         let mut last_message = None;
         let mut silence = SilenceTracker::default();
         loop {
@@ -80,15 +94,8 @@ impl Consensus {
                 &self.health_of(&members, term),
                 &mut exported_nodes,
             );
-            // For each member, how long it has been silent; `None` unless it is known to be.
-            let silent = members.members.iter().map(|member| {
-                let is_silent = member.alive == Some(false);
-                let silent = is_silent.then(|| member.last_contact.unwrap_or_default());
-                (member.node, silent)
-            });
-            for event in silence.update(term, silent, now) {
-                event.log();
-            }
+            log_silence_changes(&mut silence, &members, term, now);
+            // Outdated addresses of members are corrected only if no change of voters waits or has failed.
             let message = match self.execute_plan(&plan).await {
                 Some(message) => Some(message),
                 None => self.correct_addresses().await.err().map(|error| {

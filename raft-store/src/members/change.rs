@@ -34,6 +34,13 @@ pub(super) enum FormerVoters {
     Remove,
 }
 
+/// A change that has passed the checks, with the membership that it was checked against.
+struct AllowedChange {
+    members: Members,
+    log_id: Option<LogId>,
+    new_voters: BTreeSet<NodeId>,
+}
+
 impl Consensus {
     /// Adds a running master as a learner, which receives the log and has no vote. Returns when the change is
     /// committed, before the learner has caught up. Does nothing if it is already a member. As leader only.
@@ -151,25 +158,37 @@ impl Consensus {
             }
         }
         self.omit_already_removed(&mut change, &mut forced).await?;
-        let change = &change;
-        let forced = &forced;
-        let (members, mut log_id, voters) = self.wait_until_allowed(change, forced).await?;
+        self.check_and_write_change(&change, &forced).await
+    }
+
+    /// Writes a change once it is allowed: first the removal of learners, then the new set of voters.
+    async fn check_and_write_change(
+        &self,
+        change: &MembershipChange,
+        forced: &BTreeSet<NodeId>,
+    ) -> Result<(), MemberError> {
+        let AllowedChange {
+            members,
+            mut log_id,
+            new_voters,
+        } = self.wait_until_allowed(change, forced).await?;
         if change.remove.contains(&self.node()) {
-            return Err(self.transfer_before_removal(&voters).await);
+            return Err(self.transfer_before_removal(&new_voters).await);
         }
         let old_voters = members.voters();
-        let learners: BTreeSet<u64> = change.remove.difference(&old_voters).map(|n| n.0).collect();
-        if !learners.is_empty() {
+        let learners_to_remove: BTreeSet<u64> =
+            change.remove.difference(&old_voters).map(|n| n.0).collect();
+        if !learners_to_remove.is_empty() {
             self.write_change(
-                ChangeMembers::RemoveNodes(learners),
+                ChangeMembers::RemoveNodes(learners_to_remove),
                 FormerVoters::KeepAsLearners,
                 log_id,
             )
             .await?;
             (_, log_id) = self.members_as_leader()?;
         }
-        if voters != old_voters {
-            let voters = voters.iter().map(|node| node.0).collect();
+        if new_voters != old_voters {
+            let voters = new_voters.iter().map(|node| node.0).collect();
             self.write_change(
                 ChangeMembers::ReplaceAllVoters(voters),
                 FormerVoters::Remove,
@@ -181,7 +200,7 @@ impl Consensus {
         ClusterEvent::MembersChanged {
             promoted: ids(&change.promote),
             removed: ids(&change.remove),
-            voters: ids(&voters),
+            voters: ids(&new_voters),
         }
         .log();
         Ok(())
@@ -211,8 +230,8 @@ impl Consensus {
         Ok(true)
     }
 
-    /// Drops already removed members from a change, so that it can be repeated after it was partly made or its response
-    /// was lost. If the change names nothing else, they stay in it and are refused as unknown.
+    /// Lets an operator repeat a change that was partly made. If "remove 4, promote 5" failed after the removal, node 4
+    /// is dropped from the second request. A repeated "remove 4" alone is left as it is, and refused as unknown.
     async fn omit_already_removed(
         &self,
         change: &mut MembershipChange,
@@ -225,25 +244,31 @@ impl Consensus {
             return Ok(());
         }
         let removed = self.removed_members_at(log_id).await?;
+        // A node that was never a member stays in the request, so that it is refused as unknown.
         let is_retained = |node: &NodeId| is_member(node) || removed.get(*node).is_none();
         change.remove.retain(is_retained);
         forced.retain(is_retained);
         Ok(())
     }
 
-    /// Checks the change, and retries briefly after a transient objection. Returns the members, the log id of their
-    /// membership entry, and the voters after the change.
+    /// Checks the change, and retries briefly after a transient objection.
     async fn wait_until_allowed(
         &self,
         change: &MembershipChange,
         forced: &BTreeSet<NodeId>,
-    ) -> Result<(Members, Option<LogId>, BTreeSet<NodeId>), MemberError> {
+    ) -> Result<AllowedChange, MemberError> {
         let deadline = tokio::time::Instant::now() + READINESS_TIMEOUT;
         loop {
             let (members, log_id) = self.members_as_leader()?;
             let lag_entries_max = self.autopilot_config().max_trailing_entries;
             match decide::check(&members.member_states(), change, forced, lag_entries_max) {
-                Ok(voters) => return Ok((members, log_id, voters)),
+                Ok(new_voters) => {
+                    return Ok(AllowedChange {
+                        members,
+                        log_id,
+                        new_voters,
+                    });
+                }
                 Err(objection)
                     if objection.is_transient() && tokio::time::Instant::now() < deadline => {}
                 Err(objection) => return Err(objection.into()),

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::{Instant as _, ServerState};
+use openraft::{Instant as _, RaftMetrics, ServerState};
 use regency_types::{Incarnation, NodeId};
 
 use crate::consensus::Consensus;
 use crate::quorum::decide::{MemberFault, MemberState};
-use crate::types::{LogId, Member, MemberInfo};
+use crate::types::{LogId, Member, MemberInfo, TypeConfig};
 
 /// The members of the cluster, as one master knows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,6 +81,20 @@ impl Members {
     }
 }
 
+/// `None` if this master does not lead, or the member has not responded to it.
+fn time_since_response(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<Duration> {
+    let last_response = *metrics.heartbeat.as_ref()?.get(&node)?;
+    last_response.map(|at| at.elapsed())
+}
+
+/// The number of this master's entries that a member is not known to have; `None` if this master does not lead.
+fn entries_behind(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<u64> {
+    let log_length = |last_index: Option<u64>| last_index.map_or(0, |index| index + 1);
+    let last_replicated = metrics.replication.as_ref()?.get(&node)?;
+    let n_replicated = log_length(last_replicated.as_ref().map(|at| at.index));
+    Some(log_length(metrics.last_log_index).saturating_sub(n_replicated))
+}
+
 impl Consensus {
     /// Returns the cluster's members; on the leader, also their health.
     #[must_use]
@@ -107,26 +121,14 @@ impl Consensus {
         // During a change of voters there are two sets, and the last is the new one.
         let configs = membership.get_joint_config();
         let voters = configs.last().cloned().unwrap_or_default();
-        let log_length = |last_index: Option<u64>| last_index.map_or(0, |index| index + 1);
         let view = |(node, info): (&u64, &MemberInfo)| {
-            let is_own = *node == own.0;
-            let last_response = metrics
-                .heartbeat
-                .as_ref()
-                .and_then(|by_node| *by_node.get(node)?);
-            let last_contact = if leads && is_own {
+            let is_this_leader = leads && *node == own.0;
+            let last_contact = if is_this_leader {
                 Some(Duration::ZERO)
             } else {
-                last_response.map(|at| at.elapsed())
+                time_since_response(&metrics, *node)
             };
-            let matched = metrics
-                .replication
-                .as_ref()
-                .and_then(|by_node| by_node.get(node));
-            let lag = matched.map(|matched| {
-                let replicated = log_length(matched.as_ref().map(|at| at.index));
-                log_length(metrics.last_log_index).saturating_sub(replicated)
-            });
+            let lag = entries_behind(&metrics, *node);
             MemberView {
                 node: NodeId(*node),
                 incarnation: info.incarnation,
@@ -137,7 +139,7 @@ impl Consensus {
                 voter: voters.contains(node),
                 promote: info.promote,
                 alive: leads.then(|| last_contact.is_some_and(|age| age <= silence_max)),
-                lag_entries: if leads && is_own { Some(0) } else { lag },
+                lag_entries: if is_this_leader { Some(0) } else { lag },
                 last_contact,
                 fault: self.fault(*node, info).filter(|_| leads),
             }

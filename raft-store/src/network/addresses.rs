@@ -204,8 +204,8 @@ impl AddressBook {
         self.lock().entry(member).or_default().advertisement = Some(advertisement);
     }
 
-    /// Marks this master's advertised address as verified if the responding member reaches it there. Its own response
-    /// would prove nothing: it also reaches itself at a loopback address.
+    /// Marks this master's advertised address as verified if the responding member reaches it there. Probing itself
+    /// would prove nothing: that succeeds even at a loopback address, which no other master can reach.
     pub(crate) fn confirm_own(
         &self,
         own: Member,
@@ -215,7 +215,10 @@ impl AddressBook {
     ) {
         let own_member = Some(convert::member_to_proto(own));
         let mut entries = response.addresses.iter();
-        if entries.any(|at| at.member == own_member && at.raft_address == advertised.raft) {
+        let is_reached_there =
+            entries.any(|at| at.member == own_member && at.raft_address == advertised.raft);
+        if is_reached_there {
+            // The response that this master would give to a probe, so that it is recorded like any other member.
             let own_response = proto::IdentifyResponse {
                 raft_address: advertised.raft.clone(),
                 http_address: advertised.http.clone(),
@@ -234,8 +237,8 @@ impl AddressBook {
         let addresses = self.lock();
         let advertisement = addresses.get(&member)?.advertisement.as_ref()?;
         let advertised = &advertisement.addresses;
-        // `http` is empty if the member does not listen on the ports that it advertises.
-        (advertisement.is_reachable && !advertised.http.is_empty()).then(|| advertised.clone())
+        (advertisement.is_reachable && advertised.has_client_addresses())
+            .then(|| advertised.clone())
     }
 
     /// Returns a member's advertised address, if it does not respond there.
@@ -255,7 +258,7 @@ impl AddressBook {
         let mut corrected = info.clone();
         if advertisement.is_reachable {
             corrected.raft.clone_from(&advertised.raft);
-            if !advertised.http.is_empty() {
+            if advertised.has_client_addresses() {
                 corrected.http.clone_from(&advertised.http);
                 corrected.agent.clone_from(&advertised.agent);
                 corrected.hostname.clone_from(&advertised.hostname);
@@ -270,8 +273,13 @@ impl AddressBook {
 }
 
 impl AdvertisedAddresses {
-    /// Extracts the advertised addresses. Those for clients and agents stay empty unless the member listens there:
-    /// otherwise its own settings may be the wrong ones.
+    /// Whether `http`, `agent` and `hostname` were taken from the member's response.
+    fn has_client_addresses(&self) -> bool {
+        !self.http.is_empty()
+    }
+
+    /// Extracts the advertised addresses. Only `raft` is probed. So the others stay empty if the member advertises other
+    /// ports than it listens on, which may be a mistake in its flags.
     fn from_response(response: &proto::IdentifyResponse) -> Self {
         let if_trusted = |address: &String| {
             if response.listens_there && address.len() <= ADDRESS_BYTES_MAX {

@@ -49,7 +49,7 @@ impl PeerNetwork {
         let vote = first.vote;
         let first = convert::append_to_proto(&first, Some(self.envelope()?), self.timing.level());
         let mut client = self.client(self.purpose)?;
-        // The capacity is above the in-flight limit: an opener and a held request are always sent.
+        // Two requests may exceed the in-flight limit: the empty one from `opener`, and a held one.
         let (outgoing, body) = mpsc::channel(APPENDS_IN_FLIGHT_MAX + 2);
         let opener = opener(&first);
         let awaits_opener_response = opener.is_some();
@@ -58,11 +58,12 @@ impl PeerNetwork {
             let _ = outgoing.try_send(opener);
         }
         let _ = outgoing.try_send(first);
-        // A heartbeat ends its stream immediately. openraft reads the responses to their end before it counts one,
-        // which would otherwise take a second round trip.
+        // For a heartbeat, `input` has only one request. Dropping the sender now ends the stream together with that
+        // request. openraft waits for the end of the responses, so ending it later would cost a second round trip.
         let (_, remaining_max) = input.size_hint();
         let has_more = remaining_max != Some(0);
         let outgoing = has_more.then_some(outgoing);
+        // Once the pipeline is dropped, the requests that are still queued are not sent.
         let (in_use, abandoned) = oneshot::channel::<()>();
         let body = ReceiverStream::new(body).take_until(abandoned);
         let timeout = self.append_timeout();
@@ -103,6 +104,11 @@ fn opener(first: &proto::AppendRequest) -> Option<proto::AppendRequest> {
     })
 }
 
+struct HeldRequest {
+    request: AppendEntriesRequest<TypeConfig>,
+    until: tokio::time::Instant,
+}
+
 /// A stream of appends in progress.
 pub(super) struct AppendPipeline<'s, S> {
     network: &'s PeerNetwork,
@@ -115,7 +121,7 @@ pub(super) struct AppendPipeline<'s, S> {
     responses: Streaming<proto::AppendResponse>,
     /// The newest request without entries, held for [`RoundTrip::commit_linger`] unless another request supersedes it.
     /// openraft does not need a response to each request: a later response covers all earlier ones.
-    held_request: Option<(AppendEntriesRequest<TypeConfig>, tokio::time::Instant)>,
+    held_request: Option<HeldRequest>,
     /// Earliest time for the next request, if the follower is paced (`append_pacing.rs`).
     paced_until: Option<tokio::time::Instant>,
     round_trip: RoundTrip,
@@ -143,11 +149,11 @@ where
             let may_send = self.input.is_some()
                 && self.in_flight < APPENDS_IN_FLIGHT_MAX
                 && paced_until.is_none();
-            let held_until = self.held_request.as_ref().map(|(_, until)| *until);
+            let held_until = self.held_request.as_ref().map(|held| held.until);
             // The end of the stream is awaited like a response.
             let is_waiting = self.in_flight > 0 || self.outgoing.is_none();
             tokio::select! {
-                request = next_request(&mut self.input), if may_send => self.handle_request(request, held_until),
+                request = next_request(&mut self.input), if may_send => self.handle_request(request),
                 response = self.responses.message() => match response {
                     Ok(Some(response)) if self.is_interim(&response) => self.note_interim(&response),
                     response => return self.handle_response(response),
@@ -165,19 +171,16 @@ where
         }
     }
 
-    /// Sends or holds openraft's next request, or ends the stream if there is none. `held_until` is the deadline of the
-    /// request that is already held.
-    fn handle_request(
-        &mut self,
-        request: Option<AppendEntriesRequest<TypeConfig>>,
-        held_until: Option<tokio::time::Instant>,
-    ) {
+    /// Sends or holds openraft's next request, or ends the stream if there is none.
+    fn handle_request(&mut self, request: Option<AppendEntriesRequest<TypeConfig>>) {
         match request {
             Some(request) if request.entries.is_empty() => {
-                let until = held_until.unwrap_or_else(|| {
-                    tokio::time::Instant::now() + self.round_trip.commit_linger()
-                });
-                self.held_request = Some((request, until));
+                let until = match &self.held_request {
+                    // The deadline stays, or a series of empty requests would never be sent.
+                    Some(superseded) => superseded.until,
+                    None => tokio::time::Instant::now() + self.round_trip.commit_linger(),
+                };
+                self.held_request = Some(HeldRequest { request, until });
             }
             Some(request) => {
                 self.held_request = None;
@@ -220,6 +223,7 @@ where
     fn handle_stall(&self, timeout: Duration) -> RpcError {
         let network = self.network;
         if network.purpose == ChannelPurpose::Entries {
+            // The retry gets a longer timeout, and a new connection, so as not to wait behind the stalled bytes.
             network.append_backoff.note_stall();
             network.peers.drop_stalled_channel(
                 &network.address,
@@ -227,13 +231,14 @@ where
                 network.purpose,
             );
         } else {
+            // The connection for heartbeats is replaced only after several timeouts in a row.
             network.note_timeout(network.purpose);
         }
         network.timeout_error(RPCTypes::AppendEntries, timeout)
     }
 
     fn send_held(&mut self) {
-        if let Some((request, _)) = self.held_request.take() {
+        if let Some(HeldRequest { request, .. }) = self.held_request.take() {
             self.send(&request);
         }
     }
@@ -259,7 +264,7 @@ where
 
     /// Records what the member acknowledges. Fails if the member lacks entries that it acknowledged before. openraft
     /// assumes that to be impossible, and must not see such a response.
-    fn update_high_water(&self, response: &proto::AppendResponse) -> Result<(), RpcError> {
+    fn check_acknowledged_index(&self, response: &proto::AppendResponse) -> Result<(), RpcError> {
         let marks = &self.network.peers.high_water;
         let member = self.network.target;
         match &response.result {
@@ -298,10 +303,11 @@ where
                 }
                 self.last_progress = Instant::now();
                 network.note_response(network.purpose);
+                // The level says how often the follower has doubled its timeouts after delays.
                 network
                     .timing
                     .note_follower_level(network.target.node, response.timing_level);
-                if let Err(error) = self.update_high_water(&response) {
+                if let Err(error) = self.check_acknowledged_index(&response) {
                     return Some(Err(error));
                 }
                 Some(

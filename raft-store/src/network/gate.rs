@@ -123,8 +123,8 @@ impl PeerGate {
         })
     }
 
-    /// Refuses a call with TLS whose sender is not the master in its certificate. Whether plain calls get here is
-    /// decided by the port.
+    /// Refuses a call with TLS whose sender is not the master in its certificate. A call without TLS passes: where TLS
+    /// is required, the listener has refused it already.
     pub(crate) fn authenticate(
         &self,
         transport: &Transport,
@@ -153,7 +153,7 @@ impl PeerGate {
     ) -> Result<Member, Status> {
         let sender = envelope.and_then(|envelope| envelope.sender.as_ref());
         self.authenticate(transport, sender)?;
-        match self.check(envelope, membership).await {
+        match self.check_and_join(envelope, membership).await {
             Ok(sender) => Ok(sender),
             Err(rejection) => {
                 let sender = sender.map_or(UNKNOWN_PEER, |sender| NodeId(sender.node_id));
@@ -163,7 +163,7 @@ impl PeerGate {
         }
     }
 
-    async fn check(
+    async fn check_and_join(
         &self,
         envelope: Option<&proto::Envelope>,
         membership: &Membership,
@@ -212,18 +212,22 @@ impl PeerGate {
             });
         }
         if self.identity.cluster().is_none() {
-            let identity = Arc::clone(&self.identity);
-            regency_runtime::spawn_blocking(move || identity.join(theirs))
+            self.join_cluster(theirs)
                 .await
-                .unwrap_or_else(|error| {
-                    let path = Path::new(identity::FILE);
-                    Err(io_error("note the cluster in", path)(io::Error::other(
-                        error,
-                    )))
-                })
                 .map_err(PeerRejection::Join)?;
         }
         Ok(sender)
+    }
+
+    /// Durably records that this master belongs to `cluster`.
+    async fn join_cluster(&self, cluster: ClusterId) -> Result<(), IdentityError> {
+        let identity = Arc::clone(&self.identity);
+        let outcome = regency_runtime::spawn_blocking(move || identity.join(cluster)).await;
+        outcome.unwrap_or_else(|task_error| {
+            let to_identity_error = io_error("note the cluster in", Path::new(identity::FILE));
+            Err(to_identity_error(io::Error::other(task_error)))
+        })?;
+        Ok(())
     }
 
     fn report_rejection(&self, peer: NodeId, rejection: &PeerRejection) {

@@ -90,9 +90,15 @@ struct MarkTable {
     rolled_back: BTreeMap<Member, RolledBack>,
     /// `marks` as last saved.
     saved: BTreeMap<Member, HighWater>,
-    /// The last two samples of what is durable on this master's disk. Entries that were just replaced count as written
-    /// until their write completes, so only the older sample is reported.
-    own_samples: [HighWater; 2],
+    own_samples: DiskSamples,
+}
+
+/// The last two samples of what is durable on this master's disk. When a leader replaces entries, the new ones look
+/// durable before their write completes. So a sample becomes this master's mark only two samples later.
+#[derive(Default, Clone, Copy)]
+struct DiskSamples {
+    older: HighWater,
+    newer: HighWater,
 }
 
 impl HighWaterMarks {
@@ -150,8 +156,11 @@ impl HighWaterMarks {
         let Some(own) = self.own.get() else { return };
         let sample = own.log.stable_high_water();
         let mut table = self.table();
-        let [older, newer] = table.own_samples;
-        table.own_samples = [newer, sample];
+        let DiskSamples { older, newer } = table.own_samples;
+        table.own_samples = DiskSamples {
+            older: newer,
+            newer: sample,
+        };
         table.raise_mark(own.identity.member(), older);
     }
 
@@ -256,19 +265,14 @@ impl HighWaterMarks {
             let index = index.min(committed);
             table.raise_mark(member, HighWater { term, index });
         }
-        let confirmed = table.follower_positions.entry(member).or_insert(position);
-        // Acknowledgements of another term do not count: uncommitted entries may have been truncated since.
-        if confirmed.term != position.term {
-            *confirmed = position;
-        }
-        *confirmed = confirmed.merged_with(position);
+        table.advance_follower(member, position);
         if !table.rolled_back.is_empty() {
             table.rolled_back.remove(&member);
         }
     }
 
     /// Handles a follower's report, to this master as leader of a term, that it lacks an entry. Returns whether it had
-    /// acknowledged that entry in the same term.
+    /// acknowledged that entry in the same term, which proves a rollback.
     pub(crate) fn note_conflict(&self, member: Member, vote: &Vote, index: u64) -> bool {
         let term = vote.leader_id.term;
         let mut table = self.table();
@@ -321,6 +325,15 @@ impl MarkTable {
     fn raise_mark(&mut self, member: Member, mark: HighWater) {
         let stored_mark = self.marks.entry(member).or_default();
         *stored_mark = stored_mark.merged_with(mark);
+    }
+
+    fn advance_follower(&mut self, member: Member, position: HighWater) {
+        let confirmed = self.follower_positions.entry(member).or_insert(position);
+        // Acknowledgements of another term do not count: uncommitted entries may have been truncated since.
+        if confirmed.term != position.term {
+            *confirmed = position;
+        }
+        *confirmed = confirmed.merged_with(position);
     }
 
     fn note_rollback(&mut self, member: Member, rollback: RolledBack) {

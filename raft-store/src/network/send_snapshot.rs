@@ -48,21 +48,7 @@ impl PeerNetwork {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed>,
     ) -> SendResult {
-        // A transfer holds its snapshot between attempts. An interrupted one goes on if the file is the same.
-        let transfer = match self.transfer.take() {
-            Some(transfer) if transfer.is_for_file(&snapshot.snapshot) => transfer,
-            outdated => {
-                if outdated.is_some() {
-                    tracing::warn!(
-                        peer = %self.target.node,
-                        "snapshot being sent is outdated; sending a newer one"
-                    );
-                }
-                drop(outdated);
-                let held = (snapshot.meta.clone(), snapshot.snapshot.clone());
-                self.outgoing.begin_transfer(self.target.node, held)
-            }
-        };
+        let transfer = self.resume_or_begin_transfer(&snapshot);
         let mut has_started = false;
         let result = tokio::select! {
             result = self.attempt(vote, &snapshot, &transfer, &mut has_started) => result,
@@ -85,6 +71,22 @@ impl PeerNetwork {
             }
         }
         result
+    }
+
+    /// The interrupted transfer if it is of the same file, or else a new one. A transfer keeps its snapshot available
+    /// between attempts, until it is dropped.
+    fn resume_or_begin_transfer(&mut self, snapshot: &Snapshot) -> SnapshotTransfer {
+        if let Some(interrupted) = self.transfer.take() {
+            if interrupted.is_for_file(&snapshot.snapshot) {
+                return interrupted;
+            }
+            tracing::warn!(
+                peer = %self.target.node,
+                "snapshot being sent is outdated; sending a newer one"
+            );
+        }
+        let held = (snapshot.meta.clone(), snapshot.snapshot.clone());
+        self.outgoing.begin_transfer(self.target.node, held)
     }
 
     /// Makes one attempt; sets `has_started` once the receiver is reachable and data is sent.
@@ -130,12 +132,23 @@ impl PeerNetwork {
         );
         metrics::snapshot_transfer(Direction::Send, TransferEvent::begun(offset));
         *has_started = true;
+        self.stream_file(head, file, transfer, request).await
+    }
+
+    /// Sends `head` and the file from `head.offset` on, and waits until the receiver has installed the snapshot.
+    async fn stream_file(
+        &self,
+        head: proto::SnapshotHead,
+        file: &SnapshotFile,
+        transfer: &SnapshotTransfer,
+        offset_request: proto::SnapshotOffsetRequest,
+    ) -> SendResult {
         let mut client = self.client(ChannelPurpose::Snapshot)?;
         let (outgoing, body) = mpsc::channel(2);
         // Three futures run together: `send` queues the chunks, `call` transmits them and awaits the response, and
         // `stall` ends an attempt without progress. `queued_offset` is how far `send` has come in the file.
-        let queued_offset = AtomicU64::new(offset);
-        let stall = self.wait_for_stall(request, &queued_offset);
+        let queued_offset = AtomicU64::new(head.offset);
+        let stall = self.wait_for_stall(offset_request, &queued_offset);
         let send = queue_messages(
             outgoing,
             head,
@@ -189,7 +202,7 @@ impl PeerNetwork {
         let mut last_progress = Instant::now();
         while last_progress.elapsed() < STALL_TIMEOUT {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
-            // A failure counts as no progress.
+            // The snapshot channel is busy with chunks, so this uses the control channel. A failure is no progress.
             if let Ok(offset) = self
                 .request_stored_offset(request.clone(), ChannelPurpose::Control)
                 .await

@@ -127,6 +127,7 @@ impl DataDir {
         mut visit: impl FnMut(LogEntry) -> Result<(), E>,
     ) -> Result<(), E> {
         self.records(|record| {
+            // The identity file lists the entries that an operator decided not to apply.
             let skipped = self.identity.skips.iter().any(|skip| {
                 skip.index == record.at.index
                     && skip.digest == SkippedEntry::digest_of(&record.payload)

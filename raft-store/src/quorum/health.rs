@@ -46,6 +46,7 @@ pub struct MemberHealth {
 #[must_use]
 pub fn health(member_states: &[MemberState], joint: bool, lag_entries_max: u64) -> QuorumHealth {
     let voters = member_states.iter().filter(|member| member.voter).count();
+    // A member whose data directory was rolled back to an older copy is refused, and counts as lost.
     let responds =
         |member: &&MemberState| member.alive && member.fault != Some(MemberFault::RolledBack);
     let voting_members = member_states.iter().filter(|member| member.voter);

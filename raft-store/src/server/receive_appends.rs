@@ -40,41 +40,14 @@ impl RaftService {
         let service = self.clone();
         // The response headers must not wait for the first request, which may be large.
         let responses = async_stream(move |responses| async move {
-            let Some(mut message) = incoming.message().await? else {
+            let Some(message) = incoming.message().await? else {
                 return Ok(());
             };
             let service = &service;
             let raft = service.admit(&transport, message.envelope.as_ref()).await?;
             let (requests, decoded) = mpsc::channel(APPENDS_AHEAD);
-            let receipts = message.accepts_receipts.then_some(&responses);
-            let decode = async move {
-                let mut last_receipt = Instant::now();
-                loop {
-                    let request = service.accept_request(raft, message)?;
-                    let vote = request.vote;
-                    if requests.send(request).await.is_err() {
-                        return Ok(());
-                    }
-                    // This is called while bytes of the next request arrive.
-                    let on_progress = || {
-                        service.note_bytes_from(raft, vote);
-                        if let Some(responses) = receipts
-                            && last_receipt.elapsed() >= RECEIPT_INTERVAL
-                        {
-                            last_receipt = Instant::now();
-                            // A full queue needs no receipt: the queued responses reach the leader instead.
-                            let _ = responses.try_send(Ok(service.receipt()));
-                        }
-                    };
-                    match arrivals
-                        .read_with_progress(incoming.message(), on_progress)
-                        .await?
-                    {
-                        Some(next) => message = next,
-                        None => return Ok::<(), Status>(()),
-                    }
-                }
-            };
+            let decode =
+                service.decode_requests(raft, message, incoming, arrivals, requests, &responses);
             let respond = async {
                 let mut results = pin!(raft.stream_append(ReceiverStream::new(decoded)));
                 while let Some(result) = results.next().await {
@@ -102,6 +75,43 @@ impl RaftService {
         Ok(tonic::Response::new(responses))
     }
 
+    /// Queues `message` and all that follow it on `incoming` in `requests`, until the leader or the Raft core ends the
+    /// stream. Only receipts are sent to `responses`.
+    async fn decode_requests(
+        &self,
+        raft: &Raft,
+        mut message: proto::AppendRequest,
+        mut incoming: Streaming<proto::AppendRequest>,
+        arrivals: Arrivals,
+        requests: mpsc::Sender<AppendEntriesRequest<TypeConfig>>,
+        responses: &mpsc::Sender<Result<proto::AppendResponse, Status>>,
+    ) -> Result<(), Status> {
+        let accepts_receipts = message.accepts_receipts;
+        let mut last_receipt = Instant::now();
+        loop {
+            let request = self.accept_request(raft, message)?;
+            let vote = request.vote;
+            if requests.send(request).await.is_err() {
+                return Ok(());
+            }
+            let on_bytes_arrived = || {
+                self.note_bytes_from(raft, vote);
+                if accepts_receipts && last_receipt.elapsed() >= RECEIPT_INTERVAL {
+                    last_receipt = Instant::now();
+                    // A full queue needs no receipt: the queued responses reach the leader instead.
+                    let _ = responses.try_send(Ok(self.receipt()));
+                }
+            };
+            match arrivals
+                .read_with_progress(incoming.message(), on_bytes_arrived)
+                .await?
+            {
+                Some(next) => message = next,
+                None => return Ok(()),
+            }
+        }
+    }
+
     /// Decodes a request, and notes the leader's commit index and its timing level (how far its timeouts are
     /// stretched). Rejects entries for which there is no disk space.
     fn accept_request(
@@ -109,8 +119,6 @@ impl RaftService {
         raft: &Raft,
         message: proto::AppendRequest,
     ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
-        // Heartbeats need no disk space. Entries are rejected here, before the core takes them: there they would block
-        // votes.
         let is_disk_full = self.disk_monitor.is_full();
         if follows(raft, &message) {
             self.timing.note_leader_level(message.timing_level);
@@ -119,10 +127,13 @@ impl RaftService {
                     .note_leader_commit(committed.index, self.gate.applied_index());
             }
             if is_disk_full {
-                // Count the contact now: the response may be stuck behind earlier writes.
+                // Contact with the leader is normally noted with the response, which may now be stuck behind earlier
+                // writes.
                 self.contact.note_contact();
             }
         }
+        // Heartbeats need no disk space. Entries are rejected before the Raft core takes them, because votes would wait
+        // there behind their stalled write.
         if is_disk_full && !message.entries.is_empty() {
             let entries = message.entries.iter();
             let bytes = entries.map(prost::Message::encoded_len).sum::<usize>();

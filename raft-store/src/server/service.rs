@@ -109,7 +109,7 @@ impl RaftService {
         }
     }
 
-    /// Admits a candidate's request. Its log must also hold the entries that it acknowledged before.
+    /// Admits a vote request, unless the candidate's log lacks entries that it once acknowledged to a leader.
     async fn admit_candidate(
         &self,
         caller: &Transport,
@@ -128,8 +128,8 @@ impl RaftService {
             .high_water
             .lacks_acknowledged_entries(sender, last_log_id)
         {
-            // The candidate's disk may have been rolled back to an older copy. But a delayed request looks the same,
-            // so no rollback is recorded here: the candidate detects a real one itself.
+            // Either the candidate's disk was rolled back to an older copy, or the request was delayed while its log
+            // grew. So only this request is refused. The candidate detects a real rollback itself.
             return Err(Status::aborted(
                 "the log of this candidate ends before entries that it confirmed",
             ));
@@ -390,14 +390,12 @@ impl RaftRpc for RaftService {
         let wait_for_stop = async move {
             // An error means that the sender was dropped, which also ends the stream.
             let _ = stopping.wait_for(|stopping| *stopping).await;
-            None
         };
-        // This stream yields no item. It only keeps the response open.
-        let silence = futures::stream::once(wait_for_stop).filter_map(std::future::ready);
+        let silence_until_stop = futures::stream::pending().take_until(wait_for_stop);
         let presence = proto::Presence {
             process: self.process.to_be_bytes().to_vec().into(),
         };
         let first = futures::stream::once(std::future::ready(Ok(presence)));
-        Ok(Response::new(Box::pin(first.chain(silence))))
+        Ok(Response::new(Box::pin(first.chain(silence_until_stop))))
     }
 }

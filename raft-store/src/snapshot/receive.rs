@@ -5,7 +5,8 @@
 //! checked against the announced digest before it is used, and deleted if it does not match.
 //!
 //! There is one partial file at a time, because a master has one leader at a time. A new transfer supersedes one that
-//! has not yet noticed its end.
+//! has not yet noticed its end: it increments the store's *generation*. A transfer writes or renames its file only
+//! while it holds the lock of that counter and finds its own number there.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
@@ -138,18 +139,7 @@ impl SnapshotStore {
     ) -> Result<IncomingSnapshot, ReceiveError> {
         let path = PartialFileName::from_announcement(&announcement).path(&self.dir);
         let mut generation = self.incoming.lock_generation();
-        for other in self
-            .partial_files()?
-            .into_iter()
-            .filter(|other| *other != path)
-        {
-            let bytes = std::fs::metadata(&other).map_or(0, |metadata| metadata.len());
-            std::fs::remove_file(&other).map_err(io_error("remove", &other))?;
-            tracing::warn!(
-                bytes,
-                "leader sends a different snapshot; discarding the partial one and restarting the transfer"
-            );
-        }
+        self.remove_partial_files_except(&path)?;
         let have = self.received_bytes(&announcement)?;
         if offset > have {
             return Err(ReceiveError::Gap { offset, have });
@@ -188,7 +178,23 @@ impl SnapshotStore {
         })
     }
 
-    /// Removes a snapshot that was received and not adopted.
+    fn remove_partial_files_except(&self, kept: &Path) -> Result<(), SnapshotError> {
+        for other in self
+            .partial_files()?
+            .into_iter()
+            .filter(|other| other.as_path() != kept)
+        {
+            let bytes = std::fs::metadata(&other).map_or(0, |metadata| metadata.len());
+            std::fs::remove_file(&other).map_err(io_error("remove", &other))?;
+            tracing::warn!(
+                bytes,
+                "leader sends a different snapshot; discarding the partial one and restarting the transfer"
+            );
+        }
+        Ok(())
+    }
+
+    /// Removes a snapshot that was received and not installed.
     pub(crate) fn discard(&self, received: &SnapshotFile) {
         if received
             .path
@@ -201,7 +207,7 @@ impl SnapshotStore {
         }
     }
 
-    /// Removes the partial files of snapshots that are no newer than the newest local one.
+    /// Removes the partial files that cannot be resumed, or are no newer than the newest local snapshot.
     pub(super) fn remove_stale_partial_files(&self) -> Result<(), SnapshotError> {
         let _lock = self.incoming.lock_generation();
         if self.receiving().is_some() {
@@ -308,7 +314,7 @@ impl IncomingSnapshot {
         Ok(())
     }
 
-    /// Makes it durable and checks it. The file has to be adopted or discarded.
+    /// Makes it durable and checks it. The file has to be installed or discarded.
     pub(crate) fn finish(mut self) -> Result<SnapshotFile, ReceiveError> {
         let got = self.bytes;
         let announced_bytes = self.announced.bytes;

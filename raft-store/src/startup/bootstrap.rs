@@ -80,23 +80,7 @@ impl Bootstrap {
         let mut logged_blocker: Option<BootstrapBlocker> = None;
         let mut cluster = self.identity.watch_cluster();
         if self.identity.cluster().is_none() {
-            let node = self.identity.member().node;
-            let incarnation = self.identity.member().incarnation;
-            if !self.may_form_cluster {
-                tracing::info!(
-                    %node,
-                    %incarnation,
-                    "not in a cluster; waiting to be added with 'regency members add', or for --bootstrap on all \
-                     masters if this is a new cluster"
-                );
-            } else if !self.has_lowest_node_id() {
-                tracing::info!(
-                    %node,
-                    %incarnation,
-                    "not in a cluster; waiting for the master with the lowest id in --peers to form it, which needs \
-                     --bootstrap, too"
-                );
-            }
+            self.log_reason_for_waiting();
         }
         loop {
             // An error means that the Raft core has stopped, so there is nothing left to initialize.
@@ -105,7 +89,8 @@ impl Bootstrap {
                 return;
             }
             if !self.may_form_cluster || !self.has_lowest_node_id() {
-                // Wait until a cluster calls. The server then stores its id, and its log brings the membership.
+                // Wait for the first Raft request from a cluster's leader. This master's Raft server then stores the
+                // cluster id, and the membership arrives with the replicated log.
                 if self.identity.cluster().is_some() || cluster.changed().await.is_err() {
                     return;
                 }
@@ -125,6 +110,27 @@ impl Bootstrap {
                 // Another cluster may have called in the meantime.
                 _ = cluster.changed() => {}
             }
+        }
+    }
+
+    /// Logs why this master waits for another one to form the cluster, if it has to.
+    fn log_reason_for_waiting(&self) {
+        let node = self.identity.member().node;
+        let incarnation = self.identity.member().incarnation;
+        if !self.may_form_cluster {
+            tracing::info!(
+                %node,
+                %incarnation,
+                "not in a cluster; waiting to be added with 'regency members add', or for --bootstrap on all \
+                 masters if this is a new cluster"
+            );
+        } else if !self.has_lowest_node_id() {
+            tracing::info!(
+                %node,
+                %incarnation,
+                "not in a cluster; waiting for the master with the lowest id in --peers to form it, which needs \
+                 --bootstrap, too"
+            );
         }
     }
 
@@ -186,15 +192,8 @@ impl Bootstrap {
             None => self.id_generator.cluster_id(),
         };
         let joined = regency_runtime::spawn_blocking(move || identity.join(cluster)).await;
-        match joined {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                return Err(own_failure(error.to_string()));
-            }
-            Err(error) => {
-                return Err(own_failure(error.to_string()));
-            }
-        }
+        let stored = joined.map_err(|error| own_failure(error.to_string()))?;
+        stored.map_err(|error| own_failure(error.to_string()))?;
         let n_members = members.len();
         match self.raft.initialize(members).await {
             Ok(()) => {
@@ -225,7 +224,8 @@ fn member_info_from_response(
         .ok_or(convert::ConvertError::Missing("member"))
         .and_then(convert::member_from_proto)
         .map_err(invalid)?;
-    if member.node != peer.id || member.incarnation == own.incarnation {
+    let is_this_master_or_its_copy = member.incarnation == own.incarnation;
+    if member.node != peer.id || is_this_master_or_its_copy {
         return Err(BootstrapBlocker::WrongIdentity(
             peer.id,
             format!("node {member}"),

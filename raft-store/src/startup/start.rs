@@ -98,8 +98,10 @@ impl Consensus {
         let timing = Arc::new(timing);
         let vitals = Arc::new(Vitals::new(Arc::clone(&timing), storage.log.disk_watch()));
         gauges::publish_limits(&config.limits, &config.log);
-        let in_flight = tasks::spawn_gauges(&config.limits, &storage.log, &storage.effects);
-        let log = storage.log.gauge();
+        // This also creates the semaphore that bounds the proposals in flight.
+        let in_flight_permits = tasks::spawn_gauges(&config.limits, &storage.log, &storage.effects);
+        // These handles are taken now, because the Raft core will own the log and the state machine.
+        let log_gauge = storage.log.gauge();
         let startup_read_time = storage.startup_read_time;
         let purger_gauge = storage.log.gauge();
         let states = storage.machine.states();
@@ -112,8 +114,8 @@ impl Consensus {
             &storage.outgoing,
             &timing,
         );
-        // Masters remember how far each other's votes and logs have got. A disk that is behind its own *high-water*
-        // mark was rolled back.
+        // Masters remember how far each other's votes and logs have got: their *high-water* marks. If this disk is
+        // behind the mark that a peer remembers of it, it was replaced by an older copy.
         networks.peers.high_water.attach_own_disk(OwnDisk {
             identity: Arc::clone(&identity),
             log: storage.log.gauge(),
@@ -172,7 +174,7 @@ impl Consensus {
         };
         tasks.spawn_elections();
         tasks.spawn_log_purger(purger_gauge, raft::retention_limits(&config.log));
-        let mismatches = tasks.spawn_peer_probe(storage.audit.every_entries());
+        let config_mismatches = tasks.spawn_peer_probe(storage.audit.every_entries());
         // The gate says whether this master may serve as leader. It starts closed (`false`).
         let (serving_gate, gate_rx) = watch::channel(false);
         let LeadershipChannels {
@@ -201,9 +203,9 @@ impl Consensus {
             clock,
             timing,
             limits: config.limits,
-            in_flight,
+            in_flight: in_flight_permits,
             proposals: Arc::default(),
-            log,
+            log: log_gauge,
             startup_read_time,
             leadership,
             session,
@@ -216,7 +218,7 @@ impl Consensus {
             audit: storage.audit,
             autopilot: config.autopilot,
             health_history: Mutex::default(),
-            mismatches,
+            mismatches: config_mismatches,
             peer_statuses: tasks.peer_statuses,
             outgoing: storage.outgoing,
             snapshots: storage.snapshots,

@@ -1,6 +1,8 @@
-//! Spawning of the background tasks around the Raft core: ticker, fast election, peer probe, server, watchdog.
+//! Spawning of the background tasks around the Raft core: gauges, elections, peer probe, log purger, RPC server,
+//! terms, bootstrap and watchdog.
 //!
-//! The parameter `process` is the unique id of this run of the program.
+//! The parameter `process` is the unique id of this run of the program. `serving_gate` is the flag that request
+//! handlers check before they serve a client as leader.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -42,7 +44,8 @@ pub(super) struct ServedStorage {
     pub(super) disk_monitor: Arc<DiskMonitor>,
 }
 
-/// Starts the gauges of all bounded queues and caches; returns the semaphore for proposals in flight.
+/// Starts the gauges of all bounded queues and caches; returns the semaphore that limits the bytes of proposals in
+/// flight, which one of them measures.
 pub(super) fn spawn_gauges(
     limits: &Limits,
     log: &LogStore,
@@ -190,8 +193,7 @@ impl TaskContext {
         leadership: watch::Receiver<Leadership>,
     ) -> watch::Sender<bool> {
         let (stop, mut stopping) = watch::channel(false);
-        let slot: RaftSlot = Arc::new(OnceLock::new());
-        let _ = slot.set(self.raft.clone());
+        let slot: RaftSlot = Arc::new(OnceLock::from(self.raft.clone()));
         let build_version = self.peer_statuses.own_build_version();
         let service = RaftService {
             gate: Arc::clone(&self.networks.gate),

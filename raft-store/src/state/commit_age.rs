@@ -29,7 +29,8 @@ impl CommitAge {
         self.0.store(us, Ordering::Relaxed);
     }
 
-    /// Resets the age: the leader writes no periodic entries, so an old entry proves nothing.
+    /// Resets the age without a new entry. This is for a leader of an older release, which writes no periodic entries:
+    /// under it, an old entry may only mean that the cluster is idle.
     pub(crate) fn reset(&self) {
         self.note_applied();
     }

@@ -1,10 +1,8 @@
 //! The Raft state machine: decodes committed entries, applies them, publishes the state and returns verdicts.
 //!
-//! Entries are applied in place. If one panics, the state is rebuilt from the last published state and the entries
-//! since, and the proposer gets a refusal. That is the same on every master, because the same entry meets the same
-//! state. (A clone per entry is cheap itself, but everything that the entry touches would then be copied, because the
-//! clone shares it.) An entry that does not decode halts this master instead, since it cannot know how the others will
-//! apply it.
+//! An entry that panics may leave the state half changed. The state is then rebuilt from the last published one and the
+//! entries since, and the proposer gets a refusal. Every master does the same, because the same entry meets the same
+//! state. An entry that does not decode halts this master instead, since it cannot know how the others will apply it.
 //!
 //! Applying a proposal yields a *verdict*, the result for its proposer, and *effects*, the work that follows for the
 //! leader. To *publish* the state is to make it visible to readers, which happens once per chunk of entries.
@@ -18,7 +16,7 @@ use futures::{Stream, StreamExt as _};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use regency_log_engine::{Progress, failpoint};
-use regency_state::{ApplyResult, Command, Proposal, Refusal, State, Verdict};
+use regency_state::{ApplyResult, Command, Proposal, Refusal, State};
 use regency_types::Term;
 use tokio::sync::watch;
 
@@ -178,11 +176,7 @@ impl StateMachine {
         if skip_record.is_some_and(|skip| skip.digest == SkippedEntry::digest_of(bytes)) {
             metrics::skipped();
             tracing::warn!(log_index = at.index, "skipping poisoned log entry");
-            return Ok(ApplyResult {
-                verdict: poisoned(at),
-                effects: Vec::new(),
-                operations: Vec::new(),
-            });
+            return Ok(poisoned(at));
         }
         let proposal = regency_stored::decode_proposal(bytes).map_err(|error| {
             tracing::error!(
@@ -222,16 +216,13 @@ impl StateMachine {
                     bytes = bytes.len(),
                     "panic while applying log entry; rejected on all masters"
                 );
-                Ok(ApplyResult {
-                    verdict: poisoned(at),
-                    effects: Vec::new(),
-                    operations: Vec::new(),
-                })
+                Ok(poisoned(at))
             }
         }
     }
 
-    /// Rebuilds the state as it was before the entry that panicked.
+    /// Rebuilds the state as it was before the entry that panicked. A clone before each entry would be simpler, but the
+    /// state is copy-on-write, so every entry would then copy all that it touches.
     fn rebuild_state(&self) -> io::Result<State> {
         let mut state = self.published.borrow().state.clone();
         for (index, bytes) in &self.unpublished {
@@ -260,12 +251,14 @@ fn check_feature_level(cluster: u32, supported: u32) -> io::Result<()> {
 }
 
 /// Returns the refusal for an entry that panicked, or that an operator decided to skip.
-fn poisoned(at: LogId) -> Verdict {
+fn poisoned(at: LogId) -> ApplyResult {
     // The text must be the same on all masters, so it omits the panic's details.
-    Err(Refusal::Internal(format!(
-        "entry {} broke an invariant",
-        at.index
-    )))
+    let message = format!("entry {} broke an invariant", at.index);
+    ApplyResult {
+        verdict: Err(Refusal::Internal(message)),
+        effects: Vec::new(),
+        operations: Vec::new(),
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -285,7 +278,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut responses = Vec::with_capacity(chunk.len());
             let mut effects = Vec::new();
             let mut bytes_since_yield = 0;
-            let mut states = Vec::new();
+            let mut applied_entries = Vec::new();
             let has_entry_receiver = self.entries.has_receiver();
             for item in chunk {
                 let (entry, responder) = item?;
@@ -319,7 +312,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 self.progress.advance(1);
                 self.audit.on_applied(at.index, &self.state);
                 if has_entry_receiver {
-                    states.push(AppliedEntry {
+                    applied_entries.push(AppliedEntry {
                         index: at.index,
                         state: self.state.clone(),
                         operations,
@@ -336,7 +329,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             // Publish first, so that the receiver of a verdict or an effect sees the matching state.
             self.publish();
-            for entry in states {
+            for entry in applied_entries {
                 self.entries.put(entry);
             }
             for batch in effects {
@@ -397,10 +390,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             Ok((loaded, file))
         })
         .await??;
-        let old = (self.state.clone(), self.published.borrow().clone());
+        // Freeing a large state is slow. These clones keep the old one alive until another thread drops it.
+        let old_state = (self.state.clone(), self.published.borrow().clone());
         self.replace_with_snapshot(loaded, file);
-        // Freeing a large state is slow, so do it off this thread.
-        regency_runtime::spawn_blocking(move || drop(old));
+        regency_runtime::spawn_blocking(move || drop(old_state));
         Ok(())
     }
 
