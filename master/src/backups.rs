@@ -29,7 +29,8 @@ impl LastBackup {
         document::decode(state.document(KEY)?).ok()
     }
 
-    /// The record after a report. A time in the future is not kept, because it would hide that backups have stopped.
+    /// The record after a client reports a backup from `saved_ms`: the newer of the two backups. A time in the future
+    /// would hide that backups have stopped, so such a report is lowered to `now`, and such a record is ignored.
     pub(crate) fn after_report(previous: Option<Self>, saved_ms: u64, now: WallTime) -> Self {
         let previous_ms = previous.map(|it| it.saved_ms).filter(|it| *it <= now.0);
         Self {
@@ -42,6 +43,7 @@ impl LastBackup {
 pub(crate) fn age(state: &State, now: WallTime) -> Option<Duration> {
     let age_ms = match LastBackup::from_state(state) {
         Some(backup) => now.0.saturating_sub(backup.saved_ms),
+        // Cluster time counts from the creation of the cluster.
         None => state.now().0,
     };
     if state.feature_level() < KIND.feature_level {

@@ -54,6 +54,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     // Check the flags, and read the files that they name.
     let this_peer = own_peer(&flags)?;
     let (tls, access) = flags.security.load(flags.id, flags.ip)?;
+    // The defaults are written back, so that the flags which this master reports show the ports in use.
     let http_port = *flags.port.get_or_insert(this_peer.http);
     let agent_port = *flags.agent_port.get_or_insert(this_peer.agent);
     let raft_port = *flags.raft_port.get_or_insert(this_peer.raft);
@@ -281,39 +282,15 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     regency_telemetry::systemd::notify_ready();
 
     // Run until a signal, the removal of this master, or a failure.
-    let log_stopping = |reason: String| {
-        let node = flags.id;
-        ClusterEvent::MasterStopping { node, reason }.log();
-    };
-
     let result = tokio::select! {
         signal = stop_signal() => {
-            log_stopping(signal.context("cannot wait for signals")?.to_string());
+            log_stopping(flags.id, signal.context("cannot wait for signals")?.to_string());
             Ok(())
         }
-        removed = consensus.wait_for_exclusion() => match removed {
-            Exclusion::Left { index } => {
-                log_stopping(format!(
-                    "removed from the cluster by log entry {index}; its data directory can be deleted"
-                ));
-                Ok(())
-            }
-            Exclusion::IdUsed { cluster, known } => Err(anyhow!(
-                "--id {} was that of a member that was removed from cluster {cluster} (its data \
-                 directory was {known}) and is never used again; start this master with an id \
-                 never used before",
-                flags.id
-            )),
-        },
+        exclusion = consensus.wait_for_exclusion() => exit_after_exclusion(flags.id, exclusion),
         reason = consensus.halted() => Err(anyhow!("this master halted: {reason}")),
-        task_result = &mut autopilot => match task_result {
-            Ok(()) => Ok(()),
-            Err(error) => Err(anyhow!(error).context("autopilot failed")),
-        },
-        task_result = supervisor => match task_result {
-            Ok(()) => Ok(()),
-            Err(error) => Err(anyhow!(error).context("the leader's supervisor failed")),
-        },
+        task_result = &mut autopilot => task_result.context("autopilot failed"),
+        task_result = supervisor => task_result.context("the leader's supervisor failed"),
     };
     autopilot.abort();
     // Leadership is handed over before any stream is cut.
@@ -323,6 +300,29 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     result
 }
 
+fn log_stopping(node: u64, reason: String) {
+    ClusterEvent::MasterStopping { node, reason }.log();
+}
+
+/// A master that is removed from its cluster exits normally. One that reuses the id of a removed master fails.
+fn exit_after_exclusion(node: u64, exclusion: Exclusion) -> anyhow::Result<()> {
+    match exclusion {
+        Exclusion::Left { index } => {
+            let reason = format!(
+                "removed from the cluster by log entry {index}; its data directory can be deleted"
+            );
+            log_stopping(node, reason);
+            Ok(())
+        }
+        Exclusion::IdUsed { cluster, known } => Err(anyhow!(
+            "--id {node} was that of a member that was removed from cluster {cluster} (its data \
+             directory was {known}) and is never used again; start this master with an id \
+             never used before"
+        )),
+    }
+}
+
+/// This master's entry in `--peers`: the host and ports at which the others reach it.
 fn own_peer(flags: &MasterFlags) -> anyhow::Result<crate::flags::Peer> {
     let this_peer = flags.peers.iter().find(|peer| peer.id == flags.id).cloned();
     this_peer.ok_or_else(|| {

@@ -6,7 +6,7 @@
 use prost::Message as _;
 use regency_auth::{AccessDenied, Action, Caller, operation};
 use regency_resources::{Reservation, Resources};
-use regency_state::model::{FrameworkSpec, OwnedId, RoleConfig};
+use regency_state::model::{Framework, FrameworkSpec, OwnedId, RoleConfig};
 use regency_state::{Command, ResourceOperation, State, UpdatePool};
 use regency_types::TaskKey;
 use regency_wire::v1::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
@@ -87,15 +87,32 @@ fn may_end_task_otherwise(caller: &Caller, state: &State, key: &TaskKey) -> bool
     let Some(framework) = state.framework(&key.framework) else {
         return false;
     };
-    let is_allowed = |action, object: &str| caller.is_allowed(action, Some(object));
-    if !regency_workload::framework::is_builtin_id(framework.id.as_str()) {
-        let owner = state.owner(&OwnedId::Framework(framework.id.clone()));
-        let mut roles = framework.spec.roles.iter();
-        let is_scheduler = owner.is_some()
-            && owner == caller.principal()
-            && roles.all(|role| is_allowed(Action::RegisterFrameworks, role));
-        return is_scheduler || is_allowed(Action::TeardownFrameworks, owner.unwrap_or_default());
+    if regency_workload::framework::is_builtin_id(framework.id.as_str()) {
+        may_manage_app_or_job(caller, state, framework, key)
+    } else {
+        may_control_framework(caller, state, framework)
     }
+}
+
+/// Whether the caller may act as the framework's scheduler, or tear it down.
+fn may_control_framework(caller: &Caller, state: &State, framework: &Framework) -> bool {
+    let is_allowed = |action, object: &str| caller.is_allowed(action, Some(object));
+    let owner = state.owner(&OwnedId::Framework(framework.id.clone()));
+    let mut roles = framework.spec.roles.iter();
+    let is_scheduler = owner.is_some()
+        && owner == caller.principal()
+        && roles.all(|role| is_allowed(Action::RegisterFrameworks, role));
+    is_scheduler || is_allowed(Action::TeardownFrameworks, owner.unwrap_or_default())
+}
+
+/// Whether the caller may see and run the app or job that a task of a built-in framework belongs to.
+fn may_manage_app_or_job(
+    caller: &Caller,
+    state: &State,
+    framework: &Framework,
+    key: &TaskKey,
+) -> bool {
+    let is_allowed = |action, object: &str| caller.is_allowed(action, Some(object));
     // Completed tasks count, so that a kill just after the task's end is not reported as a denial.
     let completed_task = || {
         framework

@@ -28,6 +28,7 @@ pub(crate) async fn authenticate(
         &head.method,
         head.uri.path(),
     );
+    // To read the endpoints of tasks, an agent needs no credentials beyond its TLS certificate.
     let is_agent = route == RouteAccess::Endpoints && agent_name(&head).is_some();
     let realm = if is_agent { Realm::Open } else { realm };
     let caller = access.admit(&head, realm).await?;

@@ -112,7 +112,8 @@ impl ViewFilter {
         if self.caller.is_allowed_for_all_objects(Action::ViewTasks) {
             return;
         }
-        // A retained status does not name the user of its task, so only those of the caller's own frameworks are shown.
+        // An explanation may quote the status of a refused launch or a lost task. Such a status does not name the task's
+        // user, which the ACL needs, so the caller sees only those of its own frameworks.
         let is_own = |id: &FrameworkId| {
             let owner = input.state.owner(&OwnedId::Framework(id.clone()));
             owner.is_some() && owner == self.caller.principal()
@@ -182,7 +183,12 @@ impl ViewFilter {
                 .may(Action::ViewFrameworks, Some(framework_user(user)))
     }
 
-    fn shows_task(&self, user: &str, task: &Task, executor: Option<&Arc<Executor>>) -> bool {
+    fn shows_task(
+        &self,
+        default_user: &str,
+        task: &Task,
+        executor: Option<&Arc<Executor>>,
+    ) -> bool {
         if self.caller.is_allowed_for_all_objects(Action::ViewTasks) {
             return true;
         }
@@ -190,7 +196,7 @@ impl ViewFilter {
         info.executor =
             executor.map(|executor| query::executor::executor_info_without_secrets(executor));
         self.caller
-            .may(Action::ViewTasks, Some(task_user(&info, user)))
+            .may(Action::ViewTasks, Some(task_user(&info, default_user)))
     }
 }
 

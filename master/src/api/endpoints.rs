@@ -1,4 +1,6 @@
-//! The route `/regency/endpoints`, and the task that publishes for its streams. Every master answers itself.
+//! The route `/regency/endpoints`, and the task that publishes for its streams. No request is forwarded to the leader.
+//!
+//! The route lists the addresses of tasks. Its stream is lines of JSON: the whole list first, and then the changes.
 //!
 //! A *follower* is a client of the stream here (`?follow=true`), usually `regency discovery`, and not a Raft
 //! follower.
@@ -34,7 +36,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// A line costs a write for each follower. With this pause after it, a busy cluster sends fewer and longer lines, and
 /// spends a bounded share of its time on them.
 const PAUSE_PER_FOLLOWER: Duration = Duration::from_micros(800);
-/// Longer than an election.
+/// A master counts as behind if no read barrier succeeds for this long, which is longer than an election.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(1500);
 const BARRIER_RETRY: Duration = Duration::from_millis(100);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,15 +90,21 @@ fn authorize(request: &RequestContext, names_app: bool) -> Result<EndpointScope,
             .access
             .caller(Some(name))
             .authorize(Action::RegisterAgents, None)?;
-    } else if !may_view_all_endpoints(request.caller()) {
-        if names_app {
-            return Ok(EndpointScope::VisibleApp);
-        }
-        request.caller().authorize(Action::ViewEndpoints, None)?;
+        return Ok(EndpointScope::All);
     }
+    if may_view_all_endpoints(request.caller()) {
+        return Ok(EndpointScope::All);
+    }
+    if names_app {
+        return Ok(EndpointScope::VisibleApp);
+    }
+    // The caller lacks this right. The call records the refusal, and succeeds only if the ACLs are not enforced.
+    request.caller().authorize(Action::ViewEndpoints, None)?;
     Ok(EndpointScope::All)
 }
 
+/// Streams the endpoints, beginning with a list that includes the log entry `index`. The stream ends when credentials or
+/// ACLs change, so that its client is authorized again.
 async fn follow(request: RequestContext, index: u64) -> Result<Response, WorkloadError> {
     let RequestContext { cx, rights, .. } = request;
     // Until the agents report, a restored cluster has only the tasks of its backup. Clients keep their newer endpoints.
@@ -174,10 +182,14 @@ async fn wait_until_behind(cx: MasterContext) {
     }
 }
 
+fn pause_after_line(n_followers: usize) -> Duration {
+    (PAUSE_PER_FOLLOWER * n_followers as u32).clamp(PAUSE_MIN, HEARTBEAT_INTERVAL)
+}
+
 /// Publishes changes until no follower is left, or this master falls behind, so that followers switch to another
 /// master.
 async fn publish_while_followed(cx: &MasterContext) {
-    let mut lag = pin!(wait_until_behind(cx.clone()));
+    let mut fallen_behind = pin!(wait_until_behind(cx.clone()));
     let mut states = cx.consensus.state();
     let mut last_line = Instant::now();
     while cx.endpoints.n_followers() > 0 {
@@ -193,19 +205,18 @@ async fn publish_while_followed(cx: &MasterContext) {
             cx.endpoints.send_heartbeat();
             last_line = Instant::now();
         }
-        let n_writes = if has_changes {
-            cx.endpoints.n_followers()
+        let pause = if has_changes {
+            pause_after_line(cx.endpoints.n_followers())
         } else {
-            0
+            PAUSE_MIN
         };
-        let pause = (PAUSE_PER_FOLLOWER * n_writes as u32).clamp(PAUSE_MIN, HEARTBEAT_INTERVAL);
         let next_state = async {
             sleep(pause).await;
             states.changed().await
         };
         tokio::select! {
             biased;
-            () = &mut lag => return,
+            () = &mut fallen_behind => return,
             changed = next_state => if changed.is_err() { return },
             () = sleep_until(last_line + HEARTBEAT_INTERVAL) => {}
         }

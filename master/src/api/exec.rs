@@ -183,7 +183,7 @@ impl<'a> SessionContainer<'a> {
             .filter(|(_, run_as)| request.rights.may_view(Some(run_as)))
             .ok_or_else(|| Error::unknown("Running task", &session.task))?;
         authorize(request.caller(), &run_as)?;
-        let parent = TaskStatus::decode(task.status.clone())
+        let task_container = TaskStatus::decode(task.status.clone())
             .ok()
             .and_then(|status| status.container_status?.container_id);
         // A task is STARTING while its init steps run, so a member may already have a container.
@@ -200,9 +200,9 @@ impl<'a> SessionContainer<'a> {
         if !has_container {
             return Err(not_running().into());
         }
-        let parent = parent.ok_or_else(not_running)?;
+        let task_container = task_container.ok_or_else(not_running)?;
         let agent = state.agent(&task.agent).ok_or_else(not_running)?;
-        let mut parent = json!(parent);
+        let mut parent = json!(task_container);
         if let Some(name) = &session.member {
             check_member(&task_info_without_secrets(task), name)?;
             parent = json!({"value": members::nested_container_id(name), "parent": parent});

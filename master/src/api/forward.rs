@@ -88,7 +88,8 @@ pub(crate) async fn to_leader(
         };
         let is_repeatable =
             head.method.is_safe() || local_response.extensions().get::<Idempotent>().is_some();
-        // The deadline starts only now, because the handler may itself have waited for a leader.
+        // The search for a reachable leader begins at the first redirect, and not at `start`, because the local handler
+        // may have waited for an election.
         let deadline =
             *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
         // A frozen leader never responds, so the wait ends when another master leads. If the request cannot be
@@ -104,7 +105,8 @@ pub(crate) async fn to_leader(
             biased;
             result = forwarder.send(&leader, &head, body.clone()) => result,
             () = replaced => {
-                if !is_repeatable || start.elapsed() >= ANSWER_TIMEOUT {
+                let may_resend = is_repeatable && start.elapsed() < ANSWER_TIMEOUT;
+                if !may_resend {
                     return unknown_outcome(&leader, "another master leads now");
                 }
                 count_forwarded("repeated");
@@ -139,8 +141,8 @@ pub(crate) async fn to_leader(
     }
 }
 
-/// Pauses for [`RETRY_INTERVAL`]. A repeatable request goes on as soon as a new leader is elected. The others are the
-/// writes of Mesos' API, whose handlers would not wait for that leader to begin serving.
+/// Pauses for [`RETRY_INTERVAL`], or for a repeatable request only until a new leader is elected. Any other request is a
+/// write of Mesos' API, which gains nothing by arriving early: its handler does not wait until a new leader is ready.
 async fn pause_before_retry(successor: &mut SuccessorWatch, leader: &str, is_repeatable: bool) {
     tokio::select! {
         () = sleep(RETRY_INTERVAL) => {}

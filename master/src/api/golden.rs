@@ -51,7 +51,7 @@ fn shapes(situation: &str) -> Vec<(String, Exchange)> {
 /// The captured request, with its masked ids replaced by those of the test master.
 fn request(exchange: &Exchange, master: &TestMaster) -> Request {
     let ids = &master.ids;
-    let here = |text: &str| {
+    let with_own_ids = |text: &str| {
         unmasked(text, |kind, _| match kind {
             "FRAMEWORK" => ids.framework.clone(),
             "AGENT" => ids.agent.clone(),
@@ -66,10 +66,10 @@ fn request(exchange: &Exchange, master: &TestMaster) -> Request {
         method: exchange.request.method.clone(),
         path: exchange.request.path.clone(),
         headers: headers
-            .map(|(name, value)| (name.clone(), here(value)))
+            .map(|(name, value)| (name.clone(), with_own_ids(value)))
             .collect(),
         body: match std::str::from_utf8(body) {
-            Ok(text) => here(text).into_bytes(),
+            Ok(text) => with_own_ids(text).into_bytes(),
             Err(_) => body.clone(),
         },
     }
@@ -99,9 +99,9 @@ async fn compare(master: &TestMaster, case: &str, expected: &Exchange) -> Vec<De
 }
 
 /// Collects the JSON paths of each event type, reading events until `is_last` matches.
-async fn events(
+async fn collect_event_paths(
     master: &mut TestMaster,
-    all: &mut BTreeMap<String, Paths>,
+    paths_by_type: &mut BTreeMap<String, Paths>,
     mut is_last: impl FnMut(&serde_json::Value) -> bool,
 ) {
     loop {
@@ -111,9 +111,9 @@ async fn events(
         let Shape::Json(_, paths) = shape_of(&text) else {
             panic!("an event is JSON: {text}");
         };
-        let of_name = all.entry(name).or_default();
+        let known_paths = paths_by_type.entry(name).or_default();
         for (path, kinds) in paths {
-            of_name.entry(path).or_default().extend(kinds);
+            known_paths.entry(path).or_default().extend(kinds);
         }
         if is_last(&event) {
             return;
@@ -123,16 +123,16 @@ async fn events(
 
 #[tokio::test]
 async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differences() {
-    let mut all = Vec::new();
-    let mut n = 0;
+    let mut deviations = Vec::new();
+    let mut n_cases = 0;
     let mut master = TestMaster::start().await;
     for (case, expected) in shapes("errors-of-frameworks") {
-        all.extend(compare(&master, &case, &expected).await);
-        n += 1;
+        deviations.extend(compare(&master, &case, &expected).await);
+        n_cases += 1;
     }
     for (case, expected) in shapes("subscribe-errors") {
-        all.extend(compare(&master, &case, &expected).await);
-        n += 1;
+        deviations.extend(compare(&master, &case, &expected).await);
+        n_cases += 1;
     }
     for (case, expected) in shapes("session") {
         let name = case.rsplit('/').next().unwrap_or_default();
@@ -141,29 +141,29 @@ async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differe
         if name.starts_with("93") || name.starts_with("stream") {
             master = TestMaster::start().await;
         }
-        all.extend(compare(&master, &case, &expected).await);
-        n += 1;
+        deviations.extend(compare(&master, &case, &expected).await);
+        n_cases += 1;
     }
     let mut master = TestMaster::start().await;
     master.run_lifecycle().await;
     let mut ours = BTreeMap::new();
-    events(&mut master, &mut ours, |event| {
+    collect_event_paths(&mut master, &mut ours, |event| {
         // A FAILURE without an executor reports the loss of the agent.
         event["type"] == "FAILURE" && event["failure"]["executor_id"].is_null()
     })
     .await;
     master.fail_over().await;
-    events(&mut master, &mut ours, |event| event["type"] == "ERROR").await;
+    collect_event_paths(&mut master, &mut ours, |event| event["type"] == "ERROR").await;
     for (folder, ours) in [
         ("framework-stream", ours),
         ("framework-stream-older", legacy_framework_events().await),
     ] {
         for (case, expected) in shapes(folder) {
-            all.extend(compare_event(&case, &expected, &ours));
-            n += 1;
+            deviations.extend(compare_event(&case, &expected, &ours));
+            n_cases += 1;
         }
     }
-    judge(SCHEDULER_DIFFERENCES, &all, n, FRAMEWORKS);
+    judge(SCHEDULER_DIFFERENCES, &deviations, n_cases, FRAMEWORKS);
 }
 
 /// The events sent to a framework with one role and no capabilities.
@@ -171,21 +171,21 @@ async fn legacy_framework_events() -> BTreeMap<String, Paths> {
     let mut ours = BTreeMap::new();
     let mut master = TestMaster::start().await;
     master.subscribe_legacy().await;
-    events(&mut master, &mut ours, |event| event["type"] == "OFFERS").await;
+    collect_event_paths(&mut master, &mut ours, |event| event["type"] == "OFFERS").await;
     master.launch_as_legacy().await;
+    // A framework without capabilities gets TASK_LOST instead of TASK_DROPPED.
+    let expected = ["TASK_ERROR", "TASK_KILLED", "TASK_LOST"];
     let mut states = BTreeSet::new();
-    while states.len() < 3 {
-        events(&mut master, &mut ours, |event| {
+    while states.len() < expected.len() {
+        collect_event_paths(&mut master, &mut ours, |event| {
             let state = event["update"]["status"]["state"].as_str();
             state.is_some_and(|state| states.insert(state.to_owned()))
         })
         .await;
     }
-    // A framework without capabilities gets TASK_LOST instead of TASK_DROPPED.
-    let expected = ["TASK_ERROR", "TASK_KILLED", "TASK_LOST"];
     assert!(states.iter().eq(expected), "{states:?}");
     master.lose_agent().await;
-    events(&mut master, &mut ours, |event| event["type"] == "FAILURE").await;
+    collect_event_paths(&mut master, &mut ours, |event| event["type"] == "FAILURE").await;
     ours
 }
 

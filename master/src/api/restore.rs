@@ -68,15 +68,7 @@ fn plan_release(
     if releases_apps {
         add_app_releases(&mut release, base, apps, bytes_max)?;
     }
-    let scope = drains.map(|mode| match mode {
-        DrainRelease::Resume => "everything".to_owned(),
-        DrainRelease::Discard => "drains (discarded)".to_owned(),
-    });
-    let object = audit::abbreviated_list(
-        scope
-            .into_iter()
-            .chain(apps.iter().map(ToString::to_string)),
-    );
+    let object = audited_object(apps, drains);
     let mut change = Change::from(release.writes);
     if !release.commands.is_empty() {
         change.command = Some(Command::AtomicBatch(AtomicBatch {
@@ -90,6 +82,20 @@ fn plan_release(
         release.changes,
         release.n_remaining,
     ))
+}
+
+/// What the audit log names as released.
+fn audited_object(apps: &[PathId], drains: Option<DrainRelease>) -> String {
+    let scope = drains.map(|mode| match mode {
+        // Only a request without apps resumes the drains, and it releases all apps too.
+        DrainRelease::Resume => "everything".to_owned(),
+        DrainRelease::Discard => "drains (discarded)".to_owned(),
+    });
+    audit::abbreviated_list(
+        scope
+            .into_iter()
+            .chain(apps.iter().map(ToString::to_string)),
+    )
 }
 
 /// Adds the releases of as many apps as fit into `bytes_max`, and counts the others as remaining.
@@ -108,6 +114,7 @@ fn add_app_releases(
             .into_iter()
             .map(|id| format!("app {id} is released, and follows its definition in the backup")),
     );
+    // The writes also cover apps that are not held, but were still being compared with the agents' reports.
     if !writes.is_empty() {
         release.changes.push(format!(
             "{} app(s) can no longer be held by this restore",

@@ -48,19 +48,18 @@ pub(super) async fn list_groups(request: RequestContext) -> Reply<GroupList> {
 async fn groups_as_of(request: RequestContext, index: u64) -> Reply<GroupList> {
     request.require_leader().await?;
     let mut reports = request.cx.scaling.last_round.subscribe();
-    let report = reports.wait_for(|last_report| {
+    let recent_report = reports.wait_for(|last_report| {
         last_report
             .as_ref()
             .is_some_and(|report| report.index >= index)
     });
-    let report = tokio::time::timeout(ROUND_TIMEOUT, report)
-        .await
-        .ok()
-        .and_then(|result| result.ok()?.clone());
-    let mut status = report
-        .ok_or_else(|| WorkloadError::unavailable("the leader has not examined the groups yet"))?
-        .status
-        .clone();
+    let report = match tokio::time::timeout(ROUND_TIMEOUT, recent_report).await {
+        Ok(Ok(report)) => report.clone(),
+        Ok(Err(_)) | Err(_) => None,
+    };
+    let report = report
+        .ok_or_else(|| WorkloadError::unavailable("the leader has not examined the groups yet"))?;
+    let mut status = report.status.clone();
     let sees_all_workloads = request.rights.may_view(None);
     if !sees_all_workloads {
         redact(&mut status);
@@ -83,6 +82,7 @@ fn redact(list: &mut GroupList) {
     }
 }
 
+/// Commits the write that `plan` makes for the named group, and returns the groups once the scaler has seen it.
 async fn change_group(
     request: RequestContext,
     action: &'static str,

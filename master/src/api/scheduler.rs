@@ -143,27 +143,7 @@ async fn dispatch(
 ) -> Response<Body> {
     let Parts { uri, headers, .. } = head;
     if call_type == Type::Subscribe {
-        let accept = headers
-            .get_all(ACCEPT)
-            .iter()
-            .filter_map(|v| v.to_str().ok());
-        let content = match ContentType::acceptable(accept) {
-            Ok(content) => content,
-            Err(error) => return responses::text(StatusCode::NOT_ACCEPTABLE, error.to_string()),
-        };
-        if headers.contains_key(STREAM_ID) {
-            return responses::text(
-                StatusCode::BAD_REQUEST,
-                "Subscribe calls should not include the 'Mesos-Stream-Id' header",
-            );
-        }
-        let stream = cx.ids.stream_id();
-        let context = call_context(cx, caller, leader);
-        return match Box::pin(scheduler::subscribe(context, stream, content, *call)).await {
-            Ok(events) => event_stream_response(content, stream, Body::from_stream(events)),
-            Err(SubscribeError::Refused(reason)) => error_stream(content, stream, &reason),
-            Err(SubscribeError::Failed(error)) => error::call_failed(&error, uri),
-        };
+        return handle_subscribe(cx, caller, leader, head, call).await;
     }
     let framework = match require_subscribed_framework(caller, leader, headers, &call).await {
         Ok(framework) => framework,
@@ -192,6 +172,38 @@ async fn dispatch(
         Ok(()) if call_type == Type::UpdateFramework => Response::new(Body::empty()),
         Ok(()) => responses::accepted(),
         Err(error) => error::call_failed(&error, uri),
+    }
+}
+
+/// Answers a SUBSCRIBE with the framework's stream of events.
+async fn handle_subscribe(
+    cx: &MasterContext,
+    caller: &Caller,
+    leader: &Arc<Leader>,
+    head: &Parts,
+    call: Box<Call>,
+) -> Response<Body> {
+    let Parts { uri, headers, .. } = head;
+    let accept = headers
+        .get_all(ACCEPT)
+        .iter()
+        .filter_map(|v| v.to_str().ok());
+    let content = match ContentType::acceptable(accept) {
+        Ok(content) => content,
+        Err(error) => return responses::text(StatusCode::NOT_ACCEPTABLE, error.to_string()),
+    };
+    if headers.contains_key(STREAM_ID) {
+        return responses::text(
+            StatusCode::BAD_REQUEST,
+            "Subscribe calls should not include the 'Mesos-Stream-Id' header",
+        );
+    }
+    let stream = cx.ids.stream_id();
+    let context = call_context(cx, caller, leader);
+    match Box::pin(scheduler::subscribe(context, stream, content, *call)).await {
+        Ok(events) => event_stream_response(content, stream, Body::from_stream(events)),
+        Err(SubscribeError::Refused(reason)) => error_stream(content, stream, &reason),
+        Err(SubscribeError::Failed(error)) => error::call_failed(&error, uri),
     }
 }
 

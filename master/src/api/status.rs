@@ -19,6 +19,24 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
     let outage = cx.consensus.write_outage();
     let timing = cx.consensus.timing_in_force();
     let ms = |d: std::time::Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
+    let members = status
+        .members
+        .into_iter()
+        .map(|member| MemberSummary {
+            id: member.node.0,
+            incarnation: member.incarnation.to_string(),
+            raft: member.raft,
+            http: member.http,
+            agent: member.agent,
+            voter: member.voter,
+            lag_entries: member.lag_entries,
+            feature_level_max: member
+                .build_version
+                .as_ref()
+                .map(|build| build.feature_level_max),
+            version: member.build_version.map(|build| build.version),
+        })
+        .collect();
     Json(Status {
         node_id: status.node.0,
         cluster_id: status.cluster.map(|c| c.to_string()),
@@ -84,24 +102,7 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
         snapshot_receiving: status.snapshot_receiving.map(snapshot_transfer),
         halted: status.halted,
         security: security(&cx),
-        members: status
-            .members
-            .into_iter()
-            .map(|member| MemberSummary {
-                id: member.node.0,
-                incarnation: member.incarnation.to_string(),
-                raft: member.raft,
-                http: member.http,
-                agent: member.agent,
-                voter: member.voter,
-                lag_entries: member.lag_entries,
-                feature_level_max: member
-                    .build_version
-                    .as_ref()
-                    .map(|build| build.feature_level_max),
-                version: member.build_version.map(|build| build.version),
-            })
-            .collect(),
+        members,
     })
 }
 

@@ -54,6 +54,15 @@ pub(crate) async fn streamed_body(
     if first.is_last {
         return Some(first.bytes.into());
     }
+    Some(chunked_body(first, chunks, n_unread))
+}
+
+/// The body of `first` and the chunks after it. Each chunk that is read wakes the writer.
+fn chunked_body(
+    first: Chunk,
+    chunks: mpsc::UnboundedReceiver<Chunk>,
+    n_unread: Arc<AtomicUsize>,
+) -> Body {
     // `None` means that the writer ended before its last chunk.
     let consume_chunk = move |chunk: Option<Chunk>| {
         let chunk = chunk.ok_or_else(|| io::Error::other("the response could not be completed"))?;
@@ -68,9 +77,7 @@ pub(crate) async fn streamed_body(
         let has_more = chunk.as_ref().is_some_and(|chunk| !chunk.is_last);
         Some((chunk, has_more.then_some(chunks)))
     });
-    Some(Body::from_stream(
-        stream::iter([Some(first)]).chain(rest).map(consume_chunk),
-    ))
+    Body::from_stream(stream::iter([Some(first)]).chain(rest).map(consume_chunk))
 }
 
 struct Chunk {

@@ -92,7 +92,8 @@ pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>
         ))
     });
     let id = write.await?.result;
-    // A retry gets the stored result of the first request, and so the id of another token.
+    // If a client repeats a request that was already committed, nothing is written and the result is the id of the
+    // first token. The text generated above then belongs to no stored token.
     if id != status.id {
         return Err(Error::Conflict(format!(
             "this request has already created the token {id}, whose text is not stored; if you lack it, revoke it and create another"

@@ -17,7 +17,7 @@ use regency_types::AgentId;
 use regency_workload::{Error, Rights};
 
 use super::workload::{RequestContext, WorkloadError};
-use crate::scaling::statistics::{CONTAINERS, Container, StatisticsError, read_all};
+use crate::scaling::statistics::{CONTAINERS, Container, Statistics, StatisticsError, read_all};
 use crate::workload::run_as;
 
 /// The pause between the two readings.
@@ -106,30 +106,13 @@ fn agent_usage(
 ) -> AgentUsage {
     let allocations = resources_by_container(state, agent, rights);
     let error = readings.as_ref().err().map(ToString::to_string);
-    let readings = readings.unwrap_or_default();
-    let [first, second] = readings.each_ref().map(|containers| {
-        BTreeMap::from_iter(containers.iter().map(|container| {
-            (
-                (&*container.framework_id, &*container.executor_id),
-                &container.statistics,
-            )
-        }))
-    });
+    let [first, second] = readings.unwrap_or_default();
+    let first = statistics_by_container(&first);
+    let second = statistics_by_container(&second);
     let tasks = allocations
         .into_iter()
         .filter_map(|(key @ (framework, id), resources)| {
-            let old = first.get(&key)?;
-            let new = second
-                .get(&key)
-                .filter(|new| new.timestamp > old.timestamp)?;
-            let cpu_seconds = (new.cpu_seconds()? - old.cpu_seconds()?).max(0.0);
-            let elapsed_seconds = new.timestamp - old.timestamp;
-            let total = Consumption {
-                cpus_used: cpu_seconds / elapsed_seconds,
-                cpus: resources.scalar("cpus").to_f64(),
-                mem_used: new.mem_rss_bytes? / MIB,
-                mem: resources.scalar("mem").to_f64(),
-            };
+            let total = consumption(first.get(&key)?, second.get(&key)?, &resources)?;
             Some(TaskUsage {
                 framework: framework.to_owned(),
                 id: id.to_owned(),
@@ -155,6 +138,30 @@ fn agent_usage(
         error,
         machine: None,
     }
+}
+
+/// The statistics of each container, by framework id and executor id.
+fn statistics_by_container(containers: &[Container]) -> BTreeMap<(&str, &str), &Statistics> {
+    let entries = containers.iter().map(|container| {
+        let key = (&*container.framework_id, &*container.executor_id);
+        (key, &container.statistics)
+    });
+    entries.collect()
+}
+
+/// The use of one container between two readings; `None` if a value is missing or no time has passed.
+fn consumption(old: &Statistics, new: &Statistics, allocated: &Resources) -> Option<Consumption> {
+    let elapsed_seconds = new.timestamp - old.timestamp;
+    if elapsed_seconds <= 0.0 {
+        return None;
+    }
+    let cpu_seconds = (new.cpu_seconds()? - old.cpu_seconds()?).max(0.0);
+    Some(Consumption {
+        cpus_used: cpu_seconds / elapsed_seconds,
+        cpus: allocated.scalar("cpus").to_f64(),
+        mem_used: new.mem_rss_bytes? / MIB,
+        mem: allocated.scalar("mem").to_f64(),
+    })
 }
 
 /// The resources of each container's executor and visible tasks, by framework id and executor id. A task without an

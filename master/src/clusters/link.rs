@@ -122,8 +122,8 @@ impl PeerLink {
             "http"
         };
         let error = health.failure.as_ref().map(|it| it.last_error.clone());
-        // A poll takes a timeout for each frozen master, and fails only after the last. So an overdue summary is
-        // reported as an error before that.
+        // If all three masters of a peer hang, a poll fails only after three timeouts. To report the peer sooner, its
+        // summary counts as overdue once the poll has had time to skip one such master.
         let age_max = POLL_INTERVAL + self.timeout * 3 / 2;
         let last_success = health.last_success.as_ref();
         let is_overdue = last_success.is_none_or(|it| it.at.elapsed() > age_max);
@@ -164,8 +164,8 @@ impl PeerLink {
             })
     }
 
-    /// Checks that the last poll succeeded: the peer has the expected name and feature level. An older release would
-    /// give every forwarded caller the rights of this cluster's certificate.
+    /// Checks that the last poll succeeded: the peer has the expected name and feature level. Nothing may be forwarded
+    /// to a peer below that level, which would give the user the rights of this cluster's certificate.
     pub(crate) async fn check_usable(&self) -> anyhow::Result<()> {
         let mut changes = self.health.subscribe();
         // A recent failure may be only a failover, so wait for it to end or to persist.
@@ -174,13 +174,15 @@ impl PeerLink {
             None => health.last_success.is_some(),
         };
         drop(timeout(self.timeout, changes.wait_for(is_health_known)).await);
+        // Whether or not the wait timed out, the current health decides.
         match self.describe().error {
             Some(error) => Err(anyhow!(error)),
             None => Ok(()),
         }
     }
 
-    /// Sends a request to the first master that takes it. Also returns a future that completes when that master is found silent.
+    /// Sends a request to the first master that takes it. Also returns a future that completes when that master is
+    /// found silent, so that the caller can stop waiting for the rest of the response body.
     pub(crate) async fn forward(
         &self,
         mut head: Parts,

@@ -63,6 +63,10 @@ fn log_with_reasons(input: &ExplainInput, events: Vec<ClusterEvent>) {
     }
 }
 
+fn is_report_due(last_report: Option<ClusterTime>, now: ClusterTime) -> bool {
+    last_report.is_none_or(|time| now.since(time) >= REPEAT_INTERVAL)
+}
+
 /// The time at which each framework and role was last logged. A framework that declines all offers is stored
 /// with an empty role.
 #[derive(Debug, Default)]
@@ -89,13 +93,14 @@ impl ReportTimes {
         for wait in waits {
             let key = (wait.framework.clone(), wait.role.to_owned());
             let last_report = self.0.get(&key).copied();
-            let is_due = last_report.is_none_or(|time| now.since(time) >= REPEAT_INTERVAL);
+            let is_due = is_report_due(last_report, now);
             if is_due && events.len() < REPORTS_MAX {
                 events.push(ClusterEvent::FrameworkStarving {
                     framework_id: wait.framework.to_string(),
                     name: name(wait.framework).unwrap_or_default(),
                     role: wait.role.to_owned(),
                     waiting_seconds: wait.waited.0 / 1000,
+                    // Set by `log_with_reasons`.
                     reason: String::new(),
                 });
                 report_times.insert(key, now);
@@ -106,14 +111,15 @@ impl ReportTimes {
         for framework in stats.declining(now) {
             let key = (framework.clone(), String::new());
             let last_report = self.0.get(&key).copied();
-            let recent_report = last_report.filter(|time| now.since(*time) < REPEAT_INTERVAL);
-            if recent_report.is_none() {
+            if is_report_due(last_report, now) {
                 events.push(ClusterEvent::FrameworkDeclining {
                     framework_id: framework.to_string(),
                     name: name(framework).unwrap_or_default(),
                 });
+                report_times.insert(key, now);
+            } else if let Some(time) = last_report {
+                report_times.insert(key, time);
             }
-            report_times.insert(key, recent_report.unwrap_or(now));
         }
         self.0 = report_times;
         events

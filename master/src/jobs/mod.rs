@@ -66,7 +66,7 @@ pub(crate) struct Jobs {
     pub(crate) engine: Arc<tokio::sync::Mutex<Engine>>,
     /// Wakes the driver after a request, and for new offers.
     pub(crate) changed: Notify,
-    /// The last time at which this master removed history for lack of room.
+    /// The last time at which this master removed history of runs because the job store was short of room.
     pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
     /// `None` before the first round of a term.
     pub(crate) last_round: watch::Sender<Option<RoundReport>>,
@@ -188,11 +188,9 @@ impl Jobs {
     /// The caller's own budget, or for an administrator all.
     pub(crate) fn visible_budgets(&self, rights: &WorkloadRights) -> BudgetList {
         self.view(rights, None, |view| {
-            view.budgets(
-                rights
-                    .0
-                    .is_allowed_for_all_objects(Action::AdministerCluster),
-            )
+            let WorkloadRights(caller) = rights;
+            let is_administrator = caller.is_allowed_for_all_objects(Action::AdministerCluster);
+            view.budgets(is_administrator)
         })
     }
 
@@ -208,7 +206,8 @@ impl Jobs {
         })
     }
 
-    /// Like [`Self::view`], but the caller supplies the catalog.
+    /// Calls `read` with all that a [`View`] needs besides a catalog: the rights, the time, and what only the leader
+    /// knows, such as which agents are attached.
     pub(crate) fn with_reader<T>(
         &self,
         rights: &dyn Rights,

@@ -1,9 +1,11 @@
 //! The leader's input for explanations of why a framework or task waits: the allocator's view and local state.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use regency_allocator::Cycle;
-use regency_types::ClusterTime;
+use regency_state::State;
+use regency_types::{AgentId, ClusterTime};
 
 use super::exclusions::ExclusionCache;
 use super::{Leader, OFFER_TIMEOUT, allocation};
@@ -23,14 +25,36 @@ impl Leader {
         );
         ExclusionCache::default().apply_to(&state, &mut view);
         self.held_offers().exclude(&mut view, now);
-        // A full round would change the history of declines, which an explanation must not do.
+        // The explanation predicts the next full round: an allocation over all agents, in which declined resources are
+        // offered again. Annotating the view as such a round would change the history of declines, so the loop below
+        // marks the declines in the view alone.
         let is_full_round = false;
         self.decline_history()
             .annotate(&mut view, is_full_round, now);
-        // The next full round offers again what was declined since the last one.
         for decline in view.agents.iter_mut().flat_map(|agent| &mut agent.declined) {
             decline.may_be_offered_again = true;
         }
+        ExplainInput {
+            silences: self.silences_of_detached_agents(&state, &local_state, now),
+            view,
+            options: self.config.options.clone(),
+            cycle: Cycle { now, seed: now.0 },
+            local: local_state,
+            agent_timeout: self.config.agent_timeout,
+            unreachable_max: self.config.registry_limits.max_age,
+            offer_timeout: self.config.offer_timeout.unwrap_or(OFFER_TIMEOUT),
+            state,
+            frameworks_with_visible_statuses: None,
+        }
+    }
+
+    /// The time since the last contact with each registered agent that is not connected to this leader.
+    fn silences_of_detached_agents(
+        &self,
+        state: &State,
+        local_state: &LocalState,
+        now: ClusterTime,
+    ) -> BTreeMap<AgentId, Duration> {
         let now_ms = self.clock.monotonic_ms();
         let detached_agents = state.agents().filter(|agent| agent.is_registered());
         let detached_agents =
@@ -44,17 +68,6 @@ impl Leader {
                 silence_in_term.max(suspected_for.unwrap_or(Duration::ZERO)),
             )
         });
-        ExplainInput {
-            silences: silences.collect(),
-            view,
-            options: self.config.options.clone(),
-            cycle: Cycle { now, seed: now.0 },
-            local: local_state,
-            agent_timeout: self.config.agent_timeout,
-            unreachable_max: self.config.registry_limits.max_age,
-            offer_timeout: self.config.offer_timeout.unwrap_or(OFFER_TIMEOUT),
-            state,
-            frameworks_with_visible_statuses: None,
-        }
+        silences.collect()
     }
 }

@@ -8,7 +8,7 @@ use regency_telemetry::ClusterEvent;
 
 use super::Leader;
 
-/// Interval between checks. It leaves time for a member that is just being replaced by an older version.
+/// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the term ends.
@@ -17,7 +17,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let level = leader.consensus.feature_level_to_raise();
-        // Two consecutive checks must agree.
+        // Two consecutive checks must agree, in case a member is just being restarted with an older release.
         if let Some(level) = level
             && previous_level == Some(level)
         {

@@ -16,7 +16,7 @@ use regency_workload::restore;
 use super::Leader;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Agents that attach within this time share the entry that clears their suspicion.
+/// Agents that attach (connect to this leader) within this time share the log entry that clears their suspicion.
 const CLEARING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until the term ends.
@@ -43,25 +43,28 @@ async fn clear_suspicions_on_attachment(leader: &Leader) {
 }
 
 async fn commit(leader: &Leader, commands: Vec<Command>) {
-    let frees_resources = commands
+    // The resources of a suspect agent are not offered, so its return calls for an allocation round.
+    let clears_suspicion = commands
         .iter()
         .any(|it| matches!(it, Command::ClearSuspicion(_)));
-    // Proposed concurrently, so that no decision is stale. After a failure, the next period tries again.
+    // Proposed concurrently: a command that waited for the commit of others could be outdated by then. After a
+    // failure, the next period tries again.
     let proposals = commands.into_iter();
     join_all(proposals.map(|command| leader.consensus.propose(command))).await;
-    if frees_resources {
+    if clears_suspicion {
         leader.allocation_requests.request_full_round();
     }
 }
 
 async fn detect_silent_agents(leader: &Leader) {
-    // The first round is early, since the term may be short.
+    // The first round comes as soon as agents have had time to return, since the term may end within one `PERIOD`.
     let first_tick = tokio::time::Instant::now() + RETURN_WAIT_MIN;
     let mut period = tokio::time::interval_at(first_tick, PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Agents are expected to be in contact from this time on. Earlier silence does not count.
     let mut expected_since_ms = leader.began_ms;
-    // The suspicions in a backup are outdated.
+    // A cluster that was just restored from a backup has the suspicions of that time. They are outdated, and are
+    // cleared before any agent is judged.
     while restore::awaits_first_agent(&leader.state().state) {
         let commands = clear_suspicions(leader.state().state.agents());
         if commands.is_empty() {
@@ -78,7 +81,7 @@ async fn detect_silent_agents(leader: &Leader) {
         let Some(now) = leader.consensus.cluster_time() else {
             continue;
         };
-        // After a restore, silence counts from the first attachment.
+        // A restored cluster that no agent has found may be a copy for inspection, so silence does not count yet.
         if restore::awaits_first_agent(&leader.state().state) {
             expected_since_ms = now_ms;
         }

@@ -93,7 +93,7 @@ impl Mailbox {
             return Some(Mail::Sync);
         }
         if let Some(end) = &mut contents.end {
-            // The reason is delivered once. If the session reads on, it gets `Superseded`.
+            // An ended mailbox stays ended. The first read gets the actual reason, and any later read `Superseded`.
             return Some(Mail::End(std::mem::replace(end, AttachmentEnd::Superseded)));
         }
         if !takes_messages {

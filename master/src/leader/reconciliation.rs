@@ -36,7 +36,7 @@ impl Reconciliation {
         }
     }
 
-    /// A lower bound on the size of the answers; 0 if there are none.
+    /// A lower bound on the size of the answers, which counts against the stream's limit of unread bytes.
     fn answer_bytes_min(&self, state: &State, framework: &FrameworkId) -> usize {
         match self {
             Self::Explicit(items) => {
@@ -89,7 +89,8 @@ impl Leader {
         let Some(stream) = self.streams.get(framework) else {
             return;
         };
-        if bytes == 0 {
+        let has_nothing_to_answer = bytes == 0;
+        if has_nothing_to_answer {
             return;
         }
         let needs_answering_task = stream.queue_reconciliation(call, bytes);
@@ -128,6 +129,7 @@ async fn answer_all(leader: &Leader, stream: &FrameworkStream) {
                 statuses.into_iter().map(Event::update).collect()
             };
             loop {
+                // Nothing is sent once the call is fully answered, or the stream has ended.
                 let has_sent = stream.send_when_caught_up(&mut chunk).await;
                 if !has_sent {
                     break;

@@ -1,7 +1,8 @@
-//! The leader's duties after a restore: the preparation before it serves, and the steps that follow. The decisions are
-//! made in [`regency_workload::restore`].
+//! The leader's duties after the cluster was restored from a backup. The decisions are made in
+//! [`regency_workload::restore`].
 //!
-//! A *hold* keeps an engine from acting on data of the backup, which may be outdated, until an operator releases it.
+//! The backup may be outdated. So before it serves, the leader commits *holds*, which keep the engines of apps and jobs
+//! from acting on that data until an operator releases them. It then advances the restore through its phases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub(super) const PERIOD: Duration = Duration::from_millis(250);
 /// engines wait for a release.
 ///
 /// # Errors
-/// If an entry got no verdict. The leader must not serve, and may try again.
+/// If an entry was neither applied nor refused, as when leadership is lost. The leader must not serve, and may try again.
 pub(super) async fn prepare(consensus: &Consensus) -> Result<(), ProposeError> {
     let applied = consensus.state().get();
     if !restore::needs_preparation(&applied.state) {
@@ -54,9 +55,12 @@ pub(super) async fn prepare(consensus: &Consensus) -> Result<(), ProposeError> {
 /// The commands that prepare a restored cluster, one for each log entry.
 fn preparation_commands(state: &State, kind: RestoreKind, bytes_max: usize) -> Vec<Command> {
     let app_writes = match kind {
+        // Each app is marked to be checked against what the agents really run.
         RestoreKind::Restore => review_writes(&Catalog::from_state(state)),
+        // `--no-hold`: the empty list releases all apps.
         RestoreKind::RestoreWithoutHold => release_writes(&Catalog::from_state(state), &[])
             .expect("it names no app that could be unknown"),
+        // `regency recover` continues from a master's own data, not from a backup.
         RestoreKind::Recover => Vec::new(),
     };
     restore::preparation(state, kind, app_writes, bytes_max)
@@ -73,7 +77,7 @@ async fn abandon_preparation(consensus: &Consensus, error: String) -> Result<(),
     Ok(())
 }
 
-/// Runs until the term ends.
+/// Proposes each step of a restore when it is due. Never returns; it is dropped when the term ends.
 pub(crate) async fn run(leader: Arc<Leader>) {
     let was_restored = leader.state().state.ancestors().next().is_some();
     if !was_restored {

@@ -1,5 +1,7 @@
 //! The event stream of one subscribed framework, with the offers sent on it and its buffer of unread events.
 //!
+//! It also queues the framework's RECONCILE calls. A background task answers them only as fast as the framework reads.
+//!
 //! Methods whose names end in `_locked` are for a caller that already holds the stream's lock.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -63,12 +65,18 @@ struct Inner {
     events: Option<RecordSender>,
     /// Offers and inverse offers sent and not known to have ended.
     sent_offers: BTreeSet<OfferId>,
-    /// Queued RECONCILE calls, each with the minimum size of its answers.
-    reconciliations: VecDeque<(Reconciliation, usize)>,
+    reconciliations: VecDeque<QueuedReconciliation>,
     /// The sum of the sizes in `reconciliations`.
     reconciliation_bytes: usize,
     /// Whether a background task is answering `reconciliations`.
     is_reconciling: bool,
+}
+
+#[derive(Debug)]
+struct QueuedReconciliation {
+    call: Reconciliation,
+    /// The minimum size of its answers.
+    bytes: usize,
 }
 
 impl Inner {
@@ -130,11 +138,12 @@ impl FrameworkStream {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends all outstanding offers and updates under one lock, so that no other event comes between them. The stream
-    /// must already be registered: then every change that `state` lacks is sent afterwards.
+    /// Sends all outstanding offers and updates under one lock, so that no other event comes between them. The leader
+    /// must already route new events to this stream, or a change just after the call of `state` would be missed.
     pub(crate) fn send_outstanding(&self, state: impl FnOnce() -> State) {
         let mut inner = self.lock();
-        // The client cannot have read any of these events yet, so they do not count against `bytes_max`.
+        // This burst may exceed `bytes_max` before the framework can read anything. So the limit is lifted for it, and
+        // afterwards applies on top of what is unread.
         if let Some(events) = &inner.events {
             events.allow_more_bytes(usize::MAX);
         }
@@ -191,7 +200,9 @@ impl FrameworkStream {
         if inner.events.is_none() {
             return false;
         }
-        inner.reconciliations.push_back((call, bytes));
+        inner
+            .reconciliations
+            .push_back(QueuedReconciliation { call, bytes });
         inner.reconciliation_bytes += bytes;
         let was_reconciling = std::mem::replace(&mut inner.is_reconciling, true);
         !was_reconciling
@@ -207,7 +218,7 @@ impl FrameworkStream {
 
     pub(super) fn next_reconciliation(&self) -> Option<Reconciliation> {
         let mut inner = self.lock();
-        let (call, bytes) = inner.reconciliations.pop_front()?;
+        let QueuedReconciliation { call, bytes } = inner.reconciliations.pop_front()?;
         inner.reconciliation_bytes -= bytes;
         Some(call)
     }
@@ -281,7 +292,7 @@ impl FrameworkStream {
         }
     }
 
-    /// Sends the unacknowledged update at the head of a task's stream.
+    /// Sends a task's oldest unacknowledged update.
     pub(crate) fn send_update(&self, state: &State, task: &TaskKey) {
         self.send_update_locked(&mut self.lock(), state, task);
     }

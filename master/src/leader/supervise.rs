@@ -115,8 +115,8 @@ async fn lead(
         let _ = leadership.changed().await;
         return;
     };
-    // Unbounded, because the sender is a destructor, which cannot wait. The queue cannot grow: each subscription
-    // ends once, and the receiving duty never waits for anything else.
+    // Unbounded, because the sender is a destructor, which cannot wait. The queue stays short: the stream of
+    // a framework ends once, and the receiving duty never waits for anything else.
     let (stream_ends, stream_end_receiver) = mpsc::unbounded_channel();
     let began_ms = clock.monotonic_ms();
     let leader = Arc::new(Leader {
@@ -143,6 +143,8 @@ async fn lead(
         failover: takeover::FailoverProgress::new(&state.state, began_ms),
         has_ended: watch::Sender::new(false),
     });
+    // Three duties are not in `duties`, because each consumes a value of this term: `effects`, `stream_end_receiver`
+    // and `takeover`.
     let mut tasks = TaskSet::new();
     tasks.spawn_infallible("effects", effects::run(Arc::clone(&leader), effects));
     tasks.spawn_infallible(
@@ -153,8 +155,10 @@ async fn lead(
         duty.spawn(&leader, &mut tasks);
     }
     if let Some(takeover) = initial_leadership.takeover.clone() {
-        let record = takeover::run(Arc::clone(&leader), takeover);
-        tasks.spawn_infallible("leader-change", record);
+        tasks.spawn_infallible(
+            "leader-change",
+            takeover::run(Arc::clone(&leader), takeover),
+        );
     }
     ::metrics::counter!(metrics::TERMS_LED).increment(1);
     ClusterEvent::LeaderElected {
@@ -174,7 +178,8 @@ async fn lead(
             () = gate.closed() => break,
             changed = leadership.changed() => {
                 let latest_leadership = leadership.borrow_and_update().clone();
-                // `session` counts the times that this master began to lead, so it reveals a loss that was missed here.
+                // This master may have lost and regained leadership since the last look. `session` then differs,
+                // because it counts the times that this master began to lead.
                 let is_same_session = latest_leadership.session == initial_leadership.session;
                 let still_leads = latest_leadership.is_leader() && is_same_session;
                 if changed.is_err() || !still_leads {

@@ -1,4 +1,4 @@
-//! The metrics of peer clusters.
+//! The metrics of peer clusters: other Regency clusters, to which this one passes requests and runs of jobs.
 
 use regency_telemetry::Gauges;
 

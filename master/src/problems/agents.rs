@@ -108,7 +108,8 @@ fn add_agent_problems(observations: &Observations<'_>, agent: &Agent, problems: 
         );
     }
     let notices = observations.agent_notices.get(&agent.id);
-    for (kind, text) in notices.into_iter().flatten() {
-        add(kind, format!("agent {host}: {text}"));
+    // The agent reports these problems itself.
+    for (runbook, text) in notices.into_iter().flatten() {
+        add(runbook, format!("agent {host}: {text}"));
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `restore`, `scaling`, `stores`, `backups`, `clusters` | pure: from observations to problems |
-//! | `flags`, `peers` | pure: the notices that masters exchange about these, and their problems |
+//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `restore`, `recovered_frameworks`, `scaling`, `stores`, `backups`, `clusters` | pure: from observations to problems |
+//! | `flags`, `peers` | pure: flags that differ between masters, and `--peers` that belong to other clusters |
 //! | `process_report` | reports the observations of this process to the other masters |
 //! | `replication` | reads the problems of Raft replication at the leader |
 //! | `observe` | collects the observations at the leader |

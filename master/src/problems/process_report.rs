@@ -24,8 +24,8 @@ pub(crate) async fn report_process(
     shared_flags: SharedFlags,
     reachability: Arc<AgentReachability>,
 ) {
-    let (notice_sender, peer_notices) = watch::channel(Vec::new());
-    regency_runtime::spawn(search_foreign_peers(cx.clone(), notice_sender));
+    let (notice_sender, foreign_master_notices) = watch::channel(Vec::new());
+    regency_runtime::spawn(search_foreign_masters(cx.clone(), notice_sender));
     let mut period = tokio::time::interval(REPORT_PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -47,11 +47,11 @@ pub(crate) async fn report_process(
                 flags::shared_flags_notice(&shared_flags),
                 peers::ancestors_notice(&ancestors(&cx)),
             ])
-            .chain(peer_notices.borrow().clone())
+            .chain(foreign_master_notices.borrow().clone())
             .chain(reachability.notices())
             .chain(cx.secret_keys.notice(&cx.consensus.state().get().state));
-        // Of two notices of one kind the later wins. TLS notices about peer clusters therefore go first, so that a
-        // notice about the master's own TLS files replaces them.
+        // Of two notices of one kind the later wins. Notices about the TLS files for links to other clusters therefore
+        // go first, so that one about the master's own TLS files replaces them.
         let entries = cx.clusters.tls_notices(wall.0).into_iter().chain(entries);
         let notices: Notices = entries
             .map(|(kind, text)| (kind.to_owned(), text))
@@ -60,13 +60,15 @@ pub(crate) async fn report_process(
     }
 }
 
+/// The clusters from whose backups this one descends.
 fn ancestors(cx: &MasterContext) -> Vec<ClusterId> {
     let applied = cx.consensus.state().get();
     applied.state.ancestors().map(|it| it.cluster).collect()
 }
 
-/// Looks for peers of other clusters. A separate task, so that a silent peer does not delay the report.
-async fn search_foreign_peers(
+/// Looks for masters that are configured as Raft peers of this one, but belong to another cluster. A separate task, so
+/// that a silent one does not delay the report.
+async fn search_foreign_masters(
     cx: MasterContext,
     notice_sender: watch::Sender<Vec<(&'static str, String)>>,
 ) {

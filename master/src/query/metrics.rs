@@ -148,6 +148,12 @@ fn add_allocator_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
             offered_or_allocated.get(name).to_f64(),
         );
     }
+    add_quota_and_share_keys(view, &total, keys);
+    add_offer_filter_keys(view, keys);
+}
+
+/// Adds the number of decline filters of each role; 0 for a role of a framework that has none.
+fn add_offer_filter_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
     let mut filters: BTreeMap<&str, u64> = BTreeMap::new();
     for framework in view.state.frameworks() {
         for role in &framework.spec.roles {
@@ -157,7 +163,6 @@ fn add_allocator_keys(view: &View<'_>, keys: &mut BTreeMap<String, f64>) {
             *filters.entry(&filter.role).or_default() += 1;
         }
     }
-    add_quota_and_share_keys(view, &total, keys);
     for (role, n) in filters {
         let key = format!("allocator/mesos/offer_filters/roles/{role}/active");
         keys.insert(key, n as f64);

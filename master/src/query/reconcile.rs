@@ -127,40 +127,34 @@ fn unknown_task_status(
 ) -> TaskStatus {
     let agent_id = agent.and_then(|text| AgentId::new(text).ok());
     let agent_id = agent_id.as_ref();
-    let (task_state, message, unreachable) = match agent_id.and_then(|id| state.agent(id)) {
+    let mut unreachable_time = None;
+    let (task_state, message) = match agent_id.and_then(|id| state.agent(id)) {
         Some(agent) => match &agent.phase {
             AgentPhase::Registered => (
                 TaskState::Gone,
                 "Reconciliation: the agent has no such task",
-                None,
             ),
-            AgentPhase::Unreachable { wall, .. } => (
-                TaskState::Unreachable,
-                "Reconciliation: the agent is unreachable",
-                Some(time_info(*wall)),
-            ),
+            AgentPhase::Unreachable { wall, .. } => {
+                unreachable_time = Some(time_info(*wall));
+                (
+                    TaskState::Unreachable,
+                    "Reconciliation: the agent is unreachable",
+                )
+            }
             AgentPhase::Down { .. } => (
                 TaskState::Gone,
                 "Reconciliation: the agent's machine was taken down",
-                None,
             ),
         },
         None if agent_id.is_some_and(|id| state.is_gone(id)) => (
             TaskState::GoneByOperator,
             "Reconciliation: the agent was marked gone",
-            None,
         ),
         // An agent is removed only when none of its tasks runs any more.
-        None if agent_id.is_some_and(|id| was_issued_by_this_cluster(state, id)) => (
-            TaskState::Gone,
-            "Reconciliation: the agent was removed",
-            None,
-        ),
-        None => (
-            TaskState::Unknown,
-            "Reconciliation: the task is not known",
-            None,
-        ),
+        None if agent_id.is_some_and(|id| was_issued_by_this_cluster(state, id)) => {
+            (TaskState::Gone, "Reconciliation: the agent was removed")
+        }
+        None => (TaskState::Unknown, "Reconciliation: the task is not known"),
     };
     let mut status = TaskStatus::by_master(
         v1::TaskId {
@@ -174,11 +168,12 @@ fn unknown_task_status(
         message,
         timestamp.as_secs_f64(),
     );
-    status.unreachable_time = unreachable;
+    status.unreachable_time = unreachable_time;
     status
 }
 
-/// Whether this cluster gave out the id, to an agent that may be gone by now.
+/// Whether this cluster gave out the id, to an agent that may be gone by now. Such ids are `CLUSTER-S0`,
+/// `CLUSTER-S1` and so on.
 fn was_issued_by_this_cluster(state: &State, id: &AgentId) -> bool {
     let Some(cluster) = state.cluster() else {
         return false;

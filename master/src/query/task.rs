@@ -17,9 +17,8 @@ pub(crate) fn task_info_without_secrets(task: &Task) -> TaskInfo {
 
 /// The status history of a task, oldest first.
 ///
-/// Only the newest status is stored as the agent sent it; earlier ones have state and time. The container does not
-/// change, so every status gets it: clients look for it in the first as well as in the last. As in Mesos, a status that
-/// the masters made has no container, and the launch is not a status.
+/// Only the newest status is stored as the agent sent it; earlier ones have state and time. As in Mesos, the launch
+/// (TASK_STAGING) is not a status.
 pub(crate) fn statuses(task: &Task, capabilities: &Capabilities) -> Vec<TaskStatus> {
     let newest = last_agent_status(task);
     // The records are visited from the newest, so the agent's full status goes to the newest record with its state.
@@ -46,18 +45,24 @@ pub(crate) fn statuses(task: &Task, capabilities: &Capabilities) -> Vec<TaskStat
             timestamp: Some(record.wall.as_secs_f64()),
             ..TaskStatus::default()
         };
-        if is_set_by_masters(task, record.state) {
-            status.source = Some(Source::Master as i32);
-        } else if let Some(newest) = &newest {
-            // Earlier statuses are attributed to the executor: the agent itself makes only terminal statuses.
-            status.source = Some(Source::Executor as i32);
-            status.executor_id = newest.executor_id.clone();
-            status.container_status = newest.container_status.clone();
-        }
+        add_origin(&mut status, task, record.state, newest.as_ref());
         statuses.push(status);
     }
     statuses.reverse();
     statuses
+}
+
+/// Completes a status of which only state and time are stored. The container does not change, so it is copied from the
+/// `newest` status: clients look for it in the first status too. As in Mesos, a status of the masters has none.
+fn add_origin(status: &mut TaskStatus, task: &Task, state: TaskState, newest: Option<&TaskStatus>) {
+    if is_set_by_masters(task, state) {
+        status.source = Some(Source::Master as i32);
+    } else if let Some(newest) = newest {
+        // Earlier statuses are attributed to the executor: the agent itself makes only terminal statuses.
+        status.source = Some(Source::Executor as i32);
+        status.executor_id.clone_from(&newest.executor_id);
+        status.container_status.clone_from(&newest.container_status);
+    }
 }
 
 /// Whether the masters put a task into this state without a status from its agent.

@@ -25,7 +25,8 @@ pub(super) struct AgentSender {
     header: wire::MasterMessage,
     messages: mpsc::Sender<Box<wire::MasterMessage>>,
     gate: ServingGate,
-    /// The request until it is answered. The answer goes into the leader's record of refused agents.
+    /// The agent's request to attach, until it is answered.
+    /// The answer goes into the leader's record of refused agents.
     pub(super) pending: PendingAttach,
 }
 
@@ -68,7 +69,9 @@ impl AgentSender {
 
     pub(super) async fn send(&self, message: ToAgent) -> Result<(), SessionEnded> {
         self.wait_for_confirmed_leadership().await?;
-        if self.header.term > 0 {
+        let is_sent_as_leader = self.header.term > 0;
+        if is_sent_as_leader {
+            // Lets the simulator check that nothing is sent while the leadership is in doubt.
             self.gate.note_send("a message to an agent");
         }
         if matches!(message, ToAgent::Attached(_)) {
@@ -103,7 +106,8 @@ impl AgentSender {
         let _ = self.send(refusal).await;
     }
 
-    /// Refuses the attachment for now, and sends the agent a retry delay.
+    /// Refuses the attachment for now, and sends the agent a retry delay. The delay grows with the number of agents
+    /// that have yet to attach. A new agent must also wait for its turn to register.
     pub(super) async fn defer(&self, leader: &Leader, is_new_agent: bool) {
         ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "deferred").increment(1);
         leader.load.record_deferred_attachment();

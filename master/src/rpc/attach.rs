@@ -68,13 +68,14 @@ impl AttachService {
         receiver
     }
 
-    /// This master's leader, waiting briefly during an election; `None` at a follower or after the timeout.
+    /// The `Leader` that runs in this master, waiting briefly during an election; `None` at a follower or after the timeout.
     async fn wait_for_local_leader(&self) -> Option<Arc<Leader>> {
         let mut local_leader = self.leader.clone();
         let mut leadership = self.consensus.leadership();
         let election = async {
             loop {
                 let leader = local_leader.borrow_and_update().clone();
+                // A leader that is unfit to serve holds back its responses. The wait returns whether it serves again.
                 if leader.is_some() && self.consensus.gate().wait_while_in_doubt().await {
                     return leader;
                 }
@@ -103,6 +104,7 @@ impl AttachService {
             FirstMessage::WatchLeader if self.meets_certificate_requirement(certificate_name) => {
                 return leader_hints::serve(&self.consensus, &messages).await;
             }
+            // `admit` refuses a stream without an `Attach`.
             FirstMessage::WatchLeader | FirstMessage::Invalid => None,
             FirstMessage::TimedOut => {
                 // Not `BadInfo`, which would stop an agent that is only slow.
@@ -140,14 +142,16 @@ impl AttachService {
         attach: &wire::Attach,
     ) -> bool {
         let applied = self.consensus.state().get();
-        // An ancestor is a cluster from whose backup this one was restored. A new agent names no cluster. An agent sets
-        // `own_cluster_only` if it has this address from its cluster, and not from its operator.
-        let is_ancestor =
+        let is_restored_from =
             |cluster: ClusterId| applied.state.ancestors().any(|it| it.cluster == cluster);
-        let belongs_to_cluster = ClusterId::from_bytes(&attach.cluster_id).is_none_or(|cluster| {
-            applied.state.cluster() == Some(cluster)
-                || !attach.own_cluster_only && is_ancestor(cluster)
-        });
+        let belongs_to_cluster = match ClusterId::from_bytes(&attach.cluster_id) {
+            // A new agent names no cluster.
+            None => true,
+            Some(cluster) if applied.state.cluster() == Some(cluster) => true,
+            // An agent joins a restored copy of its cluster only at an address from its operator. At an address that it
+            // learned from its cluster, it sets `own_cluster_only`.
+            Some(cluster) => !attach.own_cluster_only && is_restored_from(cluster),
+        };
         belongs_to_cluster && self.meets_certificate_requirement(certificate_name)
     }
 
@@ -189,12 +193,14 @@ impl AttachService {
             return None;
         };
         let Some(permit) = wait_for_permit(leader, &attach).await else {
-            sender.defer(leader, attach.agent_id.is_empty()).await;
+            let is_new_agent = attach.agent_id.is_empty();
+            sender.defer(leader, is_new_agent).await;
             return None;
         };
         let pings = Pinger::new(leader, attach.follows_ping_schedule);
         let own_cluster_only = attach.own_cluster_only;
-        // Until the host name is decoded, a refusal is recorded with the address as the name of the agent.
+        // Refusals are recorded with the address and name of the agent. The address stands in for the name until the
+        // request is decoded.
         sender
             .pending
             .set_requester(leader, &attach.address, &attach.address);

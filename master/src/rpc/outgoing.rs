@@ -151,8 +151,8 @@ pub(super) fn command(numbered: NumberedInstruction) -> wire::Command {
     }
 }
 
-/// The encoded `FrameworkInfo` with `user` set. Agents of every release run a task as this user, unless the task names
-/// its own.
+/// The encoded `FrameworkInfo` of the newest subscription, but with the user of the first, for whom launches are
+/// authorized. An agent runs a task as this user, unless the task names its own.
 fn framework_info(FrameworkDescription { info, user }: FrameworkDescription) -> Bytes {
     match FrameworkInfo::decode(info.clone()) {
         Ok(newest) if newest.user != user => {

@@ -56,8 +56,11 @@ impl Pinger {
         self.next_ping_at = slot_within(leader, self.schedule.interval * phase / PHASES);
     }
 
-    /// The cluster's schedule, with a longer timeout while a large command is resent: agents up to 0.3.0 apply their
-    /// timeout to whole messages.
+    /// The cluster's schedule, with a timeout that is long enough to transfer the agent's largest unconfirmed command.
+    ///
+    /// An agent that attaches is sent its unconfirmed commands again. Agents up to 0.3.0 apply their timeout to whole
+    /// messages, so on a slow link they would disconnect during a large one each time. Once no command needs a longer
+    /// timeout, this clears `agent_with_large_command` and stops checking.
     fn current_schedule(&mut self, leader: &Leader) -> PingSchedule {
         let mut schedule = leader.ping_schedule();
         if let Some(id) = self.agent_with_large_command.take() {

@@ -1,16 +1,16 @@
 //! The I/O driver of an agent's session; the decisions are made in [`regency_leader_core::session`].
 //!
-//! The driver turns messages, mail and timers into an [`Input`] for the [`Session`], and executes each [`Action`]
-//! that it returns. For example, a task report yields `Action::Propose`. The verdict goes back in as
-//! `Input::Verdict`, which yields the `Action::Send` that confirms the report to the agent.
+//! The driver turns the agent's messages, timers, and [`Mail`] from other parts of the leader into an [`Input`] for the
+//! [`Session`], and executes each [`Action`] that it returns. For example, a task report yields `Action::Propose`. The
+//! result of that log entry goes back in as `Input::Verdict`, which yields the `Action::Send` that confirms the report.
 //!
-//! *Mail* is what other parts of the leader send to the session. A *resync* is the agent's list of all that it runs,
-//! and an *inventory* is a resync that also has the descriptions of the tasks.
+//! The driver also pings the agent, fills secrets into launches, and relays messages between executors and frameworks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
+use regency_leader_core::agent_conflict::{AddressConflict, ConflictingAgent};
 use regency_leader_core::reports;
 use regency_leader_core::session::message::{
     AttachRefusal, InboundMessage, Instruction, NumberedInstruction, OutboundMessage, Reason,
@@ -59,8 +59,9 @@ pub(super) struct SessionDriver<'a> {
     session: Session,
     pings: Pinger,
     mailbox: Arc<Mailbox>,
-    /// Set once the session has joined the leader's attachments. Its proposals count as reports from then on.
+    /// Set once the leader lists the agent as attached. Earlier proposals register the agent; later ones are its reports.
     attachment: Option<AttachmentGuard<'a>>,
+    /// The parts received so far of a resync, the agent's list of all that it runs.
     resync_parts: ResyncParts,
     send_queue: SendQueue,
 }
@@ -69,6 +70,7 @@ pub(super) struct SessionDriver<'a> {
 struct AttachmentGuard<'a> {
     leader: &'a Leader,
     agent: AgentId,
+    /// Tells this attachment from a later one of the same agent.
     generation: u64,
 }
 
@@ -101,16 +103,7 @@ impl<'a> SessionDriver<'a> {
         admission: Box<AdmittedAgent>,
         incoming: &mut AgentMessages,
     ) -> Result<(), SessionEnded> {
-        let context = LeaderContext {
-            cluster: leader.cluster,
-            term: leader.term,
-            has_domain: leader.config.domain.is_some(),
-            adopts_agents_of: admission
-                .attach
-                .cluster
-                .filter(|cluster| leader.config.adopt_agents_of.contains(cluster)),
-            entry_bytes_max: reports::entry_bytes_max(leader.consensus.proposal_bytes_max()),
-        };
+        let context = leader_context(leader, &admission.attach);
         let mailbox = Arc::new(Mailbox::default());
         let beginning = Box::pin(async {
             // The braces around `admission` move the whole box, so that it is freed here.
@@ -139,6 +132,7 @@ impl<'a> SessionDriver<'a> {
         let arrivals = incoming.arrivals();
         loop {
             let step = tokio::select! {
+                // Each piece of a large message counts as contact, so a slow agent is not taken for a silent one.
                 message = arrivals.read_with_progress(
                     incoming.message(),
                     || driver.record_contact(),
@@ -192,8 +186,8 @@ impl<'a> SessionDriver<'a> {
                 None
             }
         });
-        let next = backlog::merge_reports(&mut first, arrived);
-        for message in std::iter::once(first).chain(next) {
+        let unmerged = backlog::merge_reports(&mut first, arrived);
+        for message in std::iter::once(first).chain(unmerged) {
             self.handle_message(message).await?;
         }
         stream_status
@@ -202,7 +196,7 @@ impl<'a> SessionDriver<'a> {
     /// Handles a message of the agent, which may be a part of a resync.
     async fn handle_message(&mut self, message: wire::AgentMessage) -> Result<(), SessionEnded> {
         self.record_contact();
-        self.record_faults(&message).await?;
+        self.record_health_from_pong(&message).await?;
         self.handle_input(Input::Contact).await?;
         let Some(part) = message.message else {
             return Ok(());
@@ -218,26 +212,31 @@ impl<'a> SessionDriver<'a> {
         Ok(())
     }
 
-    /// Records the faults, discovery status and notices of a pong.
-    async fn record_faults(&mut self, message: &wire::AgentMessage) -> Result<(), SessionEnded> {
-        if let Some(FromAgent::Pong(pong)) = &message.message
-            && let Some(faults) = &pong.faults
-        {
-            if let Some(agent) = self.session.agent() {
-                let notices = convert::notices(&pong.notices);
-                self.leader.attachments.set_notices(agent, notices);
+    /// Records the agent's faults, discovery status and notices. A pong without `faults` leaves them as they were.
+    async fn record_health_from_pong(
+        &mut self,
+        message: &wire::AgentMessage,
+    ) -> Result<(), SessionEnded> {
+        let Some(FromAgent::Pong(pong)) = &message.message else {
+            return Ok(());
+        };
+        let Some(faults) = &pong.faults else {
+            return Ok(());
+        };
+        if let Some(agent) = self.session.agent() {
+            let notices = convert::notices(&pong.notices);
+            self.leader.attachments.set_notices(agent, notices);
+        }
+        match (convert::faults(faults), convert::unbound_ports(faults)) {
+            (Ok(fault_names), Ok(unbound_ports)) => {
+                self.session.set_faults(fault_names);
+                self.session.set_discovery(unbound_ports.as_deref());
+                Ok(())
             }
-            match (convert::faults(faults), convert::unbound_ports(faults)) {
-                (Ok(names), Ok(ports)) => {
-                    self.session.set_faults(names);
-                    self.session.set_discovery(ports.as_deref());
-                }
-                (Err(error), _) | (_, Err(error)) => {
-                    return self.handle_input(Input::Invalid(error.to_string())).await;
-                }
+            (Err(error), _) | (_, Err(error)) => {
+                self.handle_input(Input::Invalid(error.to_string())).await
             }
         }
-        Ok(())
     }
 
     /// Whether the agent sent no byte for the whole timeout, while this leader listened.
@@ -279,23 +278,15 @@ impl<'a> SessionDriver<'a> {
                 Action::Confirm => {
                     Input::Confirmed(self.leader.consensus.read_barrier().await.is_ok())
                 }
-                // This agent claims the identity or address of another, the incumbent, which may still be alive.
                 Action::ProbeConflict(incumbent) => {
-                    let now_ms = self.leader.clock.monotonic_ms();
-                    let attachments = &self.leader.attachments;
-                    let contacts =
-                        attachments.contact_history(&incumbent.agent, self.leader.began_ms, now_ms);
-                    let missed_ms = self
-                        .leader
-                        .not_listening_ms(contacts.last_contact_ms, now_ms);
-                    let timeout = DurationMs(ms(self.leader.ping_schedule().timeout) + missed_ms);
-                    Input::ConflictResolved(incumbent.judge(contacts, now_ms, timeout))
+                    Input::ConflictResolved(self.judge_conflict(&incumbent))
                 }
                 Action::Propose(command) if self.attachment.is_some() => {
                     Input::Verdict(self.commit_report(command).await?)
                 }
-                Action::Propose(command) => {
-                    Input::Verdict(propose(self.leader, command, None).await)
+                // The agent is not attached yet, so this command registers it.
+                Action::Propose(registration) => {
+                    Input::Verdict(propose(self.leader, registration, None).await)
                 }
                 Action::Join(agent) => {
                     self.bind_to_certificate(&agent).await?;
@@ -311,6 +302,20 @@ impl<'a> SessionDriver<'a> {
             actions.extend(self.decide_actions(answer));
         }
         Ok(())
+    }
+
+    /// Decides whether this agent may replace the registered one whose id or address it claims, which may still be alive.
+    fn judge_conflict(&self, incumbent: &ConflictingAgent) -> AddressConflict {
+        let leader = self.leader;
+        let now_ms = leader.clock.monotonic_ms();
+        let contacts =
+            leader
+                .attachments
+                .contact_history(&incumbent.agent, leader.began_ms, now_ms);
+        // Time in which this leader could not receive messages does not count as silence of the incumbent.
+        let not_listening_ms = leader.not_listening_ms(contacts.last_contact_ms, now_ms);
+        let timeout = DurationMs(ms(leader.ping_schedule().timeout) + not_listening_ms);
+        incumbent.judge(contacts, now_ms, timeout)
     }
 
     /// Waits for a permit, and commits an agent's report. During this the agent is pinged but not read from, and does
@@ -367,17 +372,14 @@ impl<'a> SessionDriver<'a> {
             last_contact_ms.is_some_and(|at| u128::from(now_ms.saturating_sub(at)) < timeout_ms);
         let generation = attachments.attach(agent.clone(), Arc::clone(&self.mailbox), now_ms);
         self.leader.failover.record_attachment(&agent, now_ms);
-        if was_briefly_absent
-            && generation.is_some()
-            && let Some(agent) = self.leader.state().state.agent(&agent)
-        {
+        let generation = generation.ok_or(SessionEnded)?;
+        if was_briefly_absent && let Some(agent) = self.leader.state().state.agent(&agent) {
             ClusterEvent::AgentReconnected {
                 agent_id: agent.id.to_string(),
                 hostname: agent.spec.hostname.clone(),
             }
             .log();
         }
-        let generation = generation.ok_or(SessionEnded)?;
         self.pings.start_schedule(self.leader, &agent, generation);
         self.attachment = Some(AttachmentGuard {
             leader: self.leader,
@@ -394,6 +396,7 @@ impl<'a> SessionDriver<'a> {
         }
     }
 
+    /// Logs and counts an event of the session. An agent that has just attached also gets its resources offered.
     fn handle_notice(&self, notice: Notice) {
         if let (Notice::Attached(_), Some(agent)) = (&notice, self.session.agent()) {
             self.leader
@@ -466,6 +469,7 @@ impl<'a> SessionDriver<'a> {
             OutboundMessage::ResyncRequest { inventory } => {
                 ToAgent::ResyncRequest(wire::ResyncRequest {
                     inventory,
+                    // The agent may split its answer into several messages.
                     parts: true,
                     known_volumes: if inventory {
                         self.known_volumes()
@@ -486,6 +490,8 @@ impl<'a> SessionDriver<'a> {
         self.flush().await
     }
 
+    /// The agent's volumes according to the state. They go with a request for an inventory (a resync that also describes
+    /// the tasks), so that the agent reports those with data even if its own record lacks them.
     fn known_volumes(&self) -> Vec<bytes::Bytes> {
         let applied = self.leader.state();
         let record = self.session.agent().and_then(|id| applied.state.agent(id));
@@ -555,6 +561,18 @@ impl<'a> SessionDriver<'a> {
             let executor = (&executor_key.executor).into();
             stream.send(&Event::message(agent.into(), executor, message.data));
         }
+    }
+}
+
+fn leader_context(leader: &Leader, attach: &AttachRequest) -> LeaderContext {
+    LeaderContext {
+        cluster: leader.cluster,
+        term: leader.term,
+        has_domain: leader.config.domain.is_some(),
+        adopts_agents_of: attach
+            .cluster
+            .filter(|cluster| leader.config.adopt_agents_of.contains(cluster)),
+        entry_bytes_max: reports::entry_bytes_max(leader.consensus.proposal_bytes_max()),
     }
 }
 

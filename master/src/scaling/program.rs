@@ -99,6 +99,7 @@ impl MachineProgram {
         let mut output = Vec::new();
         let mut error_output = Vec::new();
         let limit = self.flags.machine_program_timeout;
+        // Reads the output until both pipes close, but for at most `PIPE_WAIT` after the exit.
         let exit = timeout(limit, async {
             let read_pipes = async {
                 tokio::try_join!(
@@ -138,8 +139,10 @@ impl MachineProgram {
                 .collect::<Vec<_>>()
                 .join(" ")
         );
+        // A list without its beginning would omit machines.
+        let may_be_cut_list = *operation == Operation::List && output.len() >= OUTPUT_BYTES_MAX;
         ensure!(
-            *operation != Operation::List || output.len() < OUTPUT_BYTES_MAX,
+            !may_be_cut_list,
             "it printed {OUTPUT_BYTES_MAX} bytes or more"
         );
         Ok(String::from_utf8_lossy(&output).into_owned())

@@ -77,14 +77,15 @@ fn log_refused(operations: &[Operation], target: LaunchTarget<'_>) {
     }
 }
 
-/// Converts the tasks of a LAUNCH. Their outcome is reported in their own status updates (Mesos 1.11).
+/// Converts the tasks of a LAUNCH. As in Mesos 1.11, a LAUNCH may not ask for feedback by an operation id, since each
+/// task has its own status updates. With an id, all its tasks are invalid.
 fn convert_launch(operation: WireOperation, target: LaunchTarget<'_>) -> Vec<LaunchSpec> {
-    let has_id = operation.id.is_some();
+    let has_operation_id = operation.id.is_some();
     let tasks = operation.launch.unwrap_or_default().task_infos;
     tasks
         .into_iter()
         .map(|task| match launch_spec(task, target) {
-            LaunchSpec::Valid(task) if has_id => LaunchSpec::Invalid {
+            LaunchSpec::Valid(task) if has_operation_id => LaunchSpec::Invalid {
                 task_id: task.task.to_string(),
                 agent: Some(task.agent),
                 message: "The 'id' field cannot be set for LAUNCH operations".to_owned(),

@@ -134,22 +134,10 @@ impl BuiltinSession {
     async fn call_together(&self, calls: Vec<Call>) -> Result<(), SessionError> {
         let state = self.leader.state().state.clone();
         let commands = self.count_and_convert(&state, calls)?;
-        if commands.len() > 1 && state.feature_level() >= FEATURE_LEVEL_TRANSACTIONS {
-            match self.commit(into_transaction(commands.clone())?).await {
-                Ok(verdict @ Ok(_)) => {
-                    for command in &commands {
-                        CountedCommand::from_command(command).count_verdict(
-                            &self.framework,
-                            &state,
-                            &verdict,
-                        );
-                    }
-                    return Ok(());
-                }
-                // The transaction changed nothing, so each call is proposed separately.
-                Ok(Err(_)) | Err(ProposeError::TooLarge { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
+        let can_share_entry =
+            commands.len() > 1 && state.feature_level() >= FEATURE_LEVEL_TRANSACTIONS;
+        if can_share_entry && self.try_as_transaction(&state, &commands).await? {
+            return Ok(());
         }
         for chunk in commands.chunks(PROPOSALS_MAX) {
             let proposals = chunk
@@ -161,6 +149,26 @@ impl BuiltinSession {
                 .collect::<Result<(), _>>()?;
         }
         Ok(())
+    }
+
+    /// Returns whether the commands took effect. A transaction that is refused or too large changes nothing.
+    async fn try_as_transaction(
+        &self,
+        state: &State,
+        commands: &[Command],
+    ) -> Result<bool, SessionError> {
+        let verdict = match self.commit(into_transaction(commands.to_vec())?).await {
+            Ok(verdict) => verdict,
+            Err(ProposeError::TooLarge { .. }) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        };
+        if verdict.is_err() {
+            return Ok(false);
+        }
+        for command in commands {
+            CountedCommand::from_command(command).count_verdict(&self.framework, state, &verdict);
+        }
+        Ok(true)
     }
 
     /// Commits ACCEPTs, KILLs, acknowledgements, writes of the framework's stored documents and changes of its claims
@@ -190,7 +198,7 @@ impl BuiltinSession {
         Ok(verdict.map(drop).map_err(TransactionFailure::Refused))
     }
 
-    /// Counts and converts calls.
+    /// Counts the calls in the metrics, and converts them to commands.
     fn count_and_convert(
         &self,
         state: &State,
@@ -214,6 +222,7 @@ impl BuiltinSession {
         }
     }
 
+    /// Proposes a transaction. If it takes effect, the event stream stops tracking the offers that it has used.
     async fn commit(&self, transaction: Transaction) -> Result<Verdict, ProposeError> {
         let accepts = transaction.accepts.iter();
         let offers: Vec<_> = accepts

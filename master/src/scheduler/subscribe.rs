@@ -63,22 +63,11 @@ pub(crate) async fn subscribe(
     let subject = authorize::acl_subject(cx.access, caller, &registration.spec);
     permissions::authorize_subscription(&subject, &registration.spec).map_err(refused)?;
     let principal = registration.spec.principal.clone();
-    // To claim a framework id is to make the caller its owner if it has none, and to fail if it has another. A known id
-    // is claimed before its stream is taken over, and a new one before any client learns it.
-    let claim_ownership = async |id: &FrameworkId| {
-        let set_owner =
-            authorize::set_owner_command(&leader.state().state, id, principal.as_deref(), caller);
-        if let Some(set_owner) = set_owner
-            && let Err(error) = leader.consensus.propose(set_owner).await
-        {
-            return Err(failed(error));
-        }
-        authorize::check_owner(&leader.state().state, id, caller).map_err(refused)
-    };
-    // The subscription of a known framework is ordered with its other calls, in the leader's call queue.
     let mut queued_call = None;
     if let Some(id) = &registration.framework {
-        claim_ownership(id).await?;
+        // Only the owner may take over the stream of a known framework.
+        claim_ownership(cx, id, principal.as_deref()).await?;
+        // The subscription must not overtake the framework's earlier calls.
         queued_call = Some(
             leader
                 .calls
@@ -99,7 +88,8 @@ pub(crate) async fn subscribe(
             return Err(failed(CallError::Internal("unexpected outcome")));
         }
     };
-    claim_ownership(&framework).await?;
+    // A new framework has only now got its id. It needs an owner before any client learns that id.
+    claim_ownership(cx, &framework, principal.as_deref()).await?;
     let body = open_stream(leader, &framework, stream, content).map_err(|error| match error {
         OpenStreamError::NoTerm => failed(CallError::NoLeader),
         OpenStreamError::FailedOver => refused("Framework failed over"),
@@ -111,6 +101,7 @@ pub(crate) async fn subscribe(
         let gate = gate.clone();
         async move {
             let may_serve = gate.wait_while_in_doubt().await;
+            // Only for the simulator, which checks that nothing is sent while leadership is unconfirmed.
             gate.note_send("an event");
             may_serve
         }
@@ -118,6 +109,23 @@ pub(crate) async fn subscribe(
     // When the caller's credential or right is withdrawn, the stream ends. It gets no ERROR event, on which drivers
     // abort: the framework may have a new secret to subscribe with.
     Ok(body.take_until(authorize::permission_revoked(cx, framework)))
+}
+
+/// Makes the caller the owner of a framework that has none, and fails if another principal owns it.
+async fn claim_ownership(
+    cx: CallContext<'_>,
+    id: &FrameworkId,
+    stated_principal: Option<&str>,
+) -> Result<(), SubscribeError> {
+    let CallContext { leader, caller, .. } = cx;
+    let set_owner =
+        authorize::set_owner_command(&leader.state().state, id, stated_principal, caller);
+    if let Some(set_owner) = set_owner
+        && let Err(error) = leader.consensus.propose(set_owner).await
+    {
+        return Err(failed(error));
+    }
+    authorize::check_owner(&leader.state().state, id, caller).map_err(refused)
 }
 
 /// Proposes a subscription. For a new framework, its first offers are planned during the commit.
@@ -129,8 +137,8 @@ async fn propose(leader: &Arc<Leader>, command: Command) -> Result<Verdict, Prop
     leader.allocation_requests.expect_subscription(&call);
     let leader = Arc::clone(leader);
     let verdict = run_to_completion(async move {
-        // The allocator expects the new framework until `call` is dropped. So it is held until the verdict, even if the
-        // caller has left: the entry still consumes a framework id.
+        // The allocator predicts the id of the new framework, and plans offers for it for as long as `call` lives.
+        // The log entry takes that id even if the client disconnects, so `call` must live until the commit ends.
         let _expected = call;
         let proposal = leader.consensus.propose(command);
         let allocation = async { leader.allocate_for_pending_subscription() };
@@ -162,6 +170,7 @@ pub(super) fn command(
 #[derive(Debug)]
 pub(super) enum OpenStreamError {
     NoTerm,
+    /// A later SUBSCRIBE of the same framework has replaced this one.
     FailedOver,
 }
 
@@ -206,7 +215,7 @@ pub(super) fn open_stream(
     }
     tracing::debug!(framework_id = %framework, "framework stream opened");
     events.send_outstanding(|| leader.state().state.clone());
-    // Outstanding offers count for the "first offer" time of a failover.
+    // A new leader measures the time until it first sends an offer. Offers that it has just resent count too.
     let record = leader.state().state.framework(framework).cloned();
     if record.is_some_and(|framework| !framework.offers.is_empty()) {
         leader

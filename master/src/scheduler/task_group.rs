@@ -17,6 +17,8 @@ use super::{executor, launch, same_executor};
 const CPUS_MIN: Milli = Milli(10);
 /// Minimum memory of a group's executor, in thousandths of a megabyte (Mesos).
 const MEM_MIN: Milli = Milli(32_000);
+/// A group's executor needs some disk, however little.
+const DISK_MIN: Milli = Milli(1);
 
 /// The tasks of a LAUNCH_GROUP, each with the executor of the group.
 pub(super) fn tasks(operation: WireOperation, target: LaunchTarget<'_>) -> Vec<LaunchSpec> {
@@ -56,7 +58,7 @@ fn executor_spec(
         return Err(LaunchError::GroupExecutorWithoutType(id.clone()));
     }
     let spec = executor::spec_of_any_type(info, target)?;
-    for (name, minimum) in [("cpus", CPUS_MIN), ("mem", MEM_MIN), ("disk", Milli(1))] {
+    for (name, minimum) in [("cpus", CPUS_MIN), ("mem", MEM_MIN), ("disk", DISK_MIN)] {
         let amount = spec.resources.scalar(name);
         if amount < minimum {
             return Err(LaunchError::GroupExecutorTooSmall {
@@ -104,6 +106,12 @@ fn check(task: &TaskInfo, executor: &ExecutorInfo) -> Result<(), LaunchError> {
         }
         None => {}
     }
+    check_container(task)
+}
+
+/// Refuses what a task of a group cannot have: a Docker container, an HTTP or TCP health check in a network of its
+/// own, or limits while it shares the cgroups of its executor.
+fn check_container(task: &TaskInfo) -> Result<(), LaunchError> {
     let container = task.container.as_ref();
     if container.is_some_and(|container| container.r#type == ContainerType::Docker as i32) {
         return Err(LaunchError::GroupTaskInDocker);

@@ -40,7 +40,7 @@ pub(crate) struct Services {
     pub(crate) engine: Arc<Mutex<Engine>>,
     /// Wakes the driver for new offers.
     pub(crate) offers_assigned: Notify,
-    /// The last time at which this master removed history for lack of room.
+    /// The last time at which this master removed stored history because the store of apps was short of space.
     pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
     /// `None` before the first round of a term.
     pub(crate) last_round: watch::Sender<Option<Arc<RoundReport>>>,

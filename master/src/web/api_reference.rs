@@ -25,7 +25,7 @@ fn json_members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
 }
 
-/// A description, with the code in its backticks.
+/// Renders a description. Text in backticks becomes code, and rustdoc links lose their brackets.
 fn prose(value: &Value) -> Markup {
     let text = value
         .as_str()

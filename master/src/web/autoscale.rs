@@ -83,11 +83,13 @@ fn chart(status: &AutoscaleStatus, bounds: &RangeInclusive<u32>) -> Markup {
         .iter()
         .map(|sample| f64::from(sample.count))
         .fold(1.0, f64::max);
-    let highest = samples
+    let highest_demand_or_bound = samples
         .iter()
         .filter_map(demand)
         .fold(f64::from(*bounds.end()), f64::max);
-    let axis = InstanceAxis::above(highest.clamp(highest_count, highest_count * HEADROOM_FACTOR));
+    let axis = InstanceAxis::above(
+        highest_demand_or_bound.clamp(highest_count, highest_count * HEADROOM_FACTOR),
+    );
     let span_ms = last.at_ms.saturating_sub(first.at_ms).max(1);
     let x = |sample: &LoadSample| {
         100.0 * sample.at_ms.saturating_sub(first.at_ms) as f64 / span_ms as f64

@@ -82,6 +82,7 @@ pub(super) async fn live(
     let events = events
         // When credentials or ACLs change, the browser has to authenticate again.
         .take_until(visitor.caller.policy_changed())
+        // The closure owns the guard, which therefore lives as long as the stream.
         .map(move |event| guard.count_sent_bytes(event));
     let headers = [
         ("content-type", "text/event-stream"),
@@ -96,6 +97,7 @@ fn page_updates(web_state: &WebState, visitor: &Visitor, page: Page) -> BoxStrea
     let Some(mut updates) = live_pages::subscribe(web_state, visitor, page) else {
         return no_more_updates_event.boxed();
     };
+    // Start with the current event. It is empty, and is left out below, until the page is first rendered.
     updates.mark_changed();
     let events = stream::unfold(updates, |mut updates| async move {
         updates.changed().await.ok()?;

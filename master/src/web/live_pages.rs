@@ -132,6 +132,7 @@ async fn render_loop(web_state: WebState, key: RenderingKey, updates: watch::Sen
         .visitor_or_remove_page(&key, has_failed)
     {
         let mut context = PageContext::for_visitor(&web_state.cx, &visitor).await;
+        // Some pages have a part that only the leader knows, such as why a task waits.
         match leader_query::query_for_page(&context, &key.page) {
             None => leader_query_html = None,
             // The last result stays. A denied query is never repeated, since each denial is logged.

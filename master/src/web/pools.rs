@@ -57,7 +57,7 @@ pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
 
 pub(super) struct PoolRow {
     pub(super) pool: Pool,
-    /// Whether `/regency/pools` lists the pool. Only then is its waiting work counted.
+    /// False for the row of the default role that this page adds if it is no pool. Its waiting work is not counted.
     is_configured: bool,
     cluster_capacity: Quantities,
 }
@@ -219,7 +219,7 @@ fn claim_table<'a>(pools: impl Iterator<Item = &'a Pool>) -> Markup {
         Column::text("For", |row| row.claim.owner.clone()),
         Column::text("Resources", |row| amounts_text(&row.claim.resources)),
         Column::text("Agents", |row| row.claim.agents.join(", ")),
-        // The room of an assured claim is free already, or is being freed.
+        // A claim is `assured` if its resources are free already, or used only by tasks that are being killed.
         Column::text("Waits for", |row| {
             if row.claim.assured {
                 "killed tasks, or a restart".to_owned()

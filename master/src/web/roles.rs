@@ -61,6 +61,7 @@ pub(super) fn page(context: &PageContext, table_query: &TableQuery) -> Markup {
 /// Consumption, guarantee and limit of each resource that the quota names, and of CPUs and memory in use.
 fn quota(row: &RoleRow<'_>) -> Markup {
     let Quota { guarantees, limits } = &row.quota;
+    // A reservation consumes quota whether or not tasks use it.
     let mut consumed = row.totals.reserved.clone();
     consumed.add_all(&row.totals.allocated_unreserved);
     let mut names: BTreeSet<&str> = limits.keys().map(String::as_str).collect();
@@ -76,14 +77,14 @@ fn quota(row: &RoleRow<'_>) -> Markup {
             @let guarantee = guarantees.get(name);
             @let limit = limits.get(name).copied();
             @let colour = if limit.is_some_and(|limit| used >= limit) { Colour::AtLimit } else { Colour::Primary };
-            @let whole = limit.unwrap_or_else(|| row.capacity.get(name));
+            @let bar_end = limit.unwrap_or_else(|| row.capacity.get(name));
             div.share {
                 (name) " " (amount_text(name, used))
                 span.dim {
                     @if !guarantee.is_zero() { ", guarantee " (amount_text(name, guarantee)) }
                     @if let Some(limit) = limit { ", limit " (amount_text(name, limit)) } @else { ", no limit" }
                 }
-                (bar(whole.to_f64(), [
+                (bar(bar_end.to_f64(), [
                     Segment::new(Colour::Secondary, 0.0..guarantee.to_f64()),
                     Segment::new(colour, 0.0..used.to_f64()),
                 ]))

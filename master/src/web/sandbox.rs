@@ -1,4 +1,6 @@
 //! Sandbox files in the web UI. This master fetches them from the agents, which a browser cannot always reach.
+//!
+//! A page shows one *excerpt* of a file. At the end of the file, the page's script polls for further output.
 
 use std::time::Duration;
 
@@ -121,10 +123,10 @@ impl SandboxPath {
         let end = end.unwrap_or(u64::MAX).min(size.offset);
         let begin = end.saturating_sub(EXCERPT_BYTES);
         let mut part = self.read(cx, visitor, begin, end).await?;
-        let has_earlier_part = begin > 0 && begin == part.offset;
-
-        // If older output was rotated away, the part begins later than requested and may reach beyond `end`.
-        if part.offset > begin {
+        let has_earlier_part = begin > 0 && part.offset == begin;
+        let was_beginning_rotated_away = part.offset > begin;
+        if was_beginning_rotated_away {
+            // The agent has sent the full length from a later offset, which may reach beyond `end`.
             part = self.read(cx, visitor, part.offset, end).await?;
         }
         let partial_line = if has_earlier_part {

@@ -43,14 +43,9 @@ impl TerminalScreen {
         self.incomplete_character = bytes.split_off(bytes.len() - n_incomplete_bytes);
         let text = String::from_utf8_lossy(&bytes);
         let n_rows = SCROLLBACK_ROWS + self.terminal.screen().visible_rows().len();
-        // Lines that would scroll out immediately are skipped, unless they have an escape sequence. Line 0 is always
-        // kept, because it may end a sequence that began in earlier output.
-        let scrolled_out = 1..text.matches('\n').count().saturating_sub(n_rows);
-        let lines = text
-            .split_inclusive('\n')
-            .enumerate()
-            .filter(|(n, line)| !scrolled_out.contains(n) || line.contains('\x1b'));
-        let chars: Vec<char> = lines.flat_map(|(_, line)| line.chars()).collect();
+        let chars: Vec<char> = lines_with_effect(&text, n_rows)
+            .flat_map(str::chars)
+            .collect();
         for piece in chars.chunks(FEED_CHARS) {
             self.terminal.feed(String::from_iter(piece));
         }
@@ -86,11 +81,23 @@ impl TerminalScreen {
     }
 }
 
+/// The lines of `text` that can affect a terminal which keeps `n_rows`. The others would scroll out immediately.
+fn lines_with_effect(text: &str, n_rows: usize) -> impl Iterator<Item = &str> {
+    let first_kept_line = text.matches('\n').count().saturating_sub(n_rows);
+    let lines = text.split_inclusive('\n').enumerate();
+    lines.filter_map(move |(n, line)| {
+        // The first line may end an escape sequence that began in earlier output.
+        let may_have_escape_sequence = n == 0 || line.contains('\x1b');
+        (n >= first_kept_line || may_have_escape_sequence).then_some(line)
+    })
+}
+
 /// Colours are those of the pages, which are legible in both of their themes.
 fn cell_style(pen: &Pen, is_cursor: bool) -> Style {
     let colour = match pen.foreground() {
         Some(Color::Indexed(n @ 0..16)) => {
             // The ANSI colours are black, red, green, yellow, blue, magenta, cyan and white, then their bright forms.
+            // Magenta is shown as red, cyan as blue, and black and white as ordinary text.
             ["", "red", "green", "yellow", "blue", "red", "blue", ""][usize::from(n % 8)]
         }
         _ => "",

@@ -34,11 +34,13 @@ pub(super) fn diagram(nodes: &[WorkflowNode<'_>], current: &str) -> Markup {
     let cells = layout(nodes);
     let width = cells.iter().map(|cell| cell.left()).max().unwrap_or(0) + BOX_WIDTH + MARGIN;
     let height = cells.iter().map(|cell| cell.top()).max().unwrap_or(0) + BOX_HEIGHT + MARGIN;
+    // An edge may run in the gap below the last row.
+    let height_with_edges = height + (CELL_HEIGHT - BOX_HEIGHT) / 2;
     html! {
         @if nodes.len() > 1 {
             h2 { "Workflow" }
             div.wide tabindex="0" role="region" aria-label="Workflow" {
-                svg.workflow width=(width) height=(height + (CELL_HEIGHT - BOX_HEIGHT) / 2) {
+                svg.workflow width=(width) height=(height_with_edges) {
                     defs { marker #arrow viewBox="0 0 6 6" refX="6" refY="3" markerWidth="6" markerHeight="6" orient="auto" { path d="M0 0L6 3L0 6z" {} } }
                     @for (node, cell) in nodes.iter().zip(&cells) {
                         @for parent in dependency_indexes(nodes, node) { path d=(edge_path(cells[parent], *cell)) marker-end="url(#arrow)" {} }

@@ -121,7 +121,7 @@ pub(super) enum FormError {
 }
 
 impl ActionForm {
-    /// A link may choose a version, but must not suggest a definition.
+    /// Reads only the version from a link. Its author must not be able to fill in a definition for others to deploy.
     pub(super) fn from_link(uri: &Uri) -> Self {
         let query = Query::<Self>::try_from_uri(uri).ok();
         Self {
@@ -211,14 +211,15 @@ impl WorkloadAction {
     ) -> Result<ApiRequest, FormError> {
         let app_path = format!("/v2/apps/{}", self.id);
         let runs = format!("{}/{}/runs", routes::JOBS, self.id);
-        let preview = format!("dryRun={0}&plan={0}", form.preview);
+        // A preview is a dry run whose response lists the changes.
+        let preview_query = format!("dryRun={0}&plan={0}", form.preview);
         Ok(match self.verb {
             WorkloadVerb::Create => {
-                ApiRequest::post(format!("/v2/apps?{preview}"), form.definition()?)
+                ApiRequest::post(format!("/v2/apps?{preview_query}"), form.definition()?)
             }
             WorkloadVerb::Edit => ApiRequest {
                 method: Method::PUT,
-                target: format!("{app_path}?partialUpdate=false&force=true&{preview}"),
+                target: format!("{app_path}?partialUpdate=false&force=true&{preview_query}"),
                 body: self.edited_definition(context, form)?,
             },
             WorkloadVerb::Scale => {
@@ -299,6 +300,7 @@ impl WorkloadAction {
         })
     }
 
+    /// The fields and the explanation of the form; `None` if the verb needs an app or run that does not exist.
     fn form_content(&self, context: &PageContext, form: &ActionForm) -> Option<Markup> {
         let app = AppRow::find(context, &self.id);
         let instances = app.map(|app| app.definition.app.instances);
@@ -309,6 +311,7 @@ impl WorkloadAction {
             ),
             WorkloadVerb::Edit => {
                 let text = match &form.definition {
+                    // After a preview or an error, the user's own text is shown again.
                     Some(text) => Ok(text.clone()),
                     None => editor::app_as_yaml(context, &app?.definition.app),
                 };

@@ -6,7 +6,8 @@ use regency_workload::{Denial, Rights, RunAs};
 
 use crate::secrets::{KeyFile, delivery};
 
-/// A caller's permissions on apps and jobs.
+/// A caller's permissions on apps and jobs. A `RunAs` has the roles, user and secrets of one app or job. `None` in its
+/// place stands for something that belongs to neither, such as an empty group.
 #[derive(Debug, Clone)]
 pub(crate) struct WorkloadRights(pub(crate) Caller);
 
@@ -26,8 +27,8 @@ impl WorkloadRights {
         self.may_view_frameworks() && self.0.is_allowed_for_all_objects(Action::ViewRoles)
     }
 
-    /// Checks that the author of an app or job may still run it, and that its secrets can be read. Refusals are not
-    /// counted, because the engine calls this in every round.
+    /// Checks that the author of an app or job may still run it, and that its secrets can be read. This is repeated
+    /// in every scheduling round, so it uses `Caller::may`: `authorize` would record the same denial each time.
     pub(crate) fn check_launch(
         &self,
         app: &RunAs,
@@ -77,6 +78,7 @@ impl Rights for WorkloadRights {
         self.0.is_under_acls()
     }
 
+    /// Whether an ACL lets the caller publish proxy routes for hosts other than its own.
     fn may_route_all(&self) -> bool {
         self.0.acls().is_some_and(|acls| {
             acls.allows(

@@ -55,7 +55,7 @@ pub(crate) struct WriteQueues {
     waiter_token: Arc<()>,
     services: mpsc::Sender<QueuedWrite>,
     jobs: mpsc::Sender<QueuedWrite>,
-    settings: mpsc::Sender<QueuedWrite>,
+    other_writes: mpsc::Sender<QueuedWrite>,
 }
 
 /// The handles from which the newest base is read.
@@ -69,7 +69,7 @@ struct PlanBaseSource {
 impl PlanBaseSource {
     fn newest(&self) -> Result<PlanBase, WriteFailure> {
         let not_leader = WriteFailure::Proposal(ProposeError::NotLeader { leader: None });
-        // The catalogs are read before the state, because they can advance to it but not go back.
+        // A plan can advance a catalog to a newer state, but not to an older one. So the state is read last.
         let (_, services) = self.services.feed.newest();
         Ok(PlanBase {
             services,
@@ -100,7 +100,7 @@ impl WriteQueues {
             services: start(Arc::clone(&services.engine) as _),
             jobs: start(Arc::clone(&jobs.engine) as _),
             // This queue has no engine to lock, so it gets a mutex of its own.
-            settings: start(Arc::new(tokio::sync::Mutex::new(()))),
+            other_writes: start(Arc::new(tokio::sync::Mutex::new(()))),
             source,
             waiter_token: Arc::default(),
         }
@@ -128,7 +128,7 @@ impl WriteQueues {
         let queue = match store {
             Store::Services => &self.services,
             Store::Jobs => &self.jobs,
-            _ => &self.settings,
+            _ => &self.other_writes,
         };
         let (reply, verdict) = oneshot::channel();
         queue
@@ -155,7 +155,7 @@ impl WriteQueues {
 }
 
 /// Commits a queue's entries one at a time. The engine is locked from planning to commit, so that its own writes do not
-/// conflict with those of the requests.
+/// conflict with those of the requests. Only its lock is used, so its type is erased.
 async fn commit_queued_writes(
     source: PlanBaseSource,
     engine: Arc<tokio::sync::Mutex<dyn Send>>,
@@ -169,7 +169,7 @@ async fn commit_queued_writes(
             };
             waiting.push_back(first);
         }
-        let _engine = engine.lock().await;
+        let _engine_guard = engine.lock().await;
         while waiting.len() < REQUESTS_MAX
             && let Ok(next) = queue.try_recv()
         {
@@ -190,6 +190,7 @@ async fn commit_queued_writes(
             },
         };
         for (reply, own_verdict) in entry.replies {
+            // A failure of the entry overrides the request's own verdict.
             send_verdict(reply, entry_verdict.clone().and(own_verdict));
         }
     }
@@ -230,21 +231,20 @@ fn plan_entry(source: &PlanBaseSource, waiting: &mut VecDeque<QueuedWrite>) -> P
         let mut after = base.clone();
         let verdict = match catch_unwind(AssertUnwindSafe(|| (write.plan)(&mut after))) {
             Err(_) => Err(WriteFailure::Panicked),
-            Ok(change) if change.is_empty() => Ok(()),
-            Ok(change) if draft.has_room(&change) => match after.apply(&change) {
-                Ok(()) => {
-                    draft.add(change);
-                    Ok(())
-                }
-                Err(refusal) => Err(WriteFailure::Refused(refusal)),
-            },
-            Ok(_) => {
-                // The change does not fit. The request is planned again as the first of the next entry.
+            Ok(change) if change.is_empty() => Ok(after),
+            Ok(change) if !draft.has_room(&change) => {
+                // The request is planned again as the first of the next entry.
                 waiting.push_front(write);
                 break;
             }
+            Ok(change) => match after.apply(&change) {
+                Ok(()) => {
+                    draft.add(change);
+                    Ok(after)
+                }
+                Err(refusal) => Err(WriteFailure::Refused(refusal)),
+            },
         };
-        let verdict = verdict.map(|()| after);
         if let Ok(after) = &verdict {
             base = after.clone();
         }

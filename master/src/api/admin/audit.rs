@@ -24,7 +24,7 @@ pub(in crate::api) async fn get(
     let records = applied
         .state
         .audit_trail()
-        .filter(|record| Some(record.index) > query.after);
+        .filter(|record| query.after.is_none_or(|after| record.index > after));
     let records = records.map(|record| AuditRecord {
         action: record.action.clone(),
         index: record.index,

@@ -54,11 +54,8 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
         .collect();
     let mut notes = cx.consensus.address_notes();
     let overload = cx.leader_for_reads().and_then(|leader| leader.overload());
-    notes.extend(
-        overload
-            .filter(|overload| !overload.is_lasting())
-            .map(|overload| overload.to_string()),
-    );
+    let brief_overload = overload.filter(|overload| !overload.is_lasting());
+    notes.extend(brief_overload.map(|overload| overload.to_string()));
     notes.extend(stretched_timing_note(&cx));
     let own_node = cx.consensus.node();
     // Unhealthy members are not probed, because they are among the problems already.
@@ -136,6 +133,7 @@ pub(in crate::api) async fn add(
     let promote = add.promote;
     let result = run_to_completion(async move {
         let result = if promote {
+            // A candidate is a learner that is promoted automatically once it is stable.
             task_cx.consensus.add_candidate(&spec).await
         } else {
             task_cx.consensus.add_learner(&spec).await
@@ -397,32 +395,36 @@ fn node_ids(ids: BTreeSet<u64>) -> BTreeSet<NodeId> {
 }
 
 fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Box<Response<Body>>> {
-    // Serde would also accept an array as a struct.
-    if body.trim_ascii_start().first() != Some(&b'{') {
-        let message = "the body is not the JSON object that is expected".to_owned();
-        return Err(Box::new(error_response(
-            StatusCode::BAD_REQUEST,
-            code::MALFORMED,
-            message,
-        )));
-    }
-    let mut reader = serde_json::Deserializer::from_slice(body);
-    let result = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
-        // Serde's own message has only the type of an invalid field, not its path.
-        match error.path().iter().next() {
-            None => error.inner().to_string(),
-            Some(_) => format!("'{}': {}", error.path(), error.inner()),
-        }
-    });
-    let result = result.and_then(|value| reader.end().map(|()| value).map_err(|e| e.to_string()));
-    result.map_err(|error| {
-        let message = format!("the body is not the JSON that is expected: {error}");
+    let bad_request = |message: String| {
         Box::new(error_response(
             StatusCode::BAD_REQUEST,
             code::MALFORMED,
             message,
         ))
-    })
+    };
+    // Serde would also accept an array as a struct.
+    if body.trim_ascii_start().first() != Some(&b'{') {
+        return Err(bad_request(
+            "the body is not the JSON object that is expected".to_owned(),
+        ));
+    }
+    let unexpected_json = |reason: String| {
+        bad_request(format!(
+            "the body is not the JSON that is expected: {reason}"
+        ))
+    };
+    let mut reader = serde_json::Deserializer::from_slice(body);
+    let value: T = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
+        // Serde's own message has only the type of an invalid field, not its path.
+        unexpected_json(match error.path().iter().next() {
+            None => error.inner().to_string(),
+            Some(_) => format!("'{}': {}", error.path(), error.inner()),
+        })
+    })?;
+    reader
+        .end()
+        .map_err(|error| unexpected_json(error.to_string()))?;
+    Ok(value)
 }
 
 fn check_addresses(add: &AddMember) -> anyhow::Result<()> {

@@ -18,7 +18,7 @@ pub(super) enum Readiness {
     Ready,
     /// It is reachable, but does not serve clients, or not yet.
     NotReady(String),
-    /// It cannot be reached from the leader, which may be intended.
+    /// The leader cannot reach its port for clients. Clients may still reach it, for example through a firewall.
     Unknown(String),
 }
 

@@ -95,6 +95,7 @@ async fn request_from_agent(
         .collect();
     for path in &paths {
         if route == "browse" && search::is_sandbox_search(path) {
+            // `/frameworks/F/executors/E` yields a list of sandboxes, which is filtered by the caller's rights.
             return client.search_sandboxes(path).await;
         }
         let access = sandbox::authorize(&caller, &applied.state, &agent.id, path)
@@ -105,7 +106,8 @@ async fn request_from_agent(
         } = access
         {
             // The masters do not know who owns this sandbox, so the agent is asked. With several paths the owners are
-            // left unknown, so that one request costs the agent at most one search.
+            // left unknown, so that one request costs the agent at most one search. The caller then needs the right to
+            // read the sandboxes of every user.
             let users = match paths.len() {
                 1 => client.sandbox_owners(framework, executor).await?,
                 _ => BTreeSet::new(),

@@ -23,6 +23,7 @@ use crate::slots::Slot;
 
 /// A silent stream gets a comment this often, so that proxies keep it open.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+const EMPTY_COMMENT: &str = ":\n";
 
 struct Subscriber {
     context: RequestContext,
@@ -61,11 +62,11 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
         _permit: permit,
     };
     let mut first_frames = format!(
-        ":\n{}",
+        "{EMPTY_COMMENT}{}",
         subscriber.frame_if_wanted(&StreamEvent::attached(now), Some(position))
     );
     match last_position {
-        // A new client may be a load balancer, which must learn of these instances before they terminate.
+        // A new client may be a load balancer, which must stop using the instances that are being killed.
         None => first_frames.extend(
             events::being_killed(&catalog)
                 .iter()
@@ -113,7 +114,7 @@ impl Subscriber {
                 // There was no event until the heartbeat was due.
                 Err(_) => match cx.await_leader().await {
                     CurrentLeader::Nowhere => return None,
-                    CurrentLeader::Here(_) | CurrentLeader::There(_) => ":\n".to_owned(),
+                    CurrentLeader::Here(_) | CurrentLeader::There(_) => EMPTY_COMMENT.to_owned(),
                 },
             };
         }

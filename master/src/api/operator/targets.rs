@@ -82,6 +82,7 @@ async fn task_targets_json<C: OperatorContext>(
 ) -> Result<Vec<u8>, OperatorError> {
     let catalog = cx.services();
     // A caller that may see all endpoints gets the targets of all tasks, even of those that the ACLs hide from it.
+    // Hidden tasks are missing from `view.state`, and are listed without their labels.
     let listed_state = if may_view_all_endpoints(&cx.caller) {
         catalog.newest_state().clone()
     } else {
@@ -90,8 +91,8 @@ async fn task_targets_json<C: OperatorContext>(
     let filtered_state = view.state.clone();
     let json = spawn_on_read_pool(move || {
         let targets = listed_state.tasks().flat_map(|task| {
-            let may_view_task = filtered_state.task(&task.key).is_some();
-            scrape_targets(&catalog, task, may_view_task)
+            let shows_labels = filtered_state.task(&task.key).is_some();
+            scrape_targets(&catalog, task, shows_labels)
         });
         to_json(&targets.collect::<Vec<_>>())
     });

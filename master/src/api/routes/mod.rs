@@ -73,11 +73,12 @@ pub(crate) fn find(method: &Method, path: &str) -> Result<RouteMatch, Vec<&'stat
         (n_segments, n_literal_segments)
     };
     let best_specificity = matches.iter().map(specificity).max();
-    // A route that `matches_ambiguous_ids` stays too, for the methods that the more specific routes lack.
+    // Some less specific routes stay too. `/v2/groups/shop/versions` lists the versions of `/shop`, but that route has
+    // no DELETE, so with this method the path means the group `/shop/versions`.
     matches.retain(|candidate| {
         Some(specificity(candidate)) == best_specificity || candidate.route.matches_ambiguous_ids
     });
-    let methods = matches
+    let allowed_methods = matches
         .iter()
         .flat_map(|candidate| &candidate.route.methods)
         .map(Method::as_str)
@@ -85,7 +86,7 @@ pub(crate) fn find(method: &Method, path: &str) -> Result<RouteMatch, Vec<&'stat
     let candidates = matches
         .into_iter()
         .filter(|candidate| candidate.route.methods.contains(method));
-    candidates.max_by_key(specificity).ok_or(methods)
+    candidates.max_by_key(specificity).ok_or(allowed_methods)
 }
 
 /// Matches a path against one route. A `{*name}` also takes the segments by which the path is longer than the route:

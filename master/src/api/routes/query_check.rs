@@ -15,6 +15,10 @@ use crate::access::audit;
 use crate::api::workload::{Parameters, WorkloadError};
 
 const DRY_RUN: &str = "dryRun";
+/// Adds the details of the planned changes to the response of a dry run.
+const PLAN: &str = "plan";
+/// The code "Miscellaneous Persistent Warning" of the `Warning` header (RFC 7234, 5.5.7).
+const WARNING_CODE: u16 = 299;
 /// The characters of a name that do not go into a header as they are.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 
@@ -48,7 +52,7 @@ fn unknown_parameters(request: &Request) -> Result<Vec<String>, Error> {
     };
     let unknown = parameters
         .names()
-        .filter(|name| ![DRY_RUN, "plan"].contains(name) && !regency_route.has_parameter(name));
+        .filter(|name| ![DRY_RUN, PLAN].contains(name) && !regency_route.has_parameter(name));
     Ok(unknown
         .map(|name| format!("'{:.100}'", utf8_percent_encode(name, ESCAPED).to_string()))
         .collect())
@@ -62,7 +66,7 @@ async fn with_warning(response: Response, names: &[String]) -> Result<Response, 
         audit::abbreviated_list(names)
     );
     let (mut head, mut body) = response.into_parts();
-    let header = format!("299 - \"{warning}\"");
+    let header = format!("{WARNING_CODE} - \"{warning}\"");
     head.headers
         .insert(WARNING, header.parse().expect("the names are escaped"));
     if head.headers.get(CONTENT_TYPE).is_some_and(|it| it == JSON) {

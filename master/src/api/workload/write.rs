@@ -1,8 +1,8 @@
 //! The loop that commits the change of a request at the leader, with its audit record, and retries after a conflict
 //! or an election.
 //!
-//! A handler supplies a *plan*: a function from the newest state to a [`Change`] and a result. It may run several
-//! times. A *receipt* stores the result in the same log entry, under the request's idempotency key.
+//! A handler supplies a function that makes a *plan*, a [`Change`] and a result, from the newest state. It may run
+//! several times. A *receipt* stores the result in the same log entry, under the request's idempotency key.
 //!
 //! For example, a leader commits the removal of a secret and dies before it responds. The forwarding master sends the
 //! request to the next leader, which finds the receipt and returns the recorded success instead of a 404.
@@ -90,7 +90,7 @@ pub(in crate::api) struct WriteOutcome<T> {
     pub(in crate::api) after: PlanBase,
 }
 
-/// A plan as the write queue runs it. An error comes with an empty change.
+/// The handler's function as the write queue runs it. An error comes with an empty change.
 type Planner<T> = Arc<dyn Fn(&mut PlanBase) -> (Change, Result<T, Error>) + Send + Sync>;
 
 /// The failure of one attempt.
@@ -173,22 +173,24 @@ impl RequestContext {
         if is_retry && is_change {
             return Err(Error::Conflict("this request was carried out before, and its result is no longer known; to make it again, use a new Idempotency-Key".to_owned()));
         }
-        // A request that changes nothing gets a receipt too, so that its retry cannot act on a later state.
-        let records_no_op =
+        // A request with an idempotency key gets a receipt even if it changes nothing, such as one that sets a value to
+        // what it already is. Otherwise its late retry could undo another client's change of that value.
+        let needs_receipt_without_change =
             !is_retry && plan.stores_result_for_retry && self.idempotency_key().is_some();
-        if is_change || records_no_op {
-            let audit = plan.audit.filter(|_| is_change);
-            plan.change.audit = audit.map(|(action, object)| Audited {
-                principal: self.caller().principal().map(str::to_owned),
-                action: action.to_owned(),
-                object,
-                command: None,
-            });
-            let result_to_record = plan.stores_result_for_retry.then(|| json!(plan.result));
-            check_masters_can_read(&plan.change, base)?;
-            let receipt_writes = identity.record(&base.state, base.now, result_to_record);
-            plan.change.writes.extend(receipt_writes);
+        if !is_change && !needs_receipt_without_change {
+            return Ok((plan.change, plan.result));
         }
+        let audit = plan.audit.filter(|_| is_change);
+        plan.change.audit = audit.map(|(action, object)| Audited {
+            principal: self.caller().principal().map(str::to_owned),
+            action: action.to_owned(),
+            object,
+            command: None,
+        });
+        let result_to_record = plan.stores_result_for_retry.then(|| json!(plan.result));
+        check_masters_can_read(&plan.change, base)?;
+        let receipt_writes = identity.record(&base.state, base.now, result_to_record);
+        plan.change.writes.extend(receipt_writes);
         Ok((plan.change, plan.result))
     }
 
@@ -266,32 +268,37 @@ impl WriteRules {
         // Receipts exist from this feature level on. The plans of apps and jobs recognize a repetition without one.
         let is_idempotent = level >= FEATURE_LEVEL_SHARED_STORE
             || matches!(self.store, Store::Services | Store::Jobs);
-        let error = match failure {
-            WriteFailure::Panicked => return AttemptError::Final(WorkloadError::internal()),
+        let retry = |error: WorkloadError| {
+            // An idempotent write is also retried after an unknown outcome. So when time runs out, the last error
+            // would mislead: an earlier attempt may have been committed.
+            AttemptError::Transient(if is_idempotent {
+                WorkloadError::unavailable(
+                    "the change may or may not be committed; with an Idempotency-Key it is safe to send it again",
+                )
+            } else {
+                error
+            })
+        };
+        match failure {
+            WriteFailure::Panicked => AttemptError::Final(WorkloadError::internal()),
             WriteFailure::Refused(refusal) => {
-                return AttemptError::Final((self.refusal_error)(refusal).into());
+                AttemptError::Final((self.refusal_error)(refusal).into())
             }
             WriteFailure::Outdated(refusal) => {
-                Error::Conflict(format!("{refusal}; try again")).into()
+                retry(Error::Conflict(format!("{refusal}; try again")).into())
             }
             WriteFailure::Proposal(error) => match ProposalFailure::from(&error) {
                 ProposalFailure::TooLarge => {
-                    return AttemptError::Final(Error::invalid("/", error.to_string()).into());
+                    AttemptError::Final(Error::invalid("/", error.to_string()).into())
                 }
-                ProposalFailure::NotLeader(_) => WorkloadError::unavailable(error),
-                ProposalFailure::Unknown if is_idempotent => WorkloadError::unavailable(error),
+                ProposalFailure::NotLeader(_) => retry(WorkloadError::unavailable(error)),
+                ProposalFailure::Unknown if is_idempotent => {
+                    retry(WorkloadError::unavailable(error))
+                }
                 ProposalFailure::Unknown | ProposalFailure::Unavailable => {
-                    return AttemptError::Final(WorkloadError::unavailable(error));
+                    AttemptError::Final(WorkloadError::unavailable(error))
                 }
             },
-        };
-        // Whatever stops this attempt, an earlier one may have been committed.
-        AttemptError::Transient(if is_idempotent {
-            WorkloadError::unavailable(
-                "the change may or may not be committed; with an Idempotency-Key it is safe to send it again",
-            )
-        } else {
-            error
-        })
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Planning for *pending* calls: a REVIVE or a first SUBSCRIBE that is proposed, but not committed yet.
 //!
-//! A round applies them to its own copy of the state. Its offers can then follow the call into the log directly, which
-//! saves the framework the wait for one commit.
+//! An allocation round applies them to its own copy of the state. Its offers can then follow the call into the log
+//! directly, which saves the framework the wait for one commit.
 
 use std::sync::{Arc, Weak};
 
@@ -22,7 +22,8 @@ impl Leader {
     /// Plans offers without waiting for the commit of a REVIVE, so that both entries are replicated together. In a large
     /// cluster that would gain little, and cost a second long round after the commit.
     ///
-    /// The caller drops `call` before it answers the framework. Otherwise a late round could apply the REVIVE again, and
+    /// Rounds get a weak reference, so the REVIVE is pending until the caller drops `call`. It must do so before it
+    /// answers the framework. A REVIVE clears all decline filters, so a late round that applied it again would
     /// ignore the filter of the framework's next DECLINE.
     pub(crate) fn allocate_for_pending_revive(&self, call: &Arc<ReviveOffers>) {
         if self.state().state.n_agents() <= INLINE_AGENTS_MAX {

@@ -99,31 +99,33 @@ pub(super) fn explain_frameworks_in_roles(
             client.active = false;
         }
     }
-    let [builtin_explainer, outside_explainer] = [&input.view, &outside_view].map(|view| {
-        LazyCell::new(move || {
-            Explainer::new(AllocationSnapshot {
-                view,
-                options: &input.options,
-                cycle: input.cycle,
-                offers,
-            })
-        })
-    });
+    let snapshot = AllocationSnapshot {
+        view: &input.view,
+        options: &input.options,
+        cycle: input.cycle,
+        offers,
+    };
+    let outside_snapshot = AllocationSnapshot {
+        view: &outside_view,
+        ..snapshot
+    };
+    // Creating an explainer runs the allocator, so each is created only if it is needed.
+    let builtin_explainer = LazyCell::new(|| Explainer::new(snapshot));
+    let outside_explainer = LazyCell::new(|| Explainer::new(outside_snapshot));
     let answers = pairs.into_iter().filter_map(|(framework, role)| {
         let builtin_advice = advice_if_builtin(framework);
         let explainer = if builtin_advice.is_some() {
-            &builtin_explainer
+            &*builtin_explainer
         } else {
-            &outside_explainer
+            &*outside_explainer
         };
         let verdict = explainer.explain(&framework.id, role)?;
         let mut answer = match verdict {
             Verdict::Offered(plans) => explain_offered(input, framework, role, &plans),
             Verdict::Stopped(obstacles) => explain_blocked(input, framework, role, &obstacles),
         };
-        if let Some(advice) = builtin_advice
-            && matches!(&*answer.rule, "offered" | "declined" | "suppressed")
-        {
+        let is_up_to_scheduler = matches!(&*answer.rule, "offered" | "declined" | "suppressed");
+        if is_up_to_scheduler && let Some(advice) = builtin_advice {
             answer.advice = advice.to_owned();
             if answer.offered {
                 answer.summary = format!(

@@ -384,10 +384,10 @@ fn offered_to_others_reason(
     {
         holders.entry(&offer.framework).or_default().push(offer);
     }
-    let n: usize = holders.values().map(Vec::len).sum();
+    let n_offers: usize = holders.values().map(Vec::len).sum();
     let largest_holder = holders.iter().max_by_key(|(_, held)| held.len());
     let holder_text = largest_holder.map_or_else(String::new, |(holder, held)| {
-        let name = if **holder == framework.id {
+        let who_holds = if **holder == framework.id {
             "in its other roles it holds".to_owned()
         } else {
             format!("framework {} holds", input.framework_label(holder))
@@ -397,13 +397,13 @@ fn offered_to_others_reason(
             .map(|offer| offer.created_at)
             .min()
             .unwrap_or_default();
-        let held = if held.len() == n {
-            count_text(n, "offer")
+        let share = if held.len() == n_offers {
+            count_text(n_offers, "offer")
         } else {
-            format!("{} of {n} offers", held.len())
+            format!("{} of {n_offers} offers", held.len())
         };
         format!(
-            "; {name} {held}, the oldest for {}",
+            "; {who_holds} {share}, the oldest for {}",
             input.wall_time_since(oldest)
         )
     });
@@ -441,8 +441,10 @@ fn others_first_reason(
     taker: Option<&(FrameworkId, String)>,
 ) -> NoOfferReason {
     let priority = |role: &str| input.state.policy_of(role).priority;
-    if let Some((_, other)) = taker.filter(|(_, other)| priority(other) > priority(own_role)) {
-        let pool = role::top(other);
+    if let Some((_, taker_role)) = taker
+        && priority(taker_role) > priority(own_role)
+    {
+        let pool = role::top(taker_role);
         let own_priority = priority(own_role);
         return NoOfferReason::new(
             "others_first",

@@ -32,22 +32,12 @@ pub(super) fn explain(
     framework: Option<&str>,
 ) -> Result<Explanation, NotFound> {
     let index = index_tasks(input, framework)?;
-    let mut matches = names::resolve(&index, |((_, task), _)| {
-        names::match_task_or_prefix(id, task)
+    let mut matches = names::resolve(&index, |((_framework_id, task_id), _entry)| {
+        names::match_task_or_prefix(id, task_id)
     });
-    let ids: BTreeSet<&str> = matches.iter().map(|((_, task), _)| *task).collect();
+    let ids: BTreeSet<&str> = matches.iter().map(|((_, task_id), _)| *task_id).collect();
     if ids.len() > 1 {
-        let names = ids
-            .iter()
-            .take(5)
-            .map(|task| format!("'{}'", escape_control(&regency_api::short_id::task(task))));
-        let names = names.collect::<Vec<_>>().join(", ");
-        let message = format!(
-            "'{}' may be any of {} tasks: {names}",
-            escape_control(id),
-            ids.len()
-        );
-        return Err(NotFound(message));
+        return Err(ambiguous_id(id, &ids));
     }
     if matches.is_empty() {
         let message = format!(
@@ -68,6 +58,21 @@ pub(super) fn explain(
             TaskEntry::Refused(status) => explain_refused(input, framework, id, status),
         });
     Ok(Explanation::new(Vec::new(), answers.collect(), Vec::new()))
+}
+
+/// The error for an `id` that matches each of `ids`.
+fn ambiguous_id(id: &str, ids: &BTreeSet<&str>) -> NotFound {
+    let names = ids
+        .iter()
+        .take(5)
+        .map(|task| format!("'{}'", escape_control(&regency_api::short_id::task(task))));
+    let names = names.collect::<Vec<_>>().join(", ");
+    let message = format!(
+        "'{}' may be any of {} tasks: {names}",
+        escape_control(id),
+        ids.len()
+    );
+    NotFound(message)
 }
 
 type FrameworkAndTaskId<'s> = (&'s FrameworkId, &'s str);
@@ -94,7 +99,8 @@ fn index_tasks<'s>(input: &'s ExplainInput, name: Option<&str>) -> Result<TaskIn
     }
     let mut index = BTreeMap::new();
     for framework in selected_frameworks {
-        // The masters made these statuses, as for refused launches. A task with the same id replaces the status below.
+        // A refused launch leaves no task, only a status that is kept for its framework. Statuses are inserted first,
+        // so that a task with the same id replaces them.
         let may_view_statuses = input
             .frameworks_with_visible_statuses
             .as_ref()
@@ -172,18 +178,15 @@ impl StageText {
 }
 
 fn explain_task(input: &ExplainInput, framework: &Framework, task: &Task) -> TaskExplanation {
-    let status = last_agent_status(task).filter(|status| status.state == task.state.number());
+    // The agent's status is outdated if the masters have changed the state since, as when the task was lost.
+    let agent_status = last_agent_status(task).filter(|status| status.state == task.state.number());
     let since = task.statuses.last().map(|record| record.wall);
     let age = since
         .map(|since| input.wall_time_since(since))
         .unwrap_or_default();
-    let newest_first = framework.statuses_to_resend.iter().rev();
-    let master_status = newest_first
-        .map(|(_, master_status)| master_status)
-        .find(|master_status| master_status.task_id == task.key.task.as_str());
-    let message = match &status {
+    let message = match &agent_status {
         Some(status) => status.message.clone(),
-        None => master_status.map(|master_status| master_status.message.clone()),
+        None => last_master_message(framework, task),
     };
     let agent = input.state.agent(&task.agent);
     let StageText {
@@ -212,12 +215,19 @@ fn explain_task(input: &ExplainInput, framework: &Framework, task: &Task) -> Tas
         advice,
         agent: Some(input.agent_name(&task.agent)),
         since: since.map(WallTime::as_secs_f64),
-        reason: status
+        reason: agent_status
             .filter(|status| status.reason.is_some())
             .map(|status| status.reason().as_str_name().to_owned()),
         message,
         unacknowledged: task.unacked.is_some(),
     }
+}
+
+/// The message of the newest status that the masters, and not the agent, made for a task.
+fn last_master_message(framework: &Framework, task: &Task) -> Option<String> {
+    let mut newest_first = framework.statuses_to_resend.iter().rev();
+    let (_, status) = newest_first.find(|(_, status)| status.task_id == task.key.task.as_str())?;
+    Some(status.message.clone())
 }
 
 fn ended_stage(input: &ExplainInput, task: &Task, message: Option<&str>, age: &str) -> StageText {
@@ -275,21 +285,9 @@ fn live_stage(input: &ExplainInput, task: &Task, agent: &Agent, age: &str) -> St
         return StageText::new("agent_silent", text, advice);
     }
     let output_advice = || format!("Its output may say more: 'regency logs {}'.", task.key.task);
-    let log_advice = || "If that lasts, look at the log of the agent.".to_owned();
-    if task.signal_at().is_some() {
-        let text = "is withdrawn, and gets its signal after its app's shutdownDelaySeconds";
-        let advice = format!("To signal it now, run 'regency kill {}'.", task.key.task);
-        return StageText::new("killing", text.to_owned(), advice);
-    }
-    if let Some(kill) = &task.kill {
-        // The commands for an agent are numbered, and it confirms them in order.
-        let is_kill_confirmed = agent.confirmed_seq >= kill.command_seq;
-        let text = if is_kill_confirmed {
-            format!("is being killed by {name}")
-        } else {
-            format!("is to be killed; {name} has not confirmed the order yet")
-        };
-        return StageText::new("killing", text, log_advice());
+
+    if let Some(stage) = killing_stage(task, agent, &name) {
+        return stage;
     }
     match task.state {
         TaskState::Staging => {
@@ -333,6 +331,29 @@ fn live_stage(input: &ExplainInput, task: &Task, agent: &Agent, age: &str) -> St
             }
         }
     }
+}
+
+/// The stage of a task that is to be killed; `None` for any other. `name` is the label of its agent.
+fn killing_stage(task: &Task, agent: &Agent, name: &str) -> Option<StageText> {
+    // An app with a shutdown delay first withdraws an instance from its endpoints, and signals it later.
+    if task.signal_at().is_some() {
+        let text = "is withdrawn, and gets its signal after its app's shutdownDelaySeconds";
+        let advice = format!("To signal it now, run 'regency kill {}'.", task.key.task);
+        return Some(StageText::new("killing", text.to_owned(), advice));
+    }
+    let kill = task.kill.as_ref()?;
+    // The commands for an agent are numbered, and it confirms them in order.
+    let is_kill_confirmed = agent.confirmed_seq >= kill.command_seq;
+    let text = if is_kill_confirmed {
+        format!("is being killed by {name}")
+    } else {
+        format!("is to be killed; {name} has not confirmed the order yet")
+    };
+    Some(StageText::new("killing", text, log_advice()))
+}
+
+fn log_advice() -> String {
+    "If that lasts, look at the log of the agent.".to_owned()
 }
 
 fn unreachable_stage(input: &ExplainInput, agent: &Agent, since: ClusterTime) -> StageText {

@@ -30,16 +30,17 @@ pub fn offer_constraints_debug<'a>(view: &View<'a>) -> impl Serialize + 'a {
     let facts = facts_of_registered_agents(view.state);
     let agents = || facts.iter().map(|(id, facts)| (id, facts));
     let frameworks = view.state.frameworks().map(|framework| {
-        let exclusions = for_framework(&framework.spec)
-            .map(|constraints| excluded_agents(&framework.spec, &constraints, agents()))
+        let exclusions = match for_framework(&framework.spec) {
+            Ok(constraints) => excluded_agents(&framework.spec, &constraints, agents()),
             // Unreadable constraints exclude all agents, as in the allocator.
-            .unwrap_or_else(|_| {
+            Err(_) => {
                 let all_agents: BTreeSet<AgentId> = agents().map(|(id, _)| id.clone()).collect();
                 let roles = framework.spec.roles.iter();
                 roles
                     .map(|role| (role.clone(), all_agents.clone()))
                     .collect()
-            });
+            }
+        };
         let roles = exclusions.into_iter().map(|(role, agents)| {
             let excluded_agents = agents.iter().map(ToString::to_string).collect();
             (role, RoleJson { excluded_agents })

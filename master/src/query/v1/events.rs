@@ -253,9 +253,8 @@ enum UpdateOrigin {
     Masters(Option<StatusReason>),
 }
 
-/// The origin of a task's change; `None` if it causes no event. As in Mesos, an agent's status is an event if it has
-/// a new state or a check result, and a state that the masters set always is. A state whose update is still queued at
-/// the agent is reported with that update.
+/// The origin of a task's change; `None` if it causes no event. As in Mesos, a status from the agent is an event only if
+/// it has a new state or a check result.
 fn update_origin(old: &Task, new: &Task, after: &State) -> Option<UpdateOrigin> {
     if old.status != new.status
         && let Some(status) = last_agent_status(new)
@@ -272,22 +271,31 @@ fn update_origin(old: &Task, new: &Task, after: &State) -> Option<UpdateOrigin> 
     if old.state == new.state {
         return None;
     }
-    let framework = after.framework(&new.key.framework);
-    // The state changed without a new status from the agent.
+    infer_master_decision(old, new, after)
+}
+
+/// Infers why the masters changed the state of a task that has no new status from its agent.
+///
+/// `None` if they did not: an agent reports a task's newest state immediately, but holds the status back until the
+/// framework has acknowledged the earlier ones. That status causes the event when it arrives.
+fn infer_master_decision(old: &Task, new: &Task, after: &State) -> Option<UpdateOrigin> {
+    let is_framework_removed = after.framework(&new.key.framework).is_none();
+    let will_agent_send_no_status = new.is_lost_by_agent;
+    let is_reachable_again = old.state == TaskState::Unreachable;
+    let may_agent_hold_status_back = new.unacked.is_some();
     let set_by_masters = |reason| Some(UpdateOrigin::Masters(Some(reason)));
     let set_by_masters_without_reason = Some(UpdateOrigin::Masters(None));
     match new.state {
         TaskState::Unreachable => set_by_masters(StatusReason::AgentRemoved),
-        TaskState::Killed if framework.is_none() => set_by_masters(StatusReason::FrameworkRemoved),
-        TaskState::GoneByOperator if new.is_lost_by_agent => {
+        TaskState::Killed if is_framework_removed => set_by_masters(StatusReason::FrameworkRemoved),
+        TaskState::GoneByOperator if will_agent_send_no_status => {
             set_by_masters(StatusReason::AgentRemovedByOperator)
         }
         TaskState::Lost | TaskState::Gone | TaskState::Unknown => set_by_masters_without_reason,
-        _ if old.state == TaskState::Unreachable => set_by_masters(StatusReason::AgentReregistered),
-        TaskState::Error | TaskState::Dropped if new.unacked.is_none() => {
+        _ if is_reachable_again => set_by_masters(StatusReason::AgentReregistered),
+        TaskState::Error | TaskState::Dropped if !may_agent_hold_status_back => {
             set_by_masters_without_reason
         }
-        // The agent reported this state ahead of its update, which will cause the event.
         _ => None,
     }
 }

@@ -48,15 +48,17 @@ fn write_protobuf(
     let mut unreachable = tasks::unreachable(view).fuse();
     let mut completed = tasks::completed(view).fuse();
     let mut agents = agents::registered(view).fuse();
+    let lists_tasks = response_type != Type::GetAgents;
+    let lists_agents = response_type != Type::GetTasks;
     let mut is_first = true;
     loop {
-        let get_tasks = (response_type != Type::GetAgents).then(|| GetTasks {
+        let get_tasks = lists_tasks.then(|| GetTasks {
             tasks: reachable.by_ref().take(n_items).collect(),
             unreachable_tasks: unreachable.by_ref().take(n_items).collect(),
             completed_tasks: completed.by_ref().take(n_items).collect(),
             ..GetTasks::default()
         });
-        let get_agents = (response_type != Type::GetTasks).then(|| GetAgents {
+        let get_agents = lists_agents.then(|| GetAgents {
             agents: agents.by_ref().take(n_items).collect(),
             recovered_agents: Vec::new(),
         });

@@ -33,7 +33,8 @@ pub(super) fn get(view: &View<'_>) -> GetRoles {
     }
 }
 
-/// Amounts as scalars. Ports are counted in `/roles` only: here they would pass for a scalar.
+/// Converts amounts to scalar resources. The number of ports is left out, because in this API `ports` is a resource of
+/// ranges. Only the legacy `/roles` shows that number.
 fn without_ports(amounts: &Quantities) -> Vec<Resource> {
     let mut scalars = scalars(amounts);
     scalars.retain(|resource| resource.name != "ports");

@@ -226,14 +226,18 @@ impl EventHub {
             inner.kept_bytes += retained_event.event.bytes();
             inner.kept.push_back(retained_event);
         }
+        self.evict_oldest_events(&mut inner);
+        update_kept_gauges(&inner);
+        self.index.send_replace(index);
+    }
+
+    fn evict_oldest_events(&self, inner: &mut HubState) {
         while (inner.kept.len() > self.limits.kept || inner.kept_bytes > self.limits.kept_bytes)
             && let Some(dropped) = inner.kept.pop_front()
         {
             inner.kept_bytes -= dropped.event.bytes();
             inner.oldest_resume_position = dropped.position;
         }
-        update_kept_gauges(&inner);
-        self.index.send_replace(index);
     }
 
     /// Resets the hub to a state that does not follow the previous one. The events in between are unknown, so no stream
@@ -272,7 +276,7 @@ impl EventHub {
     ) -> Subscription {
         let mut inner = self.lock();
         let end = EventPosition::after_entry(inner.index);
-        // A new subscriber (index 0) gets the state, not the whole history.
+        // A client that has seen nothing names index 0. It gets the state even if all events are still kept.
         let can_resume = |after: &EventPosition| {
             after.index > 0 && (inner.oldest_resume_position..=end).contains(after)
         };
@@ -333,6 +337,7 @@ impl EventHub {
             shared_records.push((format, record.clone()));
             record
         };
+        // A filter may change the event, so only streams without one share their encoding.
         inner.streams.retain(|stream| {
             let visible_record = match (retained_event, &stream.filter) {
                 (Some(retained), Some(filter)) => retained.encode_record(stream.format, filter),

@@ -71,15 +71,7 @@ pub(super) async fn subscribe<C: OperatorContext>(
 ) -> Result<Response<Body>, OperatorError> {
     let parameters = parse_query(parts)?;
     let after = parse_resume_position(parts, &parameters)?;
-    // The stream must start at a log index that meets the request's consistency options, and is not before `after`. The
-    // view's content is not used, so it needs no filter.
-    let mut index = consistency::filtered_view(ViewFilter::default(), cx, parts, &parameters)
-        .await?
-        .index;
-    if let Some(after) = after.filter(|after| after.index > index) {
-        cx.wait_applied(after.index, MIN_INDEX_WAIT_MAX).await?;
-        index = after.index;
-    }
+    let index = wait_for_start_index(cx, parts, &parameters, after).await?;
     if cx.leader() == LeaderLocation::Nowhere {
         return Err(Unavailable("no leader is known".to_owned()).into());
     }
@@ -132,6 +124,25 @@ pub(super) async fn subscribe<C: OperatorContext>(
     let mut response = with_index(streaming, position.index);
     response.extensions_mut().insert(StreamingResponse);
     Ok(response)
+}
+
+/// Waits until this master has applied a log index that meets the request's consistency options, and is not before
+/// `after`. Returns that index.
+async fn wait_for_start_index<C: OperatorContext>(
+    cx: &Operator<C>,
+    parts: &Parts,
+    parameters: &Parameters,
+    after: Option<EventPosition>,
+) -> Result<u64, OperatorError> {
+    // Only the index of the view is used, so it needs no filter.
+    let mut index = consistency::filtered_view(ViewFilter::default(), cx, parts, parameters)
+        .await?
+        .index;
+    if let Some(after) = after.filter(|after| after.index > index) {
+        cx.wait_applied(after.index, MIN_INDEX_WAIT_MAX).await?;
+        index = after.index;
+    }
+    Ok(index)
 }
 
 /// Waits for the events of the entry `index`, which the hub publishes shortly after the entry is applied.

@@ -32,15 +32,13 @@ pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
     let read = |cx: Operator<C>, parts: Parts| async move { read(&cx, &parts).await };
     let download = |cx: Operator<C>, parts: Parts| async move { download(&cx, &parts).await };
     let debug = |cx: Operator<C>, parts: Parts| async move { debug(&cx, &parts) };
-    let router = ["", ".json"].iter().fold(router, |router, suffix| {
+    ["", ".json"].iter().fold(router, |router, suffix| {
         router
             .route(&format!("/files/browse{suffix}"), any(browse))
             .route(&format!("/files/read{suffix}"), any(read))
             .route(&format!("/files/debug{suffix}"), any(debug))
-    });
-    router
-        .route("/files/download", any(download))
-        .route("/files/download.json", any(download))
+            .route(&format!("/files/download{suffix}"), any(download))
+    })
 }
 
 impl From<FileError> for OperatorError {
@@ -115,12 +113,13 @@ async fn read<C: OperatorContext>(
     let length = optional_byte_count(&parameters, "length")?;
     // Without an offset, or with a length of 0, only the size is returned, in the field `offset`.
     let chunk = match (offset, length) {
-        (None, _) | (_, Some(0)) => with_files_blocking(cx, move |files| files.size(&path))
-            .await
-            .map(|offset| ReadResponse {
-                offset,
+        (None, _) | (_, Some(0)) => {
+            let size = with_files_blocking(cx, move |files| files.size(&path)).await?;
+            ReadResponse {
+                offset: size,
                 data: String::new(),
-            })?,
+            }
+        }
         (Some(offset), length) => {
             let read =
                 with_files_blocking(cx, move |files| files.read(&path, offset, length)).await?;
