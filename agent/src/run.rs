@@ -111,12 +111,12 @@ pub async fn run_until(
         durable,
         context,
     } = Startup::open(&flags).await?;
-    let (recovered_processes, alive) =
+    let (recovered_processes, live_shims) =
         recover_tasks(&flags, &context, &durable, description.resources.clone()).await?;
     // The masters mark the tasks of an earlier agent as gone as soon as this one registers. So a new agent attaches
     // only after their Docker containers are removed.
     let is_new_agent = durable.agent_id.is_none();
-    let awaited_docker = if is_new_agent {
+    let docker_to_clean_up = if is_new_agent {
         context.docker.clone()
     } else {
         None
@@ -129,7 +129,7 @@ pub async fn run_until(
     let (senders, inbox) = channels();
     // By this channel the driver asks the `attach` task to leave its stream to a master.
     let (leave_requests, leave_requests_rx) = mpsc::channel(EVENTS_MAX);
-    let host = local_host(&context, &description, fetcher, &senders.tasks, alive)?;
+    let host = local_host(&context, &description, fetcher, &senders.tasks, live_shims)?;
     let constants = constants(&flags, &context, &description, &security);
     let request_guard = Guard::new(&security, &context, &durable);
     let core = Core::new(durable, timing(&flags));
@@ -146,21 +146,21 @@ pub async fn run_until(
     driver.recover(recovered_processes).await?;
     ::metrics::gauge!(metrics::RECOVERY_SECONDS).set(begun.elapsed().as_secs_f64());
 
-    let mut jobs = TaskSet::new();
+    let mut background = TaskSet::new();
     if let Some(enrollment) = enrollment {
-        jobs.spawn_infallible("certificate", enrollment.keep_renewed(security.tls.clone()));
+        background.spawn_infallible("certificate", enrollment.keep_renewed(security.tls.clone()));
     }
-    spawn_disk_watchers(&mut jobs, &flags, &context, &senders);
-    spawn_docker_watchers(&mut jobs, &context, &senders);
+    spawn_disk_watchers(&mut background, &flags, &context, &senders);
+    spawn_docker_watchers(&mut background, &context, &senders);
     let polling = discovery::watch(Arc::clone(&context), senders.view_requests.clone());
-    jobs.spawn_infallible("discovery", polling);
+    background.spawn_infallible("discovery", polling);
     let access = security.clone();
     let views = senders.view_requests;
     let api =
         operator::OperatorContext::new(description, context, containers, &flags, access, views)?;
     let routes = operator::routes(api).merge(executor::routes(senders.calls, &flags.updates));
     spawn_http_server(
-        &mut jobs,
+        &mut background,
         &flags,
         &security,
         listener,
@@ -175,14 +175,17 @@ pub async fn run_until(
         senders.streams,
         leave_requests_rx,
     );
-    jobs.spawn_infallible("attach", after_docker_cleanup(awaited_docker, attaching));
+    background.spawn_infallible(
+        "attach",
+        after_docker_cleanup(docker_to_clean_up, attaching),
+    );
     regency_telemetry::systemd::notify_ready();
     let ended = tokio::select! {
         result = driver.run(inbox) => result,
-        Some(ended) = jobs.next_ended() => Err(anyhow::anyhow!("{ended}")),
+        Some(ended) = background.next_ended() => Err(anyhow::anyhow!("{ended}")),
         () = stop => Ok(()),
     };
-    jobs.stop().await;
+    background.stop().await;
     drop(containers_guard);
     // Held until here, so that the next agent finds nothing at work in the directory.
     drop(directory);
@@ -223,6 +226,7 @@ impl Startup {
         let isolators = isolation::IsolatorSelection::new(&flags.isolation, &host_facts)?;
         let (log, epoch, mut durable) = open_checkpoints(&directory)?;
         let boot = process::boot_id().context("the kernel does not tell its boot id")?;
+        // The wall clock may have been stepped since the start times of the tasks were checkpointed.
         clock::correct_starts(&mut durable, boot, ClockReading::read());
         let cpus = description.resources.scalar("cpus");
         let isolation = Isolation::new(isolators, &flags.isolation, epoch, cpus)
@@ -326,7 +330,7 @@ async fn recover_tasks(
         let rules = gc_policy(flags);
         move || {
             kill_strays(&context);
-            let (processes, alive) = tasks::recover_processes(&context, &durable)
+            let (processes, live_shims) = tasks::recover_processes(&context, &durable)
                 .context("cannot look for the tasks that ran before")?;
             if let Some(gpus) = &context.gpus {
                 gpus.recover(&durable, &tasks::running_containers(&durable, &processes))?;
@@ -342,18 +346,18 @@ async fn recover_tasks(
                 tracing::warn!(%error, "cannot count dropped output");
             }
             volumes::empty_trash(context.paths.root(), &resources);
-            anyhow::Ok((processes, alive))
+            anyhow::Ok((processes, live_shims))
         }
     });
-    let (recovered_processes, alive) = found.await??;
+    let (recovered_processes, live_shims) = found.await??;
     tracing::info!(
         agent_id = durable.agent_id.as_ref().map(tracing::field::display),
         n_tasks = durable.tasks.len(),
-        n_alive = alive.len(),
+        n_alive = live_shims.len(),
         address = %context.address,
         "agent started"
     );
-    Ok((recovered_processes, alive))
+    Ok((recovered_processes, live_shims))
 }
 
 fn kill_strays(context: &LaunchContext) {
@@ -381,8 +385,7 @@ async fn recover_containers(
         let records_dir = context.paths.operator_container_records();
         let found = Containers::recover(context, fetcher, limits)
             .context("cannot look for the containers that were launched before")?;
-        // Now all containers that may have cgroups are known, except those whose records cannot be read. So cgroups are
-        // also kept if such a record exists.
+        // A container whose record cannot be read was not recovered, but may still run, so it keeps its cgroup.
         isolation.remove_unknown_cgroups(|name| records_dir.join(name).exists());
         Ok(found)
     });
@@ -418,19 +421,19 @@ fn channels() -> (Senders, Inbox<PreparedShim>) {
     (senders, inbox)
 }
 
-/// The host of real processes. It watches the shims that are still `alive`.
+/// The host of real processes. It watches the shims that have outlived the last agent.
 fn local_host(
     context: &Arc<LaunchContext>,
     description: &AgentDescription,
     fetcher: Arc<Fetcher>,
     events: &mpsc::Sender<TaskEvent>,
-    alive: Vec<(LaunchId, Shim)>,
+    live_shims: Vec<(LaunchId, Shim)>,
 ) -> anyhow::Result<LocalHost> {
     let hostname = description.info.hostname.clone();
     let checks = Checks::new(Arc::clone(context), hostname, events.clone())
         .context("cannot make a client for HTTP checks")?;
     let mut tasks = Tasks::new(Arc::clone(context), fetcher, events.clone());
-    for (id, shim) in alive {
+    for (id, shim) in live_shims {
         tasks.adopt(id, shim);
     }
     Ok(LocalHost { tasks, checks })
@@ -461,7 +464,7 @@ fn constants(
 
 /// Starts sandbox garbage collection, the watch for disk pressure and, if enabled, the measuring of sandboxes.
 fn spawn_disk_watchers(
-    jobs: &mut TaskSet,
+    background: &mut TaskSet,
     flags: &AgentFlags,
     context: &LaunchContext,
     senders: &Senders,
@@ -469,7 +472,7 @@ fn spawn_disk_watchers(
     let disk_full = Arc::clone(&context.disk_full);
     let views = senders.view_requests.clone();
     let collecting = gc::run(context.paths.clone(), gc_policy(flags), views, disk_full);
-    jobs.spawn_infallible("gc", collecting);
+    background.spawn_infallible("gc", collecting);
     let disk_watch = DiskWatch {
         paths: context.paths.clone(),
         reserve_bytes: flags.volumes.disk_reserve_bytes,
@@ -478,7 +481,7 @@ fn spawn_disk_watchers(
         view_requests: senders.view_requests.clone(),
         events: senders.tasks.clone(),
     };
-    jobs.spawn_infallible("disk pressure", disk_watch.run());
+    background.spawn_infallible("disk pressure", disk_watch.run());
     let rules = disk_usage::QuotaSettings {
         interval: flags.volumes.container_disk_watch_interval,
         enforced: flags.volumes.enforce_container_disk_quota,
@@ -488,22 +491,26 @@ fn spawn_disk_watchers(
         let usages = Arc::clone(&context.disk_usages);
         let views = senders.view_requests.clone();
         let events = senders.tasks.clone();
-        jobs.spawn_infallible("disk", disk_usage::run(paths, rules, usages, views, events));
+        background.spawn_infallible("disk", disk_usage::run(paths, rules, usages, views, events));
     }
 }
 
-fn spawn_docker_watchers(jobs: &mut TaskSet, context: &Arc<LaunchContext>, senders: &Senders) {
+fn spawn_docker_watchers(
+    background: &mut TaskSet,
+    context: &Arc<LaunchContext>,
+    senders: &Senders,
+) {
     let Some(docker) = context.docker.clone() else {
         return;
     };
     let sharing = docker::shares::run(Arc::clone(context), Arc::clone(&docker));
-    jobs.spawn_infallible("docker shares", sharing);
+    background.spawn_infallible("docker shares", sharing);
     let polling = docker::daemon::watch(Arc::clone(context), docker, senders.view_requests.clone());
-    jobs.spawn_infallible("docker", polling);
+    background.spawn_infallible("docker", polling);
 }
 
 fn spawn_http_server(
-    jobs: &mut TaskSet,
+    background: &mut TaskSet,
     flags: &AgentFlags,
     security: &Security,
     listener: TcpListener,
@@ -517,7 +524,7 @@ fn spawn_http_server(
         access: security.access.clone(),
         executor_call_bytes_max: flags.updates.call_bytes_max(),
     };
-    jobs.spawn_infallible(
+    background.spawn_infallible(
         "http",
         server::serve(listener, limits, guard, bodies, routes),
     );

@@ -64,6 +64,7 @@ pub fn running_tasks(work_dir: &Path) -> anyhow::Result<Vec<RunningTask>> {
 /// # Errors
 /// When some are still running.
 pub fn stop_tasks(work_dir: &Path, grace: Duration) -> anyhow::Result<()> {
+    // A shim passes SIGTERM on to its task, and kills the task on `DESTROY_SIGNAL`. SIGKILL ends the shim itself.
     signal_and_wait(work_dir, Signal::SIGTERM, grace)?;
     let remaining = signal_and_wait(work_dir, DESTROY_SIGNAL, KILL_TIMEOUT)?;
     // Remaining shims wait for a Docker daemon that is gone, and would hold up a shutdown of the host.
@@ -113,8 +114,10 @@ fn find_shims(work_dir: &Path) -> anyhow::Result<BTreeMap<i32, String>> {
         environment.get(SHIM_MARK)?;
         let is_ours = match environment.get(WORK_DIR_ID) {
             Some(shim_dir_id) => shim_dir_id == work_dir_id,
+            // Shims of releases before 0.3.0 have only the path.
             None => Path::new(environment.get(WORK_DIR)?) == root,
         };
+        // The command of a health check has a shim too, but is not a task.
         let command_line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let is_check = command_line
             .split(|byte| *byte == 0)

@@ -70,7 +70,7 @@ struct Process {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProcessState {
     /// It is prepared, and waits for the agent's order to run (`Host::run_command`). It exits if its agent dies.
-    AwaitingGo,
+    Prepared,
     RunsUntil(Instant),
     Ended(Exit),
 }
@@ -100,9 +100,9 @@ impl SimulatedMachine {
         durable: &DurableState,
     ) -> (BTreeMap<LaunchId, RecoveredProcess>, Vec<LaunchId>) {
         let mut table = self.table();
-        // Processes that still waited for `go` exited with their agent.
+        // Processes that were only prepared exited with their agent.
         for process in table.processes.values_mut() {
-            if process.state == ProcessState::AwaitingGo {
+            if process.state == ProcessState::Prepared {
                 process.state = ProcessState::Ended(Exit::NotStarted);
             }
         }
@@ -120,7 +120,7 @@ impl SimulatedMachine {
                     RecoveredProcess::Alive
                 }
                 Some(ProcessState::Ended(exit)) => RecoveredProcess::Ended(exit, None, None),
-                Some(ProcessState::AwaitingGo) | None => {
+                Some(ProcessState::Prepared) | None => {
                     RecoveredProcess::Ended(Exit::NotStarted, None, None)
                 }
             };
@@ -162,7 +162,22 @@ impl SimulatedHost {
         self.send_input(Input::LaunchFailed(id, reason));
     }
 
-    /// Waits for the end of a process that runs.
+    /// Takes over the processes that an earlier run of the agent has left running.
+    fn watch_recovered(
+        &mut self,
+        alive: Vec<LaunchId>,
+        durable: &DurableState,
+    ) -> anyhow::Result<()> {
+        for id in alive {
+            let task = durable.tasks.get(&id).context("a task that was found")?;
+            let container = task.launch.container;
+            self.containers.insert(id.clone(), container);
+            self.watch(id, container);
+        }
+        Ok(())
+    }
+
+    /// Reports a process as running, and later reports its end.
     fn watch(&mut self, id: LaunchId, container: ContainerId) {
         let machine = self.machine.clone();
         let events = self.events.clone();
@@ -241,7 +256,7 @@ impl Host for SimulatedHost {
             let process = {
                 let mut table = machine.table();
                 table.last_pid += 1;
-                let state = ProcessState::AwaitingGo;
+                let state = ProcessState::Prepared;
                 table.processes.insert(container, Process { task, state });
                 ProcessRef {
                     pid: table.last_pid,
@@ -293,7 +308,7 @@ impl Host for SimulatedHost {
         {
             let mut table = self.machine.table();
             let process = table.processes.get_mut(&container);
-            let Some(process) = process.filter(|process| process.state == ProcessState::AwaitingGo)
+            let Some(process) = process.filter(|process| process.state == ProcessState::Prepared)
             else {
                 return;
             };
@@ -310,7 +325,7 @@ impl Host for SimulatedHost {
         };
         let mut table = self.machine.table();
         if let Some(process) = table.processes.get_mut(container)
-            && process.state == ProcessState::AwaitingGo
+            && process.state == ProcessState::Prepared
         {
             process.state = ProcessState::Ended(Exit::NotStarted);
         }
@@ -381,6 +396,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
     let (recovered_processes, alive) = machine.recover_processes(&durable);
     let (task_events, tasks) = mpsc::channel(EVENTS_MAX);
     let (stream_events, streams) = mpsc::channel(EVENTS_MAX);
+    // There is no HTTP port to send on these two channels. Their senders only keep them open.
     let (_view_sender, view_requests) = mpsc::channel(1);
     let (_calls, calls) = mpsc::channel(1);
     // The driver's requests to leave the current master.
@@ -393,12 +409,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         boot,
         background: JoinSet::new(),
     };
-    for id in alive {
-        let task = durable.tasks.get(&id).context("a task that was found")?;
-        let container = task.launch.container;
-        host.containers.insert(id.clone(), container);
-        host.watch(id, container);
-    }
+    host.watch_recovered(alive, &durable)?;
     let is_new_agent = durable.agent_id.is_none();
     let core = Core::new(durable, timing(&flags));
     let history = History::new(flags.operator.max_completed_tasks);

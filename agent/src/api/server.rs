@@ -22,15 +22,17 @@ pub(crate) async fn serve(
     bodies: BodyLimits,
     routes: Router,
 ) {
-    // Around all routes, so that the guard and the router read the same path.
+    // A request passes the layers from the bottom up; `body::read` applies its own size limits. The outer router lets
+    // the path be normalized before routing, so the access guard and `routes` read the same path.
     let routes = Router::new()
         .fallback_service(routes.fallback(not_found))
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(bodies, body::read))
         .layer(from_fn_with_state(Arc::new(guard), guard::check))
         .layer(map_request(normalize_path));
-    let never = std::future::pending;
-    serve_http(listener, routes, limits, never, never()).await;
+    let never_close = std::future::pending;
+    let never_stop = std::future::pending();
+    serve_http(listener, routes, limits, never_close, never_stop).await;
 }
 
 /// The 404 response, with the text of Mesos.

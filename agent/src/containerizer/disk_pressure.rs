@@ -54,9 +54,13 @@ impl DiskCapacity {
     }
 
     /// A shortage ends at twice the reserve, so that offers do not come and go.
+    fn free_to_end_shortage(self) -> u64 {
+        2 * self.reserve
+    }
+
     fn is_short(self, was_short: bool) -> bool {
         let needed = if was_short {
-            2 * self.reserve
+            self.free_to_end_shortage()
         } else {
             self.reserve
         };
@@ -65,7 +69,7 @@ impl DiskCapacity {
 
     /// The least excess for which a container is ended: it must end the shortage.
     fn excess_min(self) -> u64 {
-        (2 * self.reserve).max(self.total / EXCESS_DIVISOR)
+        self.free_to_end_shortage().max(self.total / EXCESS_DIVISOR)
     }
 }
 
@@ -97,18 +101,19 @@ impl Shortage {
     }
 
     fn describe(self) -> String {
-        let (DiskCapacity { free, reserve, .. }, unit) = match self {
+        let (capacity, unit) = match self {
             Self::Bytes(capacity) => (capacity, "bytes"),
             Self::Inodes(capacity) => (capacity, "inodes"),
         };
         format!(
-            "{free} {unit} are free on the disk of --work-dir, {} are needed",
-            2 * reserve
+            "{} {unit} are free on the disk of --work-dir, {} are needed",
+            capacity.free,
+            capacity.free_to_end_shortage()
         )
     }
 
-    /// Returns by how much a sandbox exceeds its allocation, if that is enough to evict its container. Inodes are never
-    /// allocated.
+    /// Returns by how much a sandbox exceeds its allocation, if that is enough to evict its container. No resource
+    /// allocates inodes, so all its files count as excess.
     fn evictable_excess(self, size: SandboxSize, quota_bytes: u64) -> Option<u64> {
         let (capacity, excess) = match self {
             Self::Bytes(capacity) => (capacity, size.bytes.saturating_sub(quota_bytes)),
@@ -202,6 +207,7 @@ impl DiskWatch {
             return Ok(false);
         };
         if container.has_ended {
+            // `remove_ended` has spared this sandbox, because the end of its container is not acknowledged yet.
             tokio::task::spawn_blocking(move || removal::remove(&container.sandbox)).await??;
             return Ok(true);
         }

@@ -63,15 +63,12 @@ fn format_value(matches: &ArgMatches, name: &str) -> Option<String> {
         .or_else(|| format_if_type(matches, name, DockerConfig::to_string))
         .or_else(|| format_if_type(matches, name, ContainerDns::to_string))
         // Any other value is shown as it was given. A flag whose value is a secret needs a type above that hides it.
-        .or_else(|| {
-            Some(
-                matches
-                    .get_raw(name)?
-                    .next()?
-                    .to_string_lossy()
-                    .into_owned(),
-            )
-        })
+        .or_else(|| raw_value(matches, name))
+}
+
+fn raw_value(matches: &ArgMatches, name: &str) -> Option<String> {
+    let first = matches.get_raw(name)?.next()?;
+    Some(first.to_string_lossy().into_owned())
 }
 
 /// `None` when the flag has no value, or one of another type.

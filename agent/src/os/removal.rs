@@ -75,7 +75,7 @@ pub(crate) fn remove_in(parent: impl AsFd, name: &OsStr, display_path: &Path) ->
     } else {
         removal.leftovers.add_mount_point(display_path);
     }
-    if !removal.leftovers.0.is_empty() {
+    if !removal.leftovers.paths.is_empty() {
         return Err(io::Error::other(removal.leftovers));
     }
     match unlinkat(parent, &name, AtFlags::REMOVEDIR) {
@@ -90,7 +90,9 @@ const DIRECTORY: OFlags = OFlags::RDONLY
 
 /// The paths that could not be removed, each with its error; without one, it is a mount point.
 #[derive(Debug, Default)]
-struct Leftovers(Vec<(PathBuf, Option<Errno>)>);
+struct Leftovers {
+    paths: Vec<(PathBuf, Option<Errno>)>,
+}
 
 impl Leftovers {
     fn add_mount_point(&mut self, path: &Path) {
@@ -98,8 +100,8 @@ impl Leftovers {
     }
 
     fn add(&mut self, path: &Path, errno: Option<Errno>) {
-        if self.0.len() < LEFTOVERS_MAX {
-            self.0.push((path.to_owned(), errno));
+        if self.paths.len() < LEFTOVERS_MAX {
+            self.paths.push((path.to_owned(), errno));
         }
     }
 }
@@ -108,7 +110,7 @@ impl std::error::Error for Leftovers {}
 
 impl fmt::Display for Leftovers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, (path, errno)) in self.0.iter().enumerate() {
+        for (i, (path, errno)) in self.paths.iter().enumerate() {
             let separator = if i == 0 { "left " } else { ", " };
             write!(f, "{separator}{} (", path.display())?;
             match errno {
@@ -183,9 +185,9 @@ impl Removal<'_> {
         if depth >= DEPTH_MAX {
             return self.move_up(dir, name);
         }
-        let n_listed_before = self.leftovers.0.len();
+        let n_listed_before = self.leftovers.paths.len();
         self.remove_entries(inner.as_fd(), path, depth + 1);
-        let has_listed_content = self.leftovers.0.len() > n_listed_before;
+        let has_listed_content = self.leftovers.paths.len() > n_listed_before;
         let was_list_full = n_listed_before == LEFTOVERS_MAX;
         match unlinkat(dir, name, AtFlags::REMOVEDIR) {
             // The entries that remain in it are already listed, or the list has no room for more.

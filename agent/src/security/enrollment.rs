@@ -63,8 +63,8 @@ impl Enrollment {
         let default_cert_file = directory.certificate_file();
         let is_in_work_dir = security.tls.tls_cert.is_none();
         let mut hosts = Vec::new();
-        // With `--tls-cert` and no join token, the operator has made the certificate and chosen its hosts.
-        if is_in_work_dir || security.join_token_file.is_some() {
+        let is_made_by_operator = !is_in_work_dir && security.join_token_file.is_none();
+        if !is_made_by_operator {
             let name = text::non_blank(flags.hostname.as_deref()).map(str::to_owned);
             hosts.extend(name.or_else(|| sysinfo::System::host_name().ok()));
             let ip = flags.advertise_ip.unwrap_or(flags.ip);
@@ -171,8 +171,8 @@ impl Enrollment {
         Ok(certificate.renewal_reason(&self.hosts, SystemTime::now()))
     }
 
-    /// Replaces the certificate. The join token is used only for an invalid certificate, so that it cannot undo a
-    /// revocation.
+    /// Replaces the certificate. The join token is a fallback only if the certificate is untrusted or expired.
+    /// Otherwise an agent whose certificate was revoked would simply join again.
     async fn renew(&self, reason: &RenewalReason) -> anyhow::Result<()> {
         let mut request = CertificateRequest {
             csr: self.key_files.signing_request(&self.next_hosts()?)?,
@@ -206,7 +206,7 @@ impl Enrollment {
     fn next_hosts(&self) -> anyhow::Result<Vec<String>> {
         let mut certificate = self.key_files.read_certificate(&self.ca)?;
         // If the agent's name or address has changed, its old hosts are dropped. The first stays, because masters
-        // derive the name for a token from it.
+        // build the certificate's name from its first host when an agent joins with a token.
         if self.is_in_work_dir && !certificate.missing_hosts(&self.hosts).is_empty() {
             certificate.hosts.truncate(1);
         }

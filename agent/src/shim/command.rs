@@ -1,7 +1,8 @@
-//! Spawning of a command's first process: directly, or in two stages if it must enter cgroups or namespaces.
+//! Spawning of a command's first process inside its *confinement*: its cgroups, namespaces, mounts and limits.
 //!
-//! The *shim*, this process, supervises the command and stays outside of the container. Its child, the *second stage*,
-//! enters the command's *confinement* (cgroups, namespaces, mounts and limits) and then executes the command.
+//! The *shim*, this process, supervises the command and stays outside. Its child enters the confinement, if there is
+//! one, and then executes the command. Where the child cannot do so right after the fork, it first executes the shim's
+//! program again, as the *second stage*.
 
 use std::fs::File;
 use std::io;
@@ -61,7 +62,7 @@ pub(super) struct RunningCommand {
     pub(super) pid: Pid,
     /// The child that the shim waits for: the command itself, or process 1 of its new pid namespace.
     child: Pid,
-    /// The replies in which that child reports the command's exit.
+    /// Only with a new pid namespace: the channel on which its process 1 reports the command's exit.
     replies: Option<ExecReplies>,
 }
 

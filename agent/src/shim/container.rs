@@ -57,13 +57,14 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         }
         let parent = match spec.parent {
             None => None,
-            Some((pid, start)) => match PidFd::open_same(pid, start)? {
-                Some(parent) => Some(parent),
-                None => {
+            Some((pid, start_time)) => {
+                let Some(parent) = PidFd::open_same(pid, start_time)? else {
+                    // The parent container has ended already.
                     exit_file::write(folder, Exit::NotStarted)?;
                     return Ok(());
-                }
-            },
+                };
+                Some(parent)
+            }
         };
         files::create_private(&folder.join(STARTED_FILE))?;
         match spec.io {
@@ -137,6 +138,7 @@ async fn run_attached(
     if socket.write_all(RUNNING.as_bytes()).is_err() {
         return Ok(());
     }
+    // Standard input is a second descriptor of the socket.
     close_stdin();
     socket.set_nonblocking(true)?;
     let (from_agent, to_agent) = tokio::net::UnixStream::from_std(socket)?.into_split();

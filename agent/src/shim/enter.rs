@@ -23,7 +23,7 @@ use rustix::thread::{
 
 use super::exec_spec::{ExecReply, ExecSpec, ExecTarget, InheritedSpec, own_pid};
 use super::protocol::command_file;
-use super::protocol::confinement::{Capabilities, Rlimit};
+use super::protocol::confinement::{Capabilities, Confinement, Rlimit};
 use super::protocol::spec::Program;
 use super::{mounts, output};
 use crate::os::process::{Identity, start_ticks};
@@ -125,12 +125,18 @@ pub(super) fn enter(destination: &ExecTarget) -> anyhow::Result<()> {
     }
     (directory.open().and_then(|dir| Ok(fchdir(dir)?)))
         .with_context(|| format!("cannot use the directory {}", directory.joined().display()))?;
+    drop_privileges(confinement, identity)
+}
+
+/// Sets the rlimits and capabilities, and switches to the command's user.
+fn drop_privileges(confinement: &Confinement, identity: Option<Identity>) -> anyhow::Result<()> {
     // Before the switch of user, hard limits can still be raised. After it, the kernel refuses that.
     if !confinement.sets_rlimits_as_user {
         confinement.rlimits.iter().try_for_each(set_rlimit)?;
     }
     if let Some(sets) = &confinement.capabilities {
         restrict_bounding_set(sets.bounding).context("cannot bound capabilities")?;
+        // The switch of user would otherwise clear the capabilities that are granted after it.
         set_keep_capabilities(sets.effective.is_some())?;
     }
     if let Some(identity) = identity {
@@ -229,20 +235,17 @@ fn restrict_bounding_set(bounding: u64) -> rustix::io::Result<()> {
     Ok(())
 }
 
+/// Cuts the inheritable set to `bounding`, which a program with file capabilities could otherwise exceed.
+fn restrict_inheritable_set(bounding: u64) -> rustix::io::Result<()> {
+    let mut sets = capabilities(None)?;
+    sets.inheritable &= CapabilitySet::from_bits_retain(bounding);
+    set_capabilities(None, sets)
+}
+
 /// Gives the command its effective capabilities. They are ambient, so that they survive the exec of a non-root user.
 fn grant_capabilities(sets: &Capabilities) -> rustix::io::Result<()> {
     let Some(effective) = sets.effective else {
-        // Nothing is granted. The inheritable set is still cut to the bounding set, which a program with file
-        // capabilities could otherwise exceed.
-        let current = capabilities(None)?;
-        let inheritable = current.inheritable & CapabilitySet::from_bits_retain(sets.bounding);
-        return set_capabilities(
-            None,
-            CapabilitySets {
-                inheritable,
-                ..current
-            },
-        );
+        return restrict_inheritable_set(sets.bounding);
     };
     let effective = CapabilitySet::from_bits_retain(effective);
     // Switching user cleared the effective set, and the next steps need CAP_SETPCAP.

@@ -65,9 +65,10 @@ use protocol::constants::{
 /// The name in process listings. Without it that would be "exe", after the link that the shim is started from.
 const PROCESS_NAME: &CStr = c"regency";
 
-/// Runs the subcommand; `args` are what follows its name: the shim's folder.
+/// Runs the subcommand; `args` are what follows its name: the folder of a task's shim, or the flag of another mode
+/// with its operand.
 ///
-/// Its exit status means nothing: what happened to the command is in the folder.
+/// The exit status of a task's shim means nothing: what happened to the command is in the folder.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     // Only for readable process listings.
     let _ = nix::sys::prctl::set_name(PROCESS_NAME);
@@ -90,8 +91,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         (Some(ENTER_FLAG), Some(descriptor)) => {
             return exit_code_or_log_error(enter::run(&descriptor.to_string_lossy()));
         }
+        // This flag is padded with spaces, so that each fork can overwrite it with the path of its folder.
         (Some(flag), None) if flag.trim_end() == FORK_SERVER_FLAG => match fork_server::run() {
-            // This is a forked shim, whose arguments were replaced by its own.
+            // A fork starts over with that folder, which follows the names of the program and the subcommand.
             Ok(fork_server::ReturnedIn::NewShim) => return main(std::env::args_os().skip(2)),
             outcome => outcome.map(drop),
         },

@@ -137,18 +137,19 @@ impl OomWatcher {
     fn is_exceeded(&mut self) -> bool {
         self.drain_notifications();
         let current = read_counts(&self.group, &self.files);
-        let is_out_of_memory = if self.files.is_v2 {
-            current.ooms > self.baseline.ooms
-        } else {
-            // Without notifications, the kill counter alone decides.
-            self.notified_at.is_some() || self.notifications.is_none()
-        };
-        // The cgroup of the killed task may already be gone, along with its counter.
-        let is_recent = self
+        let has_new_kill = current.kills > self.baseline.kills;
+        if self.files.is_v2 {
+            let has_hit_own_limit = current.ooms > self.baseline.ooms;
+            return has_hit_own_limit && has_new_kill;
+        }
+        // Only a notification shows that v1 has hit the limit. If there can be none, every kill counts.
+        let has_hit_own_limit = self.notified_at.is_some() || self.notifications.is_none();
+        // The child cgroup of the killed task may already be gone, along with its count of kills.
+        let is_just_notified = self
             .notified_at
             .is_some_and(|at| at.elapsed() < KILL_TIMEOUT);
-        let has_lost_child = is_recent && current.groups < self.baseline.groups;
-        is_out_of_memory && (current.kills > self.baseline.kills || has_lost_child)
+        let has_lost_child = is_just_notified && current.groups < self.baseline.groups;
+        has_hit_own_limit && (has_new_kill || has_lost_child)
     }
 
     fn drain_notifications(&mut self) {

@@ -69,8 +69,8 @@ impl PipeCopiers {
 }
 
 impl Outputs {
-    /// Opens the outputs of a task. The caller begins the copies after it has started the command, which is cheaper
-    /// while the shim has one thread.
+    /// Opens the outputs of a task. The caller calls [`PipeCopiers::start_threads`] only after it has started the
+    /// command, because starting a command is cheaper while the shim has one thread.
     ///
     /// # Errors
     /// As [`open_in_task`].
@@ -231,15 +231,25 @@ pub(super) fn open_for_append(
             if let Some((user, group)) = owner {
                 fchown(&file, Some(user), Some(group))?;
             }
-            return Ok(file);
+            Ok(file)
         }
-        Err(Errno::EEXIST) => {}
-        Err(error) => return Err(error.into()),
+        Err(Errno::EEXIST) => open_existing(dir, name, flags, owner),
+        Err(error) => Err(error.into()),
     }
+}
+
+/// Opens an entry that the command's user may have put there, but only if it is a regular file of that user.
+fn open_existing(
+    dir: impl AsFd,
+    name: &str,
+    flags: OFlag,
+    owner: Option<(u32, u32)>,
+) -> io::Result<File> {
     let refusal = || io::Error::other(format!("'{name}' is there, and no file of the task's user"));
     // Opening a FIFO without a reader would block.
     let existing = match openat(&dir, name, flags | OFlag::O_NONBLOCK, Mode::empty()) {
         Ok(file) => File::from(file),
+        // A symbolic link, a FIFO or socket, or a directory.
         Err(Errno::ELOOP | Errno::ENXIO | Errno::EISDIR) => return Err(refusal()),
         Err(error) => return Err(error.into()),
     };
@@ -248,6 +258,7 @@ pub(super) fn open_for_append(
     if !metadata.is_file() || owner.is_some_and(|(user, _)| metadata.uid() != user) {
         return Err(refusal());
     }
+    // Clears `O_NONBLOCK` again.
     fcntl(&existing, FcntlArg::F_SETFL(OFlag::O_APPEND))?;
     Ok(existing)
 }

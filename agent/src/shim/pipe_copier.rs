@@ -105,14 +105,15 @@ impl<W: Write> CopyLoop<W> {
                 Ok(0) => break,
                 Ok(n) => self.write_or_drop(&buffer[..n]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock && !is_finishing => {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    if is_finishing {
+                        break;
+                    }
                     // After the finish signal the pipe is drained once more.
                     is_finishing = self.wait_for_data_or_finish(&pipe);
                 }
                 Err(error) => {
-                    if error.kind() != io::ErrorKind::WouldBlock {
-                        log_line(&format!("cannot read the command's output: {error}"));
-                    }
+                    log_line(&format!("cannot read the command's output: {error}"));
                     break;
                 }
             }

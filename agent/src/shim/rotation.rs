@@ -117,21 +117,21 @@ impl RotatedFile {
 
     /// Begins a new file after `size` bytes.
     fn rotate_or_truncate(&mut self, size: u64) -> io::Result<()> {
-        let rotated = if self.is_in_place() {
-            self.rotate(size)
-        } else {
-            Err(io::ErrorKind::NotFound.into())
-        };
-        match rotated {
-            // The task has blocked the rotation. The limit must hold, so the file is truncated.
-            Err(error) if !files::is_disk_full(&error) => {
-                self.remove(&Offsets::index_file_name(&self.name))?;
-                self.file.set_len(0)?;
-                count_dropped(DropCause::Rotated, size);
-                Ok(())
-            }
-            other => other,
+        if !self.is_in_place() {
+            return self.truncate(size);
         }
+        match self.rotate(size) {
+            Err(error) if !files::is_disk_full(&error) => self.truncate(size),
+            result => result,
+        }
+    }
+
+    /// Discards the `size` bytes of the file. This keeps the limit when the task's changes to the sandbox block rotation.
+    fn truncate(&self, size: u64) -> io::Result<()> {
+        self.remove(&Offsets::index_file_name(&self.name))?;
+        self.file.set_len(0)?;
+        count_dropped(DropCause::Rotated, size);
+        Ok(())
     }
 
     fn rotate(&mut self, size: u64) -> io::Result<()> {
@@ -211,7 +211,8 @@ impl Write for RotatedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let size = self.reopen_if_replaced()?;
         let mut n = fitting_length(bytes, self.limit.bytes.saturating_sub(size));
-        if n == 0 && size > 0 && !bytes.is_empty() {
+        let no_line_fits = n == 0 && !bytes.is_empty();
+        if no_line_fits && size > 0 {
             self.rotate_or_truncate(size)?;
             n = fitting_length(bytes, self.limit.bytes);
         }

@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::io::Write;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -56,6 +57,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
                 }
                 // The agent may be gone by now; the command does not depend on it.
                 let _ = socket.write_all(RUNNING.as_bytes());
+                // Standard input is a second descriptor of the socket.
                 drop(socket);
                 close_stdin();
                 let exit = tokio::select! {
@@ -69,28 +71,32 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
                 write_oom_limitation(folder, &mut oom_watcher);
                 exit
             }
-            Err(error) => {
-                output::report_start_failure(
-                    output::open_in_task(&spec, "stderr"),
-                    &spec.program,
-                    &error,
-                );
-                match error.setup_failure() {
-                    Some(limitation) => {
-                        write_limitation(folder, &limitation);
-                        Exit::NotStarted
-                    }
-                    // The command itself is at fault. As in Mesos, it is reported as having run and failed.
-                    None => {
-                        let _ = socket.write_all(RUNNING.as_bytes());
-                        Exit::Exited(CANNOT_START_STATUS)
-                    }
-                }
-            }
+            Err(error) => report_failed_start(folder, &spec, &mut socket, &error),
         };
         exit_file::write(folder, exit)?;
         Ok(())
     })
+}
+
+/// Reports why the command did not start, and returns the exit to record for it.
+fn report_failed_start(
+    folder: &Path,
+    spec: &CommandSpec,
+    socket: &mut UnixStream,
+    error: &StartError,
+) -> Exit {
+    output::report_start_failure(output::open_in_task(spec, "stderr"), &spec.program, error);
+    match error.setup_failure() {
+        Some(limitation) => {
+            write_limitation(folder, &limitation);
+            Exit::NotStarted
+        }
+        // The command itself is at fault. As in Mesos, it is reported as having run and failed.
+        None => {
+            let _ = socket.write_all(RUNNING.as_bytes());
+            Exit::Exited(CANNOT_START_STATUS)
+        }
+    }
 }
 
 fn start_with_output(spec: &CommandSpec) -> Result<(RunningCommand, PipeCopiers), StartError> {

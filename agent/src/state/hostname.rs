@@ -11,8 +11,10 @@ use nix::libc::NI_NUMERICSERV;
 
 use crate::os::files;
 
-/// Returns the hostname for `ip`, from the file `stored_file` or else from the host. The address is resolved, as in
-/// Mesos, only for a new work directory: existing ones keep their name.
+/// Returns the hostname that `stored_file` has for `ip`, or else finds and stores one.
+///
+/// A new agent looks its address up, as in Mesos. An agent that has run on this work directory before takes the
+/// kernel's hostname instead, so that a lookup does not rename it.
 ///
 /// # Errors
 /// When the file cannot be used.

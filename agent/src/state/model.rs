@@ -35,6 +35,27 @@ pub(crate) struct Framework {
     pub(crate) completed: Vec<Executor>,
 }
 
+impl Framework {
+    /// Adds and returns the executor of a command task, which is completed if its task is.
+    fn add_command_executor(
+        &mut self,
+        executor: Executor,
+        task_list: TaskList,
+    ) -> Option<&mut Executor> {
+        let executors = match task_list {
+            TaskList::Completed => &mut self.completed,
+            TaskList::Queued | TaskList::Launched | TaskList::Terminated => &mut self.executors,
+        };
+        executors.push(executor);
+        executors.last_mut()
+    }
+
+    fn find_executor(&mut self, id: &InstanceId) -> Option<&mut Executor> {
+        let mut executors = self.executors.iter_mut().chain(&mut self.completed);
+        executors.find(|executor| executor.id == *id)
+    }
+}
+
 /// An executor, or a command task as its own executor.
 #[derive(Debug)]
 pub(crate) struct Executor {
@@ -255,27 +276,15 @@ impl ModelBuilder<'_> {
         let id = &task.launch.id;
         let info = v1::TaskInfo::decode(&task.launch.task_info[..]).unwrap_or_default();
         let info = info.without_secrets();
-        let is_own_executor = task.launch.executor.is_none();
-        let instance = task.launch.executor.clone().unwrap_or_else(|| id.clone());
-        let own_executor = is_own_executor.then(|| self.build_command_executor(task, &info));
+        let executor_id = task.launch.executor.as_ref();
+        let own_executor = executor_id
+            .is_none()
+            .then(|| self.build_command_executor(task, &info));
         let model = self.build_task(task, info, updates);
         let framework = self.framework_entry(&id.key.framework, framework_info);
-        let is_instance = |executor: &&mut Executor| executor.id == instance;
         let owner = match own_executor {
-            Some(executor) => {
-                let executors = match list {
-                    TaskList::Completed => &mut framework.completed,
-                    TaskList::Queued | TaskList::Launched | TaskList::Terminated => {
-                        &mut framework.executors
-                    }
-                };
-                executors.push(executor);
-                executors.last_mut()
-            }
-            None => {
-                let executors = framework.executors.iter_mut();
-                executors.chain(&mut framework.completed).find(is_instance)
-            }
+            Some(executor) => framework.add_command_executor(executor, list),
+            None => executor_id.and_then(|id| framework.find_executor(id)),
         };
         let Some(owner) = owner else {
             // Its executor was forgotten; there is nowhere to show it.

@@ -1,8 +1,11 @@
 //! Conversion of the state machine's updates into Mesos' `TaskStatus`, including the container status.
 //!
-//! A task's *description* is a partial, encoded `TaskStatus` that the agent stores with it. It holds the addresses of
-//! its Docker container, and as `data` the output of `docker inspect` or the task's output file. The *head* is the
-//! update that a report to the master carries.
+//! A status is built from two inputs. The `Update` is one change of a task's state. The `Report` is the message that
+//! carries it to the master, and has what all updates of the task share, such as its ids and its container.
+//!
+//! The report's `description` is no text, but an encoded `TaskStatus` in which the agent stores further fields. While a
+//! Docker task runs, they are its addresses and, as `data`, the output of `docker inspect`. When a task finishes with
+//! an output file, the content of that file becomes the `data`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -25,36 +28,39 @@ pub(crate) fn wait_status(exit: Exit) -> Option<i32> {
 
 /// The encoded status of an update that is reported.
 pub(crate) fn encode_for_master(
-    head: &Update,
+    update: &Update,
     report: &Report,
     constants: &AgentConstants,
     agent_id: Option<&AgentId>,
 ) -> Bytes {
-    if head.status.is_empty() {
-        build_status(head, report, constants, agent_id)
-            .encode_to_vec()
-            .into()
-    } else {
-        // A custom executor wrote this status.
-        executor_status(head)
+    if is_from_custom_executor(update) {
+        return executor_status(update);
     }
+    build_status(update, report, constants, agent_id)
+        .encode_to_vec()
+        .into()
+}
+
+/// Only the update of a custom executor comes with an encoded status. The agent builds the status of all others.
+fn is_from_custom_executor(update: &Update) -> bool {
+    !update.status.is_empty()
 }
 
 /// The status that an executor sent. If the agent has a reason of its own, its state and reason replace the executor's.
-fn executor_status(head: &Update) -> Bytes {
-    let Some(reason) = head.reason else {
-        return head.status.clone();
+fn executor_status(update: &Update) -> Bytes {
+    let Some(reason) = update.reason else {
+        return update.status.clone();
     };
-    match v1::TaskStatus::decode(head.status.clone()) {
+    match v1::TaskStatus::decode(update.status.clone()) {
         Ok(status) => v1::TaskStatus {
-            state: head.state.number(),
+            state: update.state.number(),
             reason: Some(reason_to_wire(reason) as i32),
             ..status
         }
         .encode_to_vec()
         .into(),
         // Cannot happen: the status was decoded when the executor sent it.
-        Err(_) => head.status.clone(),
+        Err(_) => update.status.clone(),
     }
 }
 
@@ -114,11 +120,14 @@ fn build_status(
 }
 
 /// The `data` of a status. The output of `docker inspect` comes only with the first TASK_RUNNING, as in Mesos
-/// (docker/executor.cpp); later updates have a reason. The output file comes only with TASK_FINISHED.
+/// (docker/executor.cpp); a later one has a reason, such as a new result of a health check. The output file comes only
+/// with TASK_FINISHED.
 fn status_data(update: &Update, description: v1::TaskStatus) -> Option<Bytes> {
-    let is_finished = update.state == TaskState::Finished;
+    // `with_output` sets this state when it stores the file.
     let holds_output_file = description.state == TaskState::Finished.number();
-    if update.reason.is_none() && holds_output_file == is_finished {
+    let is_finished = update.state == TaskState::Finished;
+    let data_suits_state = is_finished == holds_output_file;
+    if update.reason.is_none() && data_suits_state {
         description.data
     } else {
         None
@@ -177,10 +186,10 @@ fn container_status(
     constants: &AgentConstants,
     description: Option<&v1::TaskStatus>,
 ) -> v1::ContainerStatus {
-    let container_networks =
-        description.and_then(|description| description.container_status.as_ref());
-    let container_networks = container_networks.map(|status| status.network_infos.clone());
-    let container_networks = container_networks.filter(|networks| !networks.is_empty());
+    let container_networks = description
+        .and_then(|description| description.container_status.as_ref())
+        .map(|status| status.network_infos.clone())
+        .filter(|networks| !networks.is_empty());
     v1::ContainerStatus {
         container_id: Some(v1::ContainerId {
             value: container_name(report.container),
@@ -205,8 +214,8 @@ pub(crate) fn for_operator(
     constants: &AgentConstants,
     agent_id: Option<&AgentId>,
 ) -> v1::TaskStatus {
-    if let Ok(status) = v1::TaskStatus::decode(&update.status[..])
-        && !update.status.is_empty()
+    if is_from_custom_executor(update)
+        && let Ok(status) = v1::TaskStatus::decode(&update.status[..])
     {
         return status;
     }
@@ -223,7 +232,7 @@ pub(crate) fn for_operator(
         task_info: Bytes::new(),
     };
     let mut status = build_status(update, &report, constants, agent_id);
-    // The right to view a task does not cover a file of its sandbox.
+    // The `data` of TASK_FINISHED is the task's output file, which the right to view the task does not cover.
     if update.state == TaskState::Finished {
         status.data = None;
     }

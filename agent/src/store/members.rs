@@ -10,8 +10,9 @@ use crate::os::files;
 /// The content of the file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredMembers {
-    /// The value of `--master` under which they were learnt.
+    /// The value of `--master` when the agent learnt `members`.
     pub(crate) configured: Vec<String>,
+    /// The addresses of the masters.
     pub(crate) members: Vec<String>,
 }
 

@@ -151,7 +151,8 @@ const SANDBOX_DEPTH: usize = 8;
 /// The sandbox of a task of a group is at `containers/<nested>` in that of its executor.
 const NESTED_SANDBOX_DEPTH: usize = SANDBOX_DEPTH + 2;
 
-/// Returns [`Paths::secrets`] of the task or executor with this sandbox.
+/// Returns [`Paths::secrets`] of the task or executor with this sandbox. The sandbox's path begins with the work
+/// directory, and ends with the container's id.
 pub(crate) fn secrets_beside(sandbox: &Path) -> PathBuf {
     let is_in_group = sandbox
         .parent()

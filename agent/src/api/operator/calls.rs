@@ -8,6 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, Response, StatusCode};
 use regency_auth::{Action, Caller};
+use regency_http::server::InputStream;
 use regency_telemetry::log_level;
 use regency_wire::content::{APPLICATION_RECORDIO, ContentTypeError};
 use regency_wire::v1::agent::call::Type;
@@ -37,7 +38,8 @@ pub(super) async fn call(
     let content_type = content_type.map(|value| value.to_str().unwrap_or("?"));
     if content_type == Some(APPLICATION_RECORDIO) {
         let record_type = message_content_type(&parts.headers)?;
-        let stream = parts.extensions.get().cloned().unwrap_or_default();
+        // Only ATTACH_CONTAINER_INPUT streams its request.
+        let stream: InputStream = parts.extensions.get().cloned().unwrap_or_default();
         return streams::attach_input(&operator, &client, record_type, body, &stream).await;
     }
     let content = ContentType::of_request(content_type)?;
@@ -165,9 +167,7 @@ async fn dispatch_agent_call(
             response::Type::ReadFile
         }
         Type::GetState => {
-            let view = operator.view().await?;
-            let frameworks =
-                visibility::frameworks(model::frameworks(&view, &operator.paths), caller);
+            let frameworks = visible_frameworks(operator, caller).await?;
             answer.get_state = Some(response::GetState {
                 get_tasks: Some(tasks_response(&frameworks)),
                 get_executors: Some(executors_response(&frameworks)),
@@ -175,24 +175,20 @@ async fn dispatch_agent_call(
             });
             response::Type::GetState
         }
-        Type::GetFrameworks | Type::GetExecutors | Type::GetTasks => {
-            let view = operator.view().await?;
-            let frameworks =
-                visibility::frameworks(model::frameworks(&view, &operator.paths), caller);
-            match call_type {
-                Type::GetFrameworks => {
-                    answer.get_frameworks = Some(frameworks_response(&frameworks));
-                    response::Type::GetFrameworks
-                }
-                Type::GetExecutors => {
-                    answer.get_executors = Some(executors_response(&frameworks));
-                    response::Type::GetExecutors
-                }
-                _ => {
-                    answer.get_tasks = Some(tasks_response(&frameworks));
-                    response::Type::GetTasks
-                }
-            }
+        Type::GetFrameworks => {
+            let frameworks = visible_frameworks(operator, caller).await?;
+            answer.get_frameworks = Some(frameworks_response(&frameworks));
+            response::Type::GetFrameworks
+        }
+        Type::GetExecutors => {
+            let frameworks = visible_frameworks(operator, caller).await?;
+            answer.get_executors = Some(executors_response(&frameworks));
+            response::Type::GetExecutors
+        }
+        Type::GetTasks => {
+            let frameworks = visible_frameworks(operator, caller).await?;
+            answer.get_tasks = Some(tasks_response(&frameworks));
+            response::Type::GetTasks
         }
         Type::GetContainers => {
             let stats = containers::list(operator, caller, call.get_containers).await?;
@@ -266,6 +262,15 @@ async fn read_file(
 }
 
 type Frameworks = std::collections::BTreeMap<regency_types::FrameworkId, model::Framework>;
+
+async fn visible_frameworks(
+    operator: &OperatorContext,
+    caller: &Caller,
+) -> Result<Frameworks, HttpError> {
+    let view = operator.view().await?;
+    let all = model::frameworks(&view, &operator.paths);
+    Ok(visibility::frameworks(all, caller))
+}
 
 fn frameworks_response(frameworks: &Frameworks) -> response::GetFrameworks {
     let mut answer = response::GetFrameworks::default();

@@ -1,4 +1,4 @@
-//! The response of `/metrics/snapshot`: those of Mesos' metric keys for which this agent has a true value.
+//! The response of `/metrics/snapshot`: those of Mesos' metric keys for which this agent can supply a value.
 
 use std::collections::BTreeMap;
 
@@ -170,20 +170,6 @@ pub(super) fn snapshot(
     set("slave/executors_registering", registering as f64);
     set("slave/executors_terminating", terminating as f64);
 
-    for (infix, revocable) in [("", false), ("_revocable", true)] {
-        let part =
-            |resources: &Resources| resources.filter(|entry| entry.key.revocable == revocable);
-        let total = part(total);
-        let used = part(&used);
-        for name in STANDARD_RESOURCES {
-            let total = total.scalar(name).to_f64();
-            let used = used.scalar(name).to_f64();
-            set(&format!("slave/{name}{infix}_total"), total);
-            set(&format!("slave/{name}{infix}_used"), used);
-            let share = if total > 0.0 { used / total } else { 0.0 };
-            set(&format!("slave/{name}{infix}_percent"), share);
-        }
-    }
     for (key, name, labels) in COPIED_METRICS {
         let value = match labels {
             SUM_OVER_LABELS => metric_sum(prometheus_text, name),
@@ -194,9 +180,30 @@ pub(super) fn snapshot(
     for key in ALWAYS_ZERO {
         set(key, 0.0);
     }
+    keys.extend(resource_metrics(total, &used));
     // Host statistics that cannot be read are omitted.
     if let Ok(machine) = SystemStats::measure() {
         keys.extend(machine.mesos_metrics());
+    }
+    keys
+}
+
+/// Keys such as `slave/cpus_used` and `slave/mem_revocable_total`. Those in `_percent` are fractions of 1.
+fn resource_metrics(total: &Resources, used: &Resources) -> BTreeMap<String, f64> {
+    let mut keys = BTreeMap::new();
+    for (infix, revocable) in [("", false), ("_revocable", true)] {
+        let part =
+            |resources: &Resources| resources.filter(|entry| entry.key.revocable == revocable);
+        let total = part(total);
+        let used = part(used);
+        for name in STANDARD_RESOURCES {
+            let total = total.scalar(name).to_f64();
+            let used = used.scalar(name).to_f64();
+            keys.insert(format!("slave/{name}{infix}_total"), total);
+            keys.insert(format!("slave/{name}{infix}_used"), used);
+            let share = if total > 0.0 { used / total } else { 0.0 };
+            keys.insert(format!("slave/{name}{infix}_percent"), share);
+        }
     }
     keys
 }

@@ -128,13 +128,13 @@ impl AuthorizationRequest<'_> {
         if self.operation != Operation::LaunchSession {
             return true;
         }
-        if super::docker_session::docker_ancestor(self.operator, self.view, self.name).is_some() {
+        let is_in_docker =
+            super::docker_session::docker_ancestor(self.operator, self.view, self.name).is_some();
+        if is_in_docker {
             return self.authorize_as_task().is_ok();
         }
-        let command_without_user = v1::CommandInfo::default();
         let session_uid = self.operator.containers.uid_of(self.name);
-        self.authorize_user(&command_without_user, session_uid)
-            .is_ok()
+        self.authorize_running_as(&user_name(session_uid)).is_ok()
     }
 
     /// Authorizes the operation by the user of the top-level container.
@@ -213,13 +213,17 @@ impl AuthorizationRequest<'_> {
     ) -> Result<(), HttpError> {
         let command_user = command.user.clone().filter(|user| !user.is_empty());
         let user = command_user.unwrap_or_else(|| user_name(parent_uid));
+        self.authorize_running_as(&user)
+    }
+
+    fn authorize_running_as(&self, user: &str) -> Result<(), HttpError> {
         match self.client {
             Client::Operator(caller) => {
                 let action = match self.operation {
                     Operation::LaunchSession => Action::LaunchNestedContainerSessionsAsUser,
                     _ => Action::LaunchNestedContainersAsUser,
                 };
-                Ok(caller.authorize(action, Some(&user))?)
+                Ok(caller.authorize(action, Some(user))?)
             }
             // Without user switching, the named user has no effect.
             Client::Executor(_)
@@ -227,25 +231,28 @@ impl AuthorizationRequest<'_> {
             {
                 Ok(())
             }
-            // Only users that the `run_tasks` ACL has allowed; otherwise a token would give every executor root.
-            Client::Executor(claims) => {
-                let (framework, executor) = self.authorize_executor_token(claims)?;
-                let executor_user = user_or_default(executor.user(), &framework);
-                let mut task_users = executor
-                    .launched
-                    .iter()
-                    .filter_map(|task| task.user.as_ref());
-                if executor_user == "root"
-                    || executor_user == user
-                    || task_users.any(|task_user| *task_user == user)
-                {
-                    return Ok(());
-                }
-                Err(forbidden(&format!(
-                    "an executor may launch containers as its own user or that of one of its tasks, not as '{user}'"
-                )))
-            }
+            Client::Executor(claims) => self.authorize_user_for_executor(claims, user),
         }
+    }
+
+    /// An executor that is not root may choose only its own user and those of its tasks, which the `run_tasks` ACL has
+    /// allowed. Otherwise a token would give every executor root.
+    fn authorize_user_for_executor(&self, claims: &Claims, user: &str) -> Result<(), HttpError> {
+        let (framework, executor) = self.authorize_executor_token(claims)?;
+        let executor_user = user_or_default(executor.user(), &framework);
+        let mut task_users = executor
+            .launched
+            .iter()
+            .filter_map(|task| task.user.as_ref());
+        if executor_user == "root"
+            || executor_user == user
+            || task_users.any(|task_user| task_user == user)
+        {
+            return Ok(());
+        }
+        Err(forbidden(&format!(
+            "an executor may launch containers as its own user or that of one of its tasks, not as '{user}'"
+        )))
     }
 
     /// The executor of the outermost container, unless the container is standalone or its executor is forgotten.

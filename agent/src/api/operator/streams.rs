@@ -329,6 +329,28 @@ async fn forward_input(input: &Input, io: ProcessIo) -> Result<bool, HttpError> 
     Ok(result.is_ok())
 }
 
+/// Decodes a record, which must be an `ATTACH_CONTAINER_INPUT` call.
+fn decode_input_record(
+    content: ContentType,
+    record: &[u8],
+) -> Result<Option<AttachContainerInput>, HttpError> {
+    if !footprint::fits::<Call>(content, record, RECORD_FOOTPRINT_MAX) {
+        return Err(HttpError::bad_request(
+            "a record is malformed, or no ATTACH_CONTAINER_INPUT call",
+        ));
+    }
+    let call: Call = decode(content, record).map_err(HttpError::bad_request)?;
+    let call_type = validate::agent::check(&call).map_err(HttpError::bad_request)?;
+    if call_type != Type::AttachContainerInput {
+        let message = format!(
+            "Streaming 'Content-Type' {APPLICATION_RECORDIO} is not supported for {} call",
+            call_type.as_str_name()
+        );
+        return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
+    }
+    Ok(call.attach_container_input)
+}
+
 /// The records of a request.
 struct InputRecords {
     body: axum::body::BodyDataStream,
@@ -340,21 +362,7 @@ impl InputRecords {
     async fn next(&mut self) -> Result<Option<AttachContainerInput>, HttpError> {
         loop {
             if let Some(record) = self.decoder.next_record().map_err(HttpError::bad_request)? {
-                if !footprint::fits::<Call>(self.content, &record, RECORD_FOOTPRINT_MAX) {
-                    return Err(HttpError::bad_request(
-                        "a record is malformed, or no ATTACH_CONTAINER_INPUT call",
-                    ));
-                }
-                let call: Call = decode(self.content, &record).map_err(HttpError::bad_request)?;
-                let call_type = validate::agent::check(&call).map_err(HttpError::bad_request)?;
-                if call_type != Type::AttachContainerInput {
-                    let message = format!(
-                        "Streaming 'Content-Type' {APPLICATION_RECORDIO} is not supported for {} call",
-                        call_type.as_str_name()
-                    );
-                    return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
-                }
-                return Ok(call.attach_container_input);
+                return decode_input_record(self.content, &record);
             }
             match self.body.next().await {
                 Some(Ok(chunk)) => self.decoder.feed(&chunk),

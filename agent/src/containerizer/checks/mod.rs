@@ -62,7 +62,7 @@ struct CheckedTask {
     explains_failures: bool,
 }
 
-/// The purpose of a check: health, or a general check.
+/// The purpose of a check. A failing health check can get its task killed; a general check is only reported.
 #[derive(Debug, Clone, Copy)]
 enum CheckKind {
     /// A health check, with its index among those of the task.
@@ -206,18 +206,7 @@ async fn run_check_loop(
             container,
             command_spec.as_ref(),
         );
-        let (probe_result, explanation) = match tokio::time::timeout(plan.timeout, probing).await {
-            Ok(Ok(probe_result)) => (Some(probe_result), probe_result.to_string()),
-            Ok(Err(error)) => {
-                tracing::info!(launch = %id, error = format!("{error:#}"), "check failed");
-                // Not a warning: it is normal that a task does not listen yet.
-                (None, error.root_cause().to_string())
-            }
-            Err(_) => {
-                tracing::info!(launch = %id, timeout = ?plan.timeout, "check timed out");
-                (None, format!("no result within {:?}", plan.timeout))
-            }
-        };
+        let (probe_result, explanation) = await_probe(probing, plan.timeout, &id).await;
         let has_passed = probe_result.is_some_and(ProbeResult::is_healthy);
         // `docker exec` also fails when the daemon does, which says nothing about the task.
         if !has_passed && let Some(docker) = &docker_spec {
@@ -250,6 +239,26 @@ async fn run_check_loop(
     }
 }
 
+/// Returns the result of a probe, or `None` after an error or a timeout, and a text that explains the outcome.
+async fn await_probe(
+    probing: impl Future<Output = anyhow::Result<ProbeResult>>,
+    timeout: Duration,
+    id: &LaunchId,
+) -> (Option<ProbeResult>, String) {
+    match tokio::time::timeout(timeout, probing).await {
+        Ok(Ok(probe_result)) => (Some(probe_result), probe_result.to_string()),
+        Ok(Err(error)) => {
+            // Not a warning: it is normal that a task does not listen yet.
+            tracing::info!(launch = %id, error = format!("{error:#}"), "check failed");
+            (None, error.root_cause().to_string())
+        }
+        Err(_elapsed) => {
+            tracing::info!(launch = %id, ?timeout, "check timed out");
+            (None, format!("no result within {timeout:?}"))
+        }
+    }
+}
+
 /// Builds the spec of a command check on a thread that may block.
 async fn build_command_spec(
     context: &Arc<LaunchContext>,
@@ -276,8 +285,8 @@ async fn build_command_spec(
 fn process_mark(kind: CheckKind, container: ContainerId) -> String {
     let mark = format!("{}-{}", kind.name(), container_name(container));
     match kind {
-        CheckKind::Health(index @ 1..) => format!("{index}-{mark}"),
-        _ => mark,
+        CheckKind::Health(0) | CheckKind::Check(_) => mark,
+        CheckKind::Health(index) => format!("{index}-{mark}"),
     }
 }
 

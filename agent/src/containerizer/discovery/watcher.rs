@@ -62,18 +62,19 @@ impl Watcher {
     async fn poll(&self) {
         let client = &self.context.discovery;
         let mut tracker = ReportTracker::new(client.status.report(), Instant::now());
-        let mut last_instance = None;
+        let mut last_process = None;
         loop {
             let poll = client.query(&Request::default()).await;
             if let Ok(response) = &poll
-                && last_instance != Some(response.instance)
+                && last_process != Some(response.instance)
             {
-                last_instance = Some(response.instance);
+                last_process = Some(response.instance);
                 self.gateways_outdated.notify_one();
             }
-            let is_attached = client.status.attachment().is_attached;
-            let mut report = tracker.observe(poll, is_attached, Instant::now());
-            // Notices report problems to operators. A missing discovery is no problem while no task needs it.
+            let is_attached_to_master = client.status.attachment().is_attached;
+            let mut report = tracker.observe(poll, is_attached_to_master, Instant::now());
+            // Notices report problems to operators. A missing discovery is no problem while no task needs it, and
+            // `Missing` is then the only notice.
             if report.notices.contains_key(&NoticeKind::Missing)
                 && !self.any_task_has_upstreams().await
             {
@@ -114,11 +115,11 @@ impl Watcher {
 
     /// Whether any task has upstreams.
     async fn any_task_has_upstreams(&self) -> bool {
-        // The flag caches a negative result until a launch with upstreams clears it. It is set before the search, so
-        // that a launch during the search is not overlooked.
+        // `is_known_unneeded` saves decoding all tasks at each poll, and the launch of a task with upstreams clears it.
+        // It is set before the search, because setting it afterwards could undo the clearing by a concurrent launch.
         let is_known_unneeded = &self.context.discovery.is_known_unneeded;
-        let was_unused = is_known_unneeded.swap(true, Ordering::SeqCst);
-        if was_unused {
+        let was_known_unneeded = is_known_unneeded.swap(true, Ordering::SeqCst);
+        if was_known_unneeded {
             return false;
         }
         let is_needed = self.active_tasks().await.any(|task| has_upstreams(&task));
@@ -129,7 +130,7 @@ impl Watcher {
     }
 
     /// Sends the gateways of active tasks to each new discovery process, and retries until all are accepted. A standby
-    /// that takes over, or a discovery with a new work directory, knows none.
+    /// discovery that takes over, or a discovery with a new work directory, knows none.
     async fn restore_gateways(&self) {
         let Some(docker) = &self.context.docker else {
             return;

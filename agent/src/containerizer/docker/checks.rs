@@ -26,13 +26,14 @@ pub(crate) async fn is_container_running(spec: &DockerSpec) -> bool {
     matches!(inspection, Ok(Ok(Some(container))) if container.phase == Phase::Running)
 }
 
-/// Kills the processes that a timed-out check left in the container.
+/// Kills the processes that a timed-out check left in the container: those whose variable [`MARK`] is `mark`.
 pub(crate) async fn kill(spec: &DockerSpec, mark: &str) {
     let inspection = tokio::time::timeout(ANSWER_TIMEOUT, inspect(spec)).await;
     let Ok(Ok(Some(container))) = inspection else {
         // The processes are killed with the next check that times out, which has the same mark.
         return;
     };
+    // `cgroups` is `None` if the agent cannot see the container's processes, as when it runs in a container itself.
     let can_kill_from_host = nix::unistd::geteuid().is_root() && container.cgroups().is_some();
     let result = if can_kill_from_host {
         let mark = mark.to_owned();

@@ -53,15 +53,15 @@ pub(super) async fn remove_predecessors(
     let epoch = context.epoch.to_string();
     let own_ids = ids_with_label(client, EPOCH, &epoch).await?;
     for (label, value) in location_labels(context) {
+        // Agents in different network namespaces can have the same loopback address. A container that is found by such
+        // an address may therefore belong to a running neighbour.
         let network = loopback_network(context).filter(|_| label == ADDRESS);
-        let others = ids_with_label(client, label, &value).await?;
-        // With `--docker-kill-orphans` off, none is removed.
-        let others: Vec<&String> = others
-            .difference(&own_ids)
-            .filter(|_| docker.removes_orphans)
-            .collect();
+        let ids_at_location = ids_with_label(client, label, &value).await?;
+        if !docker.removes_orphans {
+            continue;
+        }
+        let others: Vec<&String> = ids_at_location.difference(&own_ids).collect();
         for container in inspect_all(client, &others).await? {
-            // Agents in different network namespaces can have the same loopback address.
             let is_in_other_network = match (&network, container.labels.get(NETWORK)) {
                 (Some(own_network), Some(other_network)) => own_network != other_network,
                 _ => false,
@@ -96,12 +96,12 @@ impl OrphanCollector {
         let client = &docker.client;
         let ids = ids_with_label(client, EPOCH, &context.epoch.to_string()).await?;
         self.containers.retain(|id, _| ids.contains(id));
-        let may_have_changed = |id: &&String| {
-            self.containers
-                .get(*id)
-                .is_none_or(|tracked| tracked.was_unneeded && tracked.ended_at.is_none())
+        // A known container is inspected again only once no task needs it, to learn whether and when it has ended.
+        let needs_inspection = |id: &&String| match self.containers.get(*id) {
+            None => true,
+            Some(tracked) => tracked.was_unneeded && tracked.ended_at.is_none(),
         };
-        let stale_ids: Vec<&String> = ids.iter().filter(may_have_changed).collect();
+        let stale_ids: Vec<&String> = ids.iter().filter(needs_inspection).collect();
         match inspect_all(client, &stale_ids).await {
             Ok(containers) => containers.into_iter().for_each(|it| self.track(it)),
             // A container may have been removed since the list was made.

@@ -25,7 +25,7 @@ pub(crate) async fn run(context: Arc<LaunchContext>, docker: Arc<Docker>) {
 }
 
 /// Raises the memory limit of an executor before it gets a task, as Mesos does (`DockerContainerizerProcess::update`).
-/// Where this agent cannot, `docker update` does within a second. Reads and writes some files of the kernel.
+/// It writes the container's cgroup files directly. If that fails, `resize_executors` raises the limit within a second.
 pub(crate) fn raise_memory(context: &LaunchContext, name: &str) {
     let Some(docker) = &context.docker else {
         return;
@@ -52,6 +52,7 @@ async fn keep_sharing_cpu_weight(context: &LaunchContext, docker: &Docker) {
     let Some(parent) = docker.cgroup_parent(context) else {
         return std::future::pending().await;
     };
+    // The name of the containers' parent cgroup depends on Docker's cgroup driver: cgroupfs or systemd.
     let names = [parent.to_owned(), format!("{parent}.slice")];
     let mut has_failed = false;
     loop {

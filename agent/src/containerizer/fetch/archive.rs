@@ -75,6 +75,7 @@ pub(super) fn unpack(
     };
     match unpacking {
         Unpacking::Archive => {
+            // A zip archive is not read as a stream: it needs a handle that can seek.
             let zip = file.try_clone()?;
             match detect_format(Box::new(BufReader::new(file)))? {
                 ArchiveContent::Empty => Ok(()),
@@ -111,6 +112,7 @@ enum ArchiveContent {
     /// An empty file, which counts as an archive without entries.
     Empty,
     Tar(Box<dyn Read>),
+    /// Not a tar archive. If it is not compressed either, it may be a zip archive.
     Other {
         compressed: bool,
     },

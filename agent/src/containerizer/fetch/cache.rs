@@ -39,6 +39,18 @@ struct CacheIndex {
     use_counter: u64,
 }
 
+impl CacheIndex {
+    fn take_least_recently_used(&mut self) -> Option<CachedFile> {
+        let oldest = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.file.is_some())
+            .min_by_key(|(_, entry)| entry.last_use)
+            .map(|(key, _)| key.clone())?;
+        self.entries.remove(&oldest)?.file
+    }
+}
+
 /// The state of one key. It has no file until a fetch completes.
 #[derive(Debug)]
 struct CacheEntry {
@@ -153,16 +165,7 @@ impl Cache {
     fn reserve(&self, bytes: u64) -> bool {
         let mut index = self.lock_index();
         while index.used_bytes.saturating_add(bytes) > self.bytes_max {
-            let oldest = index
-                .entries
-                .iter()
-                .filter(|(_, entry)| entry.file.is_some())
-                .min_by_key(|(_, entry)| entry.last_use)
-                .map(|(key, _)| key.clone());
-            let Some(cached) = oldest
-                .and_then(|key| index.entries.remove(&key))
-                .and_then(|entry| entry.file)
-            else {
+            let Some(cached) = index.take_least_recently_used() else {
                 return false;
             };
             remove(&cached.path);
@@ -220,7 +223,8 @@ impl PendingFile {
             bytes: self.bytes,
             attributes,
         });
-        // The file was fetched twice, because the first fetch's entry was dropped in between.
+        // An eviction or a failed fetch removes an entry with its lock. A task that still has the old lock and a task
+        // with the new one can then both fetch the file.
         if let Some(old_file) = old_file {
             remove(&old_file.path);
             index.used_bytes = index.used_bytes.saturating_sub(old_file.bytes);

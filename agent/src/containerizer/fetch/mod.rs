@@ -124,11 +124,7 @@ impl Fetcher {
         for uri in uris {
             log_to_stderr(&sandbox, &format!("Fetching {}", uri.value));
             outcome = self.fetch_one(uri, &sandbox, destination).await;
-            let result = if outcome.is_ok() {
-                "succeeded"
-            } else {
-                "failed"
-            };
+            let result = result_label(&outcome);
             ::metrics::counter!(metrics::FETCHES_TOTAL, metrics::RESULT => result).increment(1);
             if let Err(error) = &outcome {
                 log_to_stderr(
@@ -138,11 +134,7 @@ impl Fetcher {
                 break;
             }
         }
-        let result = if outcome.is_ok() {
-            "succeeded"
-        } else {
-            "failed"
-        };
+        let result = result_label(&outcome);
         ::metrics::counter!(metrics::SANDBOX_FETCHES_TOTAL, metrics::RESULT => result).increment(1);
         // The owner is set after a failure too, since people read the log as the task's user.
         if let Some(owner) = destination.owner {
@@ -169,21 +161,22 @@ impl Fetcher {
         } else {
             None
         };
-        // Of a cached archive the sandbox gets only the content, as in Mesos.
-        let archive_file = match (cached, &item.unpacking) {
-            (Some((file, _)), Some(_)) => Some(file),
-            (Some((file, attributes)), None) => {
+        let is_archive = item.unpacking.is_some();
+        let archive_file = match cached {
+            // It is extracted straight from the cache: as in Mesos, the sandbox gets no copy of the archive itself.
+            Some((file, _)) if is_archive => Some(file),
+            Some((file, attributes)) => {
                 self.copy_from_cache(file, attributes, &item, sandbox)
                     .await
                     .with_context(failure)?;
                 None
             }
-            (None, _) => {
+            None => {
                 let file = self
                     .fetch_into_sandbox(&item, sandbox, destination)
                     .await
                     .with_context(failure)?;
-                Some(file)
+                is_archive.then_some(file)
             }
         };
         if let (Some(unpacking), Some(archive_file)) = (item.unpacking, archive_file) {
@@ -319,6 +312,14 @@ impl Fetcher {
             target.write(&chunk)?;
         }
         Ok(())
+    }
+}
+
+fn result_label(outcome: &anyhow::Result<()>) -> &'static str {
+    if outcome.is_ok() {
+        "succeeded"
+    } else {
+        "failed"
     }
 }
 

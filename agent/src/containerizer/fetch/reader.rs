@@ -68,29 +68,32 @@ impl HostFileReader {
                 send_chunks(&mut file, chunks)?;
                 Ok(FileAttributes::from_metadata(&file.metadata()?))
             }
-            Self::ChildProcess(mut child) => {
-                let mut attributes_json = String::new();
-                let copy_result = child.stdout.take().map_or(Ok(()), |output| {
-                    let mut output = BufReader::new(output);
-                    output.read_line(&mut attributes_json)?;
-                    send_chunks(&mut output, chunks)
-                });
-                // If the receiver stops early, the closed pipe ends the child.
-                let mut stderr = String::new();
-                if let Some(errors) = child.stderr.take() {
-                    errors.take(1024).read_to_string(&mut stderr)?;
-                }
-                let status = child.wait()?;
-                copy_result?;
-                anyhow::ensure!(
-                    status.success(),
-                    "the task's user cannot read it: {}",
-                    stderr.trim()
-                );
-                serde_json::from_str(&attributes_json).context("nothing is known of its mode")
-            }
+            Self::ChildProcess(child) => read_from_child(child, chunks),
         }
     }
+}
+
+/// The child prints the file's attributes as one line of JSON, and then its content.
+fn read_from_child(mut child: Child, chunks: &Sender<Vec<u8>>) -> anyhow::Result<FileAttributes> {
+    let mut attributes_json = String::new();
+    let copy_result = child.stdout.take().map_or(Ok(()), |output| {
+        let mut output = BufReader::new(output);
+        output.read_line(&mut attributes_json)?;
+        send_chunks(&mut output, chunks)
+    });
+    // The child's stdout is closed now, so the child ends even if the receiver of `chunks` stopped early.
+    let mut stderr = String::new();
+    if let Some(errors) = child.stderr.take() {
+        errors.take(1024).read_to_string(&mut stderr)?;
+    }
+    let status = child.wait()?;
+    copy_result?;
+    anyhow::ensure!(
+        status.success(),
+        "the task's user cannot read it: {}",
+        stderr.trim()
+    );
+    serde_json::from_str(&attributes_json).context("nothing is known of its mode")
 }
 
 fn send_chunks(from: &mut dyn Read, chunks: &Sender<Vec<u8>>) -> io::Result<()> {

@@ -40,36 +40,44 @@ impl SandboxAges {
         let mut expired = Vec::new();
         let mut n_young = 0;
         for sandbox in sandboxes {
+            if needed.contains(&sandbox.container) {
+                // A sandbox begins to age only when it is no longer needed.
+                self.record_age(&sandbox, Duration::ZERO, now.uptime);
+                continue;
+            }
             let mtime_age = now.wall.duration_since(sandbox.mtime).unwrap_or_default();
-            let is_needed = needed.contains(&sandbox.container);
-            let age = if is_needed {
-                Duration::ZERO
-            } else if let Some(sample) = old_samples.get(&sandbox.path) {
-                sample.age + now.uptime.saturating_sub(sample.uptime)
-            } else if let Some(last_round) = self.last_round {
-                // A sandbox without a sample was created after the last round.
-                mtime_age.min(now.uptime.saturating_sub(last_round))
-            } else {
-                mtime_age
-            };
-            let uptime = now.uptime;
-            if !is_needed && age >= age_max {
-                // No sample is kept: if a mount prevents the removal, the remainder counts as new.
+            let age = self.age(old_samples.get(&sandbox.path), mtime_age, now.uptime);
+            if age >= age_max {
+                // No sample is kept. If a mount prevents the removal, what is left begins to age again.
                 expired.push(sandbox);
                 continue;
             }
-            self.samples
-                .insert(sandbox.path.clone(), AgeSample { age, uptime });
-            if is_needed {
-                continue;
-            }
+            self.record_age(&sandbox, age, now.uptime);
             n_young += 1;
-            if mtime_age > age + CLOCK_STEP_MIN {
+            let has_clock_jumped_forward = mtime_age > age + CLOCK_STEP_MIN;
+            if has_clock_jumped_forward {
                 set_mtime(&sandbox, now.wall - age);
             }
         }
         self.last_round = Some(now.uptime);
         (expired, n_young)
+    }
+
+    /// The age of an unneeded sandbox, from its sample of the last round or else from its modification time.
+    fn age(&self, sample: Option<&AgeSample>, mtime_age: Duration, uptime: Duration) -> Duration {
+        if let Some(sample) = sample {
+            return sample.age + uptime.saturating_sub(sample.uptime);
+        }
+        match self.last_round {
+            // A sandbox without a sample was created after the last round.
+            Some(last_round) => mtime_age.min(uptime.saturating_sub(last_round)),
+            None => mtime_age,
+        }
+    }
+
+    fn record_age(&mut self, sandbox: &Sandbox, age: Duration, uptime: Duration) {
+        self.samples
+            .insert(sandbox.path.clone(), AgeSample { age, uptime });
     }
 }
 

@@ -125,7 +125,8 @@ impl GpuTable {
         for (id, executor) in durable.executors.iter().filter(|(_, it)| !it.is_ended()) {
             let old_claim = old_claims.remove(&executor.container);
             let mut claim = old_claim.unwrap_or_else(|| GpuClaim::for_executor(id, executor));
-            // The first task follows in a later command than the one that launched its executor.
+            // An executor must be started with the devices of its first task too. The masters send that task in a later
+            // command, so it has not arrived while the executor's launch is the last command that the agent has received.
             claim.awaits_first_task = durable.command_seq == executor.command_seq;
             claim.is_torn_down = executor.is_framework_gone;
             self.claims.insert(executor.container, claim);
@@ -173,11 +174,18 @@ impl GpuTable {
         {
             return self.choose_from_executor(executor, claim.count);
         }
+        // A custom executor also needs the devices of its tasks.
         let tasks = self
             .claims
             .values()
             .filter(|task| task.custom_executor == Some(container));
         let count = claim.count + tasks.map(|task| task.count).sum::<usize>();
+        let free = self.free_devices_by_preference();
+        // With too few free devices, the container keeps waiting.
+        Some(Ok(free.get(..count)?.to_vec()))
+    }
+
+    fn free_devices_by_preference(&self) -> Vec<u32> {
         let holders = self.holders();
         let mut free = Vec::from_iter(
             self.devices
@@ -189,8 +197,7 @@ impl GpuTable {
         free.sort_by_cached_key(|device| {
             self.claims.values().any(|it| it.devices().contains(device))
         });
-        // With too few free devices, the container keeps waiting.
-        Some(Ok(free.get(..count)?.to_vec()))
+        free
     }
 
     /// Chooses a task's devices among those of its custom executor `container`, whose environment cannot change. `None`
@@ -202,11 +209,14 @@ impl GpuTable {
             .filter(|it| it.assignment.is_some())?;
         let holders = self.holders();
         let mut free = Vec::new();
-        for device in executor.devices().iter().skip(executor.count) {
+        let devices_for_tasks = executor.devices().iter().skip(executor.count);
+        for device in devices_for_tasks {
             match holders.get(device) {
                 None => free.push(*device),
                 // Another task of this executor has it.
                 Some(holder) if holder.custom_executor == Some(container) => {}
+                // An unrelated container got the device while it was idle. The executor still sees it, so the task is
+                // refused even if enough other devices are free.
                 Some(_) => return Some(Err(AssignmentError::DeviceInUse(*device))),
             }
         }
@@ -241,6 +251,7 @@ impl GpuTable {
             return VisibleGpus::default();
         };
         let devices = self.effective_claim(container).unwrap_or(claim).devices();
+        // The task of a custom executor runs in that executor's container, and so shares its device numbers.
         match claim.custom_executor.and_then(|it| self.claims.get(&it)) {
             Some(executor) => VisibleGpus::new(devices, executor.devices(), executor.numbering),
             None => VisibleGpus::new(devices, devices, claim.numbering),

@@ -153,24 +153,26 @@ impl Cgroup {
     /// Finds the root cgroup of each controller below the mount point.
     pub(super) fn find(mount: &Path) -> Self {
         let is_unified = mount.join(CONTROLLERS).exists();
-        let unified = if is_unified {
+        let v2_hierarchy = if is_unified {
             mount.to_owned()
         } else {
             // systemd's hybrid layout.
             mount.join("unified")
         };
-        let controllers = fs::read_to_string(unified.join(CONTROLLERS)).unwrap_or_default();
+        let controllers = fs::read_to_string(v2_hierarchy.join(CONTROLLERS)).unwrap_or_default();
         let find = |name: &str| {
             let v1_hierarchy = mount.join(name);
             if !is_unified && v1_hierarchy.join(PROCESSES).exists() {
                 // Some controllers share a hierarchy, and have links to it.
                 let path = v1_hierarchy.canonicalize().unwrap_or(v1_hierarchy);
-                let unified = false;
-                return Some(CgroupDir { path, unified });
+                return Some(CgroupDir {
+                    path,
+                    unified: false,
+                });
             }
             let is_available = controllers.split_whitespace().any(|it| it == name);
             is_available.then(|| CgroupDir {
-                path: unified.clone(),
+                path: v2_hierarchy.clone(),
                 unified: true,
             })
         };
@@ -191,7 +193,8 @@ impl Cgroup {
             controllers_and_path.split_once(':')
         });
         let lines: Vec<(&str, &str)> = lines.collect();
-        // These paths begin at the root, and `mount` may be a delegated group.
+        // These paths are relative to the root of the hierarchy. `mount` may be a cgroup below that root which was
+        // delegated to the agent, so the root is its outermost ancestor that is still a cgroup.
         let outermost = mount
             .ancestors()
             .take_while(|it| it.join(CONTROLLERS).exists())

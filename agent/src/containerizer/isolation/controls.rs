@@ -78,9 +78,11 @@ pub(super) fn update_limits(
 ) -> anyhow::Result<()> {
     if let Some(group) = &cgroup.cpu {
         set_cpu_weight(group, limits.weight)?;
-        // A quota that no longer applies is lifted: the task that set it may have ended.
-        if quota(limits, policy).is_some() || has_quota(group) {
-            limit_cpus(group, quota(limits, policy).unwrap_or(Limit::Infinite))?;
+        match quota(limits, policy) {
+            Some(quota) => limit_cpus(group, quota)?,
+            // A quota that no longer applies is lifted: the task that set it may have ended.
+            None if has_quota(group) => limit_cpus(group, Limit::Infinite)?,
+            None => {}
         }
     }
     let Some(group) = &cgroup.memory else {

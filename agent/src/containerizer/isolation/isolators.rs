@@ -146,38 +146,8 @@ pub(crate) fn parse(
         .map(str::trim)
         .filter(|name| !name.is_empty())
     {
-        let groups = available
-            .iter()
-            .copied()
-            .filter(|isolator| isolator.uses_cgroups());
-        let groups: Vec<_> = groups.collect();
-        let alias = ALIASES.iter().find(|(alias, _)| *alias == name);
-        let single = NAMES
-            .iter()
-            .find(|(isolator_name, _)| *isolator_name == name);
-        let expansion: &[Isolator] = if name == ALL_GROUPS && groups.is_empty() {
-            // No cgroup isolator is available. This one is refused below, with the reason.
-            &[Isolator::CgroupsCpu]
-        } else if name == ALL_GROUPS {
-            &groups
-        } else if let Some((_, isolators)) = alias {
-            isolators
-        } else if let Some((_, isolator)) = single {
-            std::slice::from_ref(isolator)
-        } else if matches!(name, "gpu/nvidia" | "cgroups/devices") {
-            return Err(NameError::Missing {
-                name: name.to_owned(),
-                reason:
-                    "devices are not isolated, and --nvidia-gpu-devices assigns GPUs without it"
-                        .to_owned(),
-                available: AvailableIsolators(available),
-            });
-        } else {
-            let name = name.to_owned();
-            return Err(NameError::Unknown {
-                name,
-                available: AvailableIsolators(available),
-            });
+        let Some(expansion) = expand(name, &available) else {
+            return Err(unsupported_name_error(name, AvailableIsolators(available)));
         };
         if let Some(reason) = expansion
             .iter()
@@ -193,6 +163,42 @@ pub(crate) fn parse(
         selection.extend(expansion);
     }
     Ok(selection)
+}
+
+/// The isolators that a name stands for; `None` if it is not supported.
+fn expand(name: &str, available: &BTreeSet<Isolator>) -> Option<Vec<Isolator>> {
+    if name == ALL_GROUPS {
+        let mut groups: Vec<_> = available
+            .iter()
+            .copied()
+            .filter(|it| it.uses_cgroups())
+            .collect();
+        if groups.is_empty() {
+            // Select an unavailable one, so that `parse` refuses the name with the reason.
+            groups.push(Isolator::CgroupsCpu);
+        }
+        return Some(groups);
+    }
+    if let Some((_, isolators)) = ALIASES.iter().find(|(alias, _)| *alias == name) {
+        return Some(isolators.to_vec());
+    }
+    let (_, isolator) = NAMES.iter().find(|(known, _)| *known == name)?;
+    Some(vec![*isolator])
+}
+
+fn unsupported_name_error(name: &str, available: AvailableIsolators) -> NameError {
+    match name {
+        "gpu/nvidia" | "cgroups/devices" => NameError::Missing {
+            name: name.to_owned(),
+            reason: "devices are not isolated, and --nvidia-gpu-devices assigns GPUs without it"
+                .to_owned(),
+            available,
+        },
+        _ => NameError::Unknown {
+            name: name.to_owned(),
+            available,
+        },
+    }
 }
 
 /// Formats the isolators as a comma-separated list.

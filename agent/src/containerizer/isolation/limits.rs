@@ -155,11 +155,11 @@ impl ResourceLimits {
     }
 
     /// Adds the limits to a container's statistics. An infinite limit is reported as the size of the host (Mesos,
-    /// `containerizer.cpp`). With `quota`, the CPU request is also the default limit.
-    pub(super) fn describe(&self, quota: bool, usage: &mut v1::ResourceStatistics) {
+    /// `containerizer.cpp`). Under a CFS quota, a container without a CPU limit is limited to its request.
+    pub(super) fn describe(&self, has_cfs_quota: bool, usage: &mut v1::ResourceStatistics) {
         usage.cpus_soft_limit = Some(self.cpus.request.to_f64());
         usage.cpus_limit = match self.cpus.limit {
-            None => quota.then_some(self.cpus.request.to_f64()),
+            None => has_cfs_quota.then_some(self.cpus.request.to_f64()),
             Some(Limit::Finite(maximum)) => Some(maximum.to_f64()),
             Some(Limit::Infinite) => Some(cpus_of_machine()),
         };

@@ -259,10 +259,10 @@ impl Isolation {
         let Some(common_parent) = agent_cgroup.parent() else {
             return Ok(());
         };
-        // The weight is divided only while both kinds of containers run.
         let (plain, docker) = self.table.plain_and_docker_weights();
+        let do_both_kinds_run = plain.0 > 0 && docker.0 > 0;
         let share = |part: Milli| {
-            if plain.0 > 0 && docker.0 > 0 {
+            if do_both_kinds_run {
                 Milli(self.cpus.0.saturating_mul(part.0) / (plain.0 + docker.0))
             } else {
                 self.cpus

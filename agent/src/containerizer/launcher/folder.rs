@@ -65,8 +65,8 @@ impl ShimFolder {
         exit_file::time(&self.path)
     }
 
-    /// Whether the command runs, or ran. Docker starts a container with a delay, so it counts only once it was
-    /// inspected.
+    /// Whether the command runs, or ran. Docker starts a container with a delay, so it counts only once the output of
+    /// `docker inspect` is saved, which happens just after its start.
     pub(super) fn has_run(&self) -> bool {
         if self.is_docker() {
             self.path.join(INSPECTED_FILE).exists()

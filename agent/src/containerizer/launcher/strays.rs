@@ -2,7 +2,7 @@
 //!
 //! An agent that lost its checkpoints does not know what it ran, but the masters mark its tasks as gone as soon as it
 //! registers again. So it first kills everything that an agent with other checkpoints left on this work directory or
-//! address.
+//! address. The same scan of `/proc` kills what is left of a single container or command.
 //!
 //! The *markers* are environment variables that name a process's container and its agent's work directory, address and
 //! *epoch*: the id of the agent's checkpoints. A *shim* is the process that supervises one command.
@@ -22,6 +22,8 @@ use crate::shim::protocol::constants::{DESTROY_SIGNAL, SHIM_MARK};
 const GONE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long shims get to kill their descendants, before they are killed themselves.
 const SHIM_GRACE: Duration = Duration::from_secs(3);
+/// How long children are killed before their parents. After that, all are killed together.
+const CHILDREN_FIRST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between scans of `/proc`.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -39,13 +41,13 @@ pub(crate) fn kill_other_epochs(context: &LaunchContext) -> usize {
     let address = context.address.to_string();
     let result = kill_all(|pid, environment| {
         // Each network namespace has its own loopback addresses (network_namespaces(7)), which another agent may use.
-        let is_elsewhere = || {
+        let belongs_to_other_agent = || {
             context.address.ip().is_loopback()
                 && environment.get(WORK_DIR_ID) != Some(&context.work_dir_id)
                 && is_in_other_network(pid)
         };
         environment.is_from_other_epoch(context.epoch, &context.work_dir_id, &address)
-            && !is_elsewhere()
+            && !belongs_to_other_agent()
     });
     result.unwrap_or_else(|error| {
         tracing::error!(%error, "cannot end the tasks of an earlier agent");
@@ -66,7 +68,7 @@ fn is_in_other_network(pid: i32) -> bool {
 pub(crate) fn kill_children_first(name: &str, value: &str) {
     let is_marked = |process: &Environment| process.get(name) == Some(value);
     let begun = Instant::now();
-    while begun.elapsed() < SHIM_GRACE {
+    while begun.elapsed() < CHILDREN_FIRST_TIMEOUT {
         let mut pids = all_pids();
         pids.retain(|pid| Environment::read(*pid).is_some_and(|it| is_marked(&it)));
         if pids.is_empty() {
@@ -97,7 +99,7 @@ pub(crate) fn kill_marked(markers: &EnvMarkers) {
 /// Signals the matching processes until none is left. Returns how many the first scan found.
 fn kill_all(is_target: impl Fn(i32, &Environment) -> bool) -> Result<usize, StraysError> {
     let begun = Instant::now();
-    let mut n_killed = None;
+    let mut n_in_first_scan = None;
     loop {
         let targets: Vec<(i32, bool)> = all_pids()
             .into_iter()
@@ -107,7 +109,7 @@ fn kill_all(is_target: impl Fn(i32, &Environment) -> bool) -> Result<usize, Stra
                 is_target(pid, &environment).then_some((pid, is_shim))
             })
             .collect();
-        let n_killed = *n_killed.get_or_insert(targets.len());
+        let n_killed = *n_in_first_scan.get_or_insert(targets.len());
         let Some((pid, _)) = targets.first() else {
             return Ok(n_killed);
         };

@@ -40,30 +40,8 @@ impl Containers {
         self: &Arc<Self>,
         request: LaunchRequest,
     ) -> Result<LaunchOutcome, LaunchError> {
-        let entry = {
-            let mut table = self.table();
-            if let Some(entry) = table.entries.get(&request.name) {
-                let name = request.name.to_string();
-                return match entry.phase() {
-                    ContainerPhase::Ended(_) => Err(LaunchError::Ended(name)),
-                    // The existing container's output belongs to another caller.
-                    _ if request.output.is_some() => Err(LaunchError::Exists(name)),
-                    ContainerPhase::Preparing | ContainerPhase::Running(_) => {
-                        Ok(LaunchOutcome::AlreadyRunning)
-                    }
-                };
-            }
-            let running = table.entries.len() - table.ended.len();
-            if running >= self.limits.running_max {
-                return Err(LaunchError::Full);
-            }
-            let folder = self.folder(&request.name);
-            let entry =
-                ContainerEntry::new(request.name.clone(), folder, request.resources.clone());
-            table
-                .entries
-                .insert(request.name.clone(), Arc::clone(&entry));
-            entry
+        let Some(entry) = self.add_entry(&request)? else {
+            return Ok(LaunchOutcome::AlreadyRunning);
         };
         self.update_running_gauge();
         // The launch continues if the caller disconnects: a half-finished launch would be worse.
@@ -86,6 +64,33 @@ impl Containers {
             .map_err(LaunchError::Failed)
     }
 
+    /// Enters the container into the table. Returns `None` if an earlier request has already launched it.
+    fn add_entry(
+        &self,
+        request: &LaunchRequest,
+    ) -> Result<Option<Arc<ContainerEntry>>, LaunchError> {
+        let mut table = self.table();
+        if let Some(entry) = table.entries.get(&request.name) {
+            let name = request.name.to_string();
+            return match entry.phase() {
+                ContainerPhase::Ended(_) => Err(LaunchError::Ended(name)),
+                // This caller asks for a stream of all output, which only the first launch can get.
+                _ if request.output.is_some() => Err(LaunchError::Exists(name)),
+                ContainerPhase::Preparing | ContainerPhase::Running(_) => Ok(None),
+            };
+        }
+        let running = table.entries.len() - table.ended.len();
+        if running >= self.limits.running_max {
+            return Err(LaunchError::Full);
+        }
+        let folder = self.folder(&request.name);
+        let entry = ContainerEntry::new(request.name.clone(), folder, request.resources.clone());
+        table
+            .entries
+            .insert(request.name.clone(), Arc::clone(&entry));
+        Ok(Some(entry))
+    }
+
     /// Prepares the container, lets its command run, and starts to watch it. A failed launch is removed from the table.
     async fn run_launch(
         self: Arc<Self>,
@@ -94,6 +99,7 @@ impl Containers {
     ) -> anyhow::Result<()> {
         let io = request.io;
         let output = request.output.clone();
+        // Stored as soon as the sandbox exists, so that it can be removed if the fetch fails or is cancelled.
         let store_config = |config: &ContainerConfig| entry.state().config = Some(config.clone());
         let prepared = tokio::select! {
             prepared = self.prepare(&entry.folder, request, store_config) => prepared,
@@ -106,21 +112,22 @@ impl Containers {
                 return Err(error);
             }
         };
+        // A kill may have arrived just after the preparation, when the entry had no shim to signal yet.
         let is_killed = {
             let mut state = entry.state();
             state.shim = Some(shim.clone());
             state.is_kill_requested
         };
-        let socket = if is_killed {
+        let started = if is_killed {
             // Without `go` nothing runs.
             drop(socket);
             Err(anyhow::anyhow!("it was killed before it ran"))
         } else {
             start_command(socket).await
         };
-        match socket {
+        match started {
             Ok(socket) => {
-                if !matches!(io, Io::Files) {
+                if is_relayed_by_agent(io) {
                     let messages = switchboard::messages_max(self.limits.output_bytes);
                     let (container_io, io_loop) = ContainerIo::start(socket, output, messages);
                     entry.state().container_io = Some(container_io);
@@ -139,17 +146,25 @@ impl Containers {
                 Ok(())
             }
             Err(error) => {
-                // Wait for the end of the shim, whose exit may explain the failure.
-                Arc::clone(&self)
-                    .wait_and_record_end(Arc::clone(&entry), shim)
-                    .await;
-                let exit = match entry.phase() {
-                    ContainerPhase::Ended(end) => end.exit.message(),
-                    ContainerPhase::Preparing | ContainerPhase::Running(_) => String::new(),
-                };
+                let exit = self.wait_for_exit_message(&entry, shim).await;
                 self.discard_unstarted(&entry);
                 Err(error.context(exit))
             }
+        }
+    }
+
+    /// Waits for the end of a shim whose command did not start. Its exit may explain the failure.
+    async fn wait_for_exit_message(
+        self: &Arc<Self>,
+        entry: &Arc<ContainerEntry>,
+        shim: Shim,
+    ) -> String {
+        Arc::clone(self)
+            .wait_and_record_end(Arc::clone(entry), shim)
+            .await;
+        match entry.phase() {
+            ContainerPhase::Ended(end) => end.exit.message(),
+            ContainerPhase::Preparing | ContainerPhase::Running(_) => String::new(),
         }
     }
 
@@ -188,7 +203,7 @@ impl Containers {
         Ok(prepared_shim)
     }
 
-    /// Waits for the end of a container.
+    /// Waits for the end of a container, and records it. Beyond `ENDED_MAX`, the oldest ended container is forgotten.
     pub(super) async fn wait_and_record_end(
         self: Arc<Self>,
         entry: Arc<ContainerEntry>,
@@ -200,16 +215,15 @@ impl Containers {
             let mut table = self.table();
             entry.phase.send_replace(ContainerPhase::Ended(end));
             entry.state().drop_runtime_handles();
-            let is_known = table.entries.contains_key(&entry.name);
-            if is_known {
+            if table.entries.contains_key(&entry.name) {
                 table.ended.push_back(entry.name.clone());
             }
-            let old = if table.ended.len() > ENDED_MAX {
+            let oldest = if table.ended.len() > ENDED_MAX {
                 table.ended.pop_front()
             } else {
                 None
             };
-            old.and_then(|name| table.entries.remove(&name))
+            oldest.and_then(|name| table.entries.remove(&name))
         };
         if let Some(old) = evicted {
             let folder = old.folder.clone();
@@ -250,6 +264,11 @@ impl Containers {
         self.update_running_gauge();
         self.remove_cgroups(entry);
     }
+}
+
+/// Whether the command's input and output pass through the agent, over the shim's socket.
+fn is_relayed_by_agent(io: Io) -> bool {
+    !matches!(io, Io::Files)
 }
 
 /// Lets the command run, and waits until it does.
@@ -320,7 +339,7 @@ fn write_record(
     resources: String,
 ) -> anyhow::Result<()> {
     // A container whose input and output the agent relays is tied to the agent: it ends when the agent does.
-    let tied = !matches!(io, Io::Files);
+    let tied = is_relayed_by_agent(*io);
     let mut config = config.clone();
     if tied {
         // The environment may hold secrets, and is not needed after a restart of the agent, which ends this container.

@@ -1,8 +1,8 @@
 //! The working directory, user and environment of a nested or standalone container.
 //!
 //! A working directory is given as a trusted `base` and a path `within` it, which is "." for the base itself. A
-//! standalone container gets a new base. A container placed *within* its parent gets `containers/ID` below the parent's
-//! directory; one placed *beside* its parent shares that directory. An *owner* is a uid and a gid.
+//! standalone container gets a new base. A nested container gets `containers/ID` below its parent's directory, or
+//! shares that directory. An *owner* is a uid and a gid.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -93,12 +93,14 @@ pub(super) fn make(
 /// # Errors
 /// Any I/O error.
 pub(super) fn remove(config: &ContainerConfig) -> io::Result<()> {
-    if !config.own {
+    let shares_parent_directory = !config.own;
+    if shares_parent_directory {
         return Ok(());
     }
     if config.within != Path::new(".") {
         return sandbox::remove(&config.base, &config.within);
     }
+    // The directory of a standalone container is the base itself.
     match (config.base.parent(), config.base.file_name()) {
         (Some(root), Some(name)) => sandbox::remove(root, Path::new(name)),
         _ => Ok(()),

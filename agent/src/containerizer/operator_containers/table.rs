@@ -69,6 +69,27 @@ pub(super) struct ContainerTable {
     pub(super) ended: VecDeque<ContainerName>,
 }
 
+impl ContainerTable {
+    /// Removes a container and all within it, unless one of them still runs.
+    fn remove_with_nested(&mut self, name: &ContainerName) -> Result<(), ContainerError> {
+        let family: Vec<ContainerName> = self
+            .entries
+            .keys()
+            .filter(|other| *other == name || other.is_within(name))
+            .cloned()
+            .collect();
+        let is_alive = |name: &&ContainerName| !self.entries[*name].is_ended();
+        if let Some(survivor) = family.iter().find(is_alive) {
+            return Err(ContainerError::Running(survivor.to_string()));
+        }
+        for member in &family {
+            self.entries.remove(member);
+        }
+        self.ended.retain(|ended| !family.contains(ended));
+        Ok(())
+    }
+}
+
 /// All nested and standalone containers of this agent.
 #[derive(Debug)]
 pub(crate) struct Containers {
@@ -81,8 +102,8 @@ pub(crate) struct Containers {
     tasks: Mutex<JoinSet<()>>,
 }
 
-/// Held while the agent runs. Dropping it ends the containers that are tied to the agent, as a crash does; the others
-/// keep running.
+/// Held while the agent runs. Dropping it ends the containers whose input and output go through the agent, as a
+/// crash of the agent would. The others keep running.
 #[derive(Debug)]
 pub(crate) struct ContainersGuard(pub(crate) Arc<Containers>);
 
@@ -92,7 +113,6 @@ impl Drop for ContainersGuard {
         let entries: Vec<Arc<ContainerEntry>> = self.0.table().entries.values().cloned().collect();
         for entry in entries {
             let state = entry.state();
-            // A container is tied to the agent if its input and output go through it.
             if state.container_io.is_some()
                 && let Some(shim) = &state.shim
             {
@@ -194,7 +214,7 @@ impl Containers {
         }
     }
 
-    /// Sends a signal to the first process of a container's command.
+    /// Sends a signal to the first process of a container's command. SIGKILL destroys the whole container.
     ///
     /// # Errors
     /// When none runs, or there is no such signal.
@@ -230,23 +250,7 @@ impl Containers {
             return Ok(());
         };
         let config = entry.state().config.clone();
-        {
-            let mut table = self.table();
-            let family: Vec<ContainerName> = table
-                .entries
-                .keys()
-                .filter(|other| *other == name || other.is_within(name))
-                .cloned()
-                .collect();
-            let is_alive = |name: &&ContainerName| !table.entries[*name].is_ended();
-            if let Some(survivor) = family.iter().find(is_alive) {
-                return Err(ContainerError::Running(survivor.to_string()));
-            }
-            for member in &family {
-                table.entries.remove(member);
-            }
-            table.ended.retain(|ended| !family.contains(ended));
-        }
+        self.table().remove_with_nested(name)?;
         let folder = entry.folder.clone();
         let result = tokio::task::spawn_blocking(move || {
             if let Some(config) = config {

@@ -133,13 +133,17 @@ fn setup(
         &allocated.resources,
         consumer,
     )?;
+
     let persistent = volumes.volumes.iter();
     let persistent = persistent.filter(|volume| matches!(volume.source, Source::Persistent(_)));
     // An executor's container also needs room for the tasks that it has been given so far.
     let task_limits = context.isolation.total_limits(&grant.cgroup_name.outer);
+    let limits_with_tasks =
+        task_limits.map(|tasks| [tasks, grant.resource_limits].into_iter().sum());
     let mut labels = docker::labels(context, container_name(container));
+    let is_executor = task.task_id.value.is_empty();
     // Marathon's `TaskBuilder` sets this label, and log shippers filter by it.
-    if !task.task_id.value.is_empty() {
+    if !is_executor {
         labels.push(("MESOS_TASK_ID", task.task_id.value.clone()));
     }
     let creates_output_file = workload.output_variable.is_some();
@@ -152,7 +156,7 @@ fn setup(
         secrets: workload.secrets,
         labels,
         persistent: persistent.cloned().collect(),
-        resource_limits: task_limits.map(|tasks| [tasks, grant.resource_limits].into_iter().sum()),
+        resource_limits: limits_with_tasks,
         limits: docker.limits,
         gpus: context.visible_gpus(container),
         dns: docker.dns.clone(),
@@ -160,13 +164,15 @@ fn setup(
     };
     let arguments = arguments::for_task(&task, &settings).map_err(SpecError::Docker)?;
     let upstreams = upstreams::from_task(&task).map_err(SpecError::Upstreams)?;
+
     let info = task.container.and_then(|it| it.docker).unwrap_or_default();
+    let default_pull = if info.force_pull_image() {
+        PullPolicy::Always
+    } else {
+        PullPolicy::Missing
+    };
     let docker_launch = DockerLaunch {
-        pull: arguments.pull.unwrap_or(if info.force_pull_image() {
-            PullPolicy::Always
-        } else {
-            PullPolicy::Missing
-        }),
+        pull: arguments.pull.unwrap_or(default_pull),
         image: info.image,
         mesos_image,
         name: settings.name,
@@ -193,6 +199,20 @@ fn setup(
     })
 }
 
+fn check_variables(check: &v1::CommandInfo, mark: &str) -> EnvOptions {
+    const SECRET: bool = true;
+    const PLAIN: bool = false;
+    let mut variables = EnvOptions::default();
+    for (name, value) in secret_variables(check) {
+        variables.add(name, value, SECRET);
+    }
+    for (name, value) in plain_variables(check) {
+        variables.add(name, value, PLAIN);
+    }
+    variables.add(docker::checks::MARK.to_owned(), mark.to_owned(), PLAIN);
+    variables
+}
+
 /// Returns the spec for a check of a Docker task: the Docker client, which runs the check's command inside the
 /// container. `mark` goes into a variable, by which the check's processes are found after a timeout. Blocks on file
 /// I/O.
@@ -209,14 +229,9 @@ pub(super) fn check_spec(
         format!("--host=unix://{}", client.socket.display()),
         "exec".to_owned(),
     ];
-    let mut variables = EnvOptions::default();
-    let is_secret = true;
-    secret_variables(check).for_each(|(name, value)| variables.add(name, value, is_secret));
-    let is_secret = false;
-    plain_variables(check).for_each(|(name, value)| variables.add(name, value, is_secret));
-    variables.add(docker::checks::MARK.to_owned(), mark.to_owned(), is_secret);
-    let file = context.paths.shim(launch.container).join(mark);
-    argv.extend(variables.secrets.write(&file)?);
+    let variables = check_variables(check, mark);
+    let secrets_file = context.paths.shim(launch.container).join(mark);
+    argv.extend(variables.secrets.write(&secrets_file)?);
     argv.extend(variables.options);
     argv.push(docker::docker_name(launch.container));
     let (entrypoint, words) = arguments::command_line(check).map_err(SpecError::Docker)?;

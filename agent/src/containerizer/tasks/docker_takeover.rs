@@ -33,8 +33,8 @@ pub(super) async fn follow(
         tracing::warn!(launch = %id, %error, "cannot go on with the output of a container");
     });
     let start = Arc::new(StartCall::default());
-    // The call that starts the container counts as ended, since the shim cannot make it any more. A call that the shim
-    // left running finds no container once that is removed.
+    // The watcher must not wait for the Docker client to start the container: the shim that ran that client is gone.
+    // A client that outlived the shim can start nothing once the container is removed.
     start.mark_ended();
     let log = |words: &str| tracing::warn!(error = words, "cannot ask Docker for a container");
     let mut follower = ContainerWatcher::new(spec, start, stops, log);

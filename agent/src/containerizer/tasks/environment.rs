@@ -189,7 +189,8 @@ pub(super) fn for_docker_task(
 ) -> Vec<(String, String)> {
     let sandbox = Path::new(SANDBOX);
     let executor = launch.executor.as_ref().unwrap_or(&launch.id);
-    // Only a container of type MESOS gets the agent's common variables, as it would without an image.
+    // Docker runs both containers of type DOCKER, and those of type MESOS that have an image. Only the latter get the
+    // agent's common variables, as they would without an image.
     let agent_variables = common_variables(context)
         .filter(|(name, _)| name != "PATH" && !is_docker(task.container.as_ref()));
     agent_variables

@@ -89,44 +89,31 @@ fn resource_limits(
     Ok(ResourceLimits::new(&allocated.resources, limits)?)
 }
 
+/// The grant of a container that an earlier run of the agent prepared.
+struct RecoveredGrant {
+    grant: Grant,
+    /// Whether Docker owns the container's cgroups, so that the agent only counts its resources.
+    is_docker: bool,
+}
+
 /// Registers the resources of all containers of an earlier run of the agent with the isolation.
 pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
-    let executors = durable.executors.values().map(|executor| {
-        let info = v1::ExecutorInfo::decode(&executor.info[..]).map_err(SpecError::Unreadable)?;
-        let is_docker = info.container.as_deref().is_some_and(has_image);
-        Ok((for_executor(executor, &info)?, is_docker))
-    });
-    // Only tasks with members have a `progress`. They are covered by `task_processes` below.
-    let tasks = durable
+    let executors = durable.executors.values().map(recover_executor);
+    // Only tasks with members have a `progress`.
+    let tasks_without_members = durable
         .tasks
         .values()
         .filter(|task| task.progress.is_none())
-        .map(|task| {
-            let launch = &task.launch;
-            let info =
-                v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
-            let is_docker =
-                launch.is_run_by_agent() && info.container.as_ref().is_some_and(has_image);
-            let executor = launch.executor.as_ref().filter(|_| !is_docker);
-            let grant = match executor.and_then(|executor| durable.executors.get(executor)) {
-                Some(executor) => within_executor(executor, launch),
-                None => for_task(launch, &info),
-            };
-            grant.map(|grant| (grant, is_docker))
-        });
+        .map(|task| recover_task(&task.launch, durable));
     let task_processes = started_task_processes(context, durable)
         .into_iter()
-        .map(|task_process| {
-            let task_process = task_process?;
-            Ok((
-                for_task(&task_process.launch, &task_process.task)?,
-                task_process.has_image(),
-            ))
-        });
-    for grant in executors.chain(tasks).chain(task_processes) {
-        match grant {
-            Ok((grant, is_docker)) if is_docker => context.isolation.add_docker_grant(&grant),
-            Ok((grant, _)) => {
+        .map(|task_process| recover_task_process(&task_process?));
+    for recovered in executors.chain(tasks_without_members).chain(task_processes) {
+        match recovered {
+            Ok(RecoveredGrant { grant, is_docker }) if is_docker => {
+                context.isolation.add_docker_grant(&grant)
+            }
+            Ok(RecoveredGrant { grant, .. }) => {
                 let folder = context.paths.shims().join(&grant.cgroup_name.outer);
                 context.isolation.adopt(&folder, &grant);
             }
@@ -135,7 +122,34 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
     }
 }
 
-/// The started processes of tasks with members. The others get their cgroups when they are prepared.
+fn recover_executor(executor: &Executor) -> Result<RecoveredGrant, SpecError> {
+    let info = v1::ExecutorInfo::decode(&executor.info[..]).map_err(SpecError::Unreadable)?;
+    Ok(RecoveredGrant {
+        grant: for_executor(executor, &info)?,
+        is_docker: info.container.as_deref().is_some_and(has_image),
+    })
+}
+
+/// A task counts towards the container of its executor, unless the agent has started it in a Docker container.
+fn recover_task(launch: &Launch, durable: &DurableState) -> Result<RecoveredGrant, SpecError> {
+    let info = v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
+    let is_docker = launch.is_run_by_agent() && info.container.as_ref().is_some_and(has_image);
+    let executor_id = launch.executor.as_ref();
+    let grant = match executor_id.and_then(|id| durable.executors.get(id)) {
+        Some(executor) if !is_docker => within_executor(executor, launch)?,
+        _ => for_task(launch, &info)?,
+    };
+    Ok(RecoveredGrant { grant, is_docker })
+}
+
+fn recover_task_process(task_process: &TaskProcess) -> Result<RecoveredGrant, SpecError> {
+    Ok(RecoveredGrant {
+        grant: for_task(&task_process.launch, &task_process.task)?,
+        is_docker: task_process.has_image(),
+    })
+}
+
+/// The started processes of tasks with members. Their other processes get their cgroups when they are prepared.
 fn started_task_processes(
     context: &LaunchContext,
     durable: &DurableState,

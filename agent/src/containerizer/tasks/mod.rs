@@ -9,7 +9,7 @@
 //! * [`executor_volumes`]: persistent volumes of the tasks of custom executors.
 //! * [`output_file`]: the file in which a command leaves data for its framework.
 //! * [`part`]: *members* (init steps and sidecars) as tasks of their own.
-//! * [`leftovers`]: their interrupted preparations.
+//! * [`leftovers`]: the interrupted preparations of members.
 //! * [`config_files`]: the expansion of config files, which [`sandbox_content`] writes.
 //! * [`prepare`]: the steps from a spec to a ready shim. [`recover`]: the shims of an earlier run of the agent.
 
@@ -73,8 +73,8 @@ struct TrackedShim {
     shim: Shim,
     /// `None` once `go` was sent.
     socket: Option<ShimSocket>,
-    /// The channel to the watcher of a Docker container whose shim is gone.
-    stops: mpsc::Sender<StopRequest>,
+    /// The channel to the watcher of a Docker container whose shim is gone. `None` before `go`.
+    stops: Option<mpsc::Sender<StopRequest>>,
 }
 
 /// The shims of all tasks and executors of this agent.
@@ -147,7 +147,8 @@ impl Tasks {
         self.background.spawn(async move {
             let instance = id.clone();
             let setup = prepare::retry_on_full_disk(&context, move |context| {
-                // The cgroups are created with the first task; their limits include this grant.
+                // Record the executor's own resources now. Its cgroups are created with its first task, and their
+                // limits include these resources.
                 grants::add_built_in_executor(context, &executor).map_err(SetupError::Isolation)?;
                 let plan = spec::built_in_sandbox(
                     context,
@@ -215,8 +216,7 @@ impl Tasks {
         let entry = TrackedShim {
             shim,
             socket: Some(socket),
-            // A closed channel: there is no watcher before `go`.
-            stops: mpsc::channel(1).0,
+            stops: None,
         };
         self.shims.insert(id, entry);
     }
@@ -234,7 +234,7 @@ impl Tasks {
             tracing::warn!(launch = %id, %error, "cannot start prepared task");
         }
         let (stops, stop_requests) = mpsc::channel(STOPS_MAX);
-        entry.stops = stops;
+        entry.stops = Some(stops);
         let events = self.events.clone();
         let shim = entry.shim.clone();
         let watcher = watch(events, id.clone(), shim, Some(socket), stop_requests);
@@ -255,7 +255,7 @@ impl Tasks {
         let entry = TrackedShim {
             shim,
             socket: None,
-            stops,
+            stops: Some(stops),
         };
         self.shims.insert(id, entry);
     }
@@ -269,7 +269,7 @@ impl Tasks {
             .get(id)
             .is_some_and(|entry| entry.socket.is_some());
         if awaits_go && let Some(entry) = self.shims.remove(id) {
-            // Its launch may have been forgotten before its cgroups were made.
+            // `forget` normally removes the cgroups. But if it ran during the preparation, they did not exist yet.
             let container = entry.shim.container().to_owned();
             let isolation = Arc::clone(&self.context.isolation);
             self.background
@@ -300,7 +300,10 @@ impl Tasks {
             return;
         };
         // The shim is gone, but a watcher may be following its Docker container.
-        let is_forwarded = entry.stops.try_send(stop).is_ok();
+        let is_forwarded = entry
+            .stops
+            .as_ref()
+            .is_some_and(|stops| stops.try_send(stop).is_ok());
         if !is_forwarded {
             // Its watcher reports the exit.
             tracing::debug!(launch = %id, %error, "task process has already exited");
@@ -316,7 +319,8 @@ impl Tasks {
         output_file::read(&self.context.paths, agent, launch)
     }
 
-    /// Cleans up after a process that has exited, or never started. Secret files in use stay until [`Self::forget`].
+    /// Cleans up after a process that has exited, or never started. `are_secrets_in_use` means that init steps or
+    /// sidecars of the task may still need its secret files, which then stay until [`Self::forget`].
     pub(crate) fn clean_up_after_exit(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
         self.preparations.remove(id);
         if let Some(entry) = self.shims.remove(id) {
@@ -470,6 +474,7 @@ async fn watch(
     }
     let mut end = shim.ended().await;
     if end.exit == Exit::Lost && shim.folder().is_docker() {
+        // The shim has died, but Docker may still run the container, so the agent watches that itself.
         end = docker_takeover::follow(&events, &id, shim.folder(), stops).await;
     }
     let Termination { exit, limitation } = end;

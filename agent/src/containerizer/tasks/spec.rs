@@ -81,6 +81,7 @@ pub(super) fn task_setup(
     if let Runnable::Docker(docker_launch, _) = &setup.runnable
         && earlier_members.iter().any(|it| it.sidecar())
     {
+        // A sidecar already runs, and could replace the source of a volume by a link before Docker mounts it.
         docker_launch.volumes.check_beside_sidecars()?;
     }
     // `regency` is Regency's extension of `TaskInfo`, with the config files and members.
@@ -95,6 +96,7 @@ pub(super) fn task_setup(
     Ok(setup)
 }
 
+/// Returns the setup of one process of a task, which is its own command or a member, as if it ran alone.
 fn process_setup(
     context: &LaunchContext,
     agent_id: &AgentId,
@@ -217,17 +219,18 @@ pub(crate) fn running_spec(
         }
         return launch_spec(context, agent_id, &task_process, info).map(Some);
     }
-    let executor = durable.executors.get(id);
-    let setup = executor.map(|it| executor_setup(context, agent_id, id, it, info, Vec::new()));
-    match setup.transpose()?.map(|setup| setup.runnable) {
-        Some(Runnable::Command(mut spec, _)) => {
+    let Some(executor) = durable.executors.get(id) else {
+        return Ok(None);
+    };
+    let task_volumes = Vec::new();
+    match executor_setup(context, agent_id, id, executor, info, task_volumes)?.runnable {
+        Runnable::Command(mut spec, _) => {
             // A nested container must not inherit the executor's token.
             spec.environment
                 .retain(|(name, _)| name != tokens::VARIABLE);
             Ok(Some(spec))
         }
-        Some(Runnable::Docker(..)) => Err(SpecError::InDocker),
-        None => Ok(None),
+        Runnable::Docker(..) => Err(SpecError::InDocker),
     }
 }
 

@@ -10,6 +10,7 @@
 //! The layout is that of Mesos. The data outlives tasks and agent restarts, and is removed only when the masters report
 //! the volume as destroyed.
 
+use std::ffi::OsStr;
 use std::io;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
@@ -126,11 +127,11 @@ impl DataLocation {
 
     /// Whether a task may have left data here. A directory that cannot be read may have some.
     pub(super) fn may_have_data(&self) -> bool {
-        let is_bookkeeping = |entry: std::fs::DirEntry| {
-            entry.file_name() == DESTROYED || entry.file_name() == LOST_AND_FOUND
-        };
         match std::fs::read_dir(self.data()) {
-            Ok(mut entries) => !entries.all(|entry| entry.is_ok_and(is_bookkeeping)),
+            Ok(mut entries) => entries.any(|entry| match entry {
+                Ok(entry) => !is_bookkeeping(&entry.file_name()),
+                Err(_) => true,
+            }),
             Err(error) => error.kind() != io::ErrorKind::NotFound,
         }
     }
@@ -261,7 +262,7 @@ fn destroy_on_mount_disk(root: &Path, name: &str) -> Result<Option<PathBuf>, Vol
     for entry in entries {
         let entry = entry.map_err(io_error("read", root))?;
         let file = entry.file_name();
-        if file == DESTROYED || file == LOST_AND_FOUND {
+        if is_bookkeeping(&file) {
             continue;
         }
         let from = entry.path();
@@ -293,6 +294,11 @@ pub(crate) fn empty_trash(work_dir: &Path, agent_resources: &Resources) {
             remove(&trash_directory(Path::new(root)));
         }
     }
+}
+
+/// Whether a directory entry belongs to the agent or the file system, and so is no data of a task.
+fn is_bookkeeping(name: &OsStr) -> bool {
+    name == DESTROYED || name == LOST_AND_FOUND
 }
 
 fn trash_directory(root: &Path) -> PathBuf {

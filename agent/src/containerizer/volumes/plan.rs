@@ -5,7 +5,8 @@
 //! Volumes with an own source are set up after the task's URIs are fetched, since the source may be a fetched file.
 //! Throughout, `user` is the container's uid and gid, or `None` for the agent's user.
 //!
-//! The *shim* is the process that starts and supervises the container's command.
+//! The *shim* is the process that starts and supervises the container's command. The parent of a task in a group is
+//! the group's executor. A *built-in* executor is part of the agent: it has a sandbox, but no process.
 
 use std::fs::Metadata;
 use std::io;
@@ -126,7 +127,8 @@ impl VolumePlan {
         )
     }
 
-    /// Restores the symlinks to secrets that fetched files have replaced. A mounted secret would hide such a file too.
+    /// Restores the symlinks to secrets that fetched files have replaced. The secret thus wins over a fetched file
+    /// of the same name, as it does when it is mounted.
     ///
     /// # Errors
     /// If a volume cannot be provided.
@@ -137,17 +139,9 @@ impl VolumePlan {
     ) -> Result<(), VolumeSetupError> {
         for volume in &self.volumes {
             if let (Source::Secret(file), MountMethod::Linked) = (&volume.source, self.method) {
-                let result = Dir::open_ambient_dir(sandbox, ambient_authority())
-                    .and_then(|root| root.remove_file(&volume.container_path));
-                if let Err(error) = result
-                    && error.kind() != io::ErrorKind::NotFound
-                {
-                    return Err(VolumeSetupError::new(
-                        volume,
-                        &file.path(sandbox),
-                        error.into(),
-                    ));
-                }
+                remove_if_present(sandbox, &volume.container_path).map_err(|error| {
+                    VolumeSetupError::new(volume, &file.path(sandbox), error.into())
+                })?;
                 self.make_each(std::iter::once(volume), sandbox, user)?;
             }
         }
@@ -187,11 +181,12 @@ impl VolumePlan {
     /// # Errors
     /// When Docker would mount such a source.
     pub(crate) fn check_beside_sidecars(&self) -> Result<(), SpecError> {
-        let is_restricted = self.method == MountMethod::Docker && self.rules.allowed.is_some();
-        if !is_restricted {
+        let are_host_paths_restricted = self.rules.allowed.is_some();
+        if self.method != MountMethod::Docker || !are_host_paths_restricted {
             return Ok(());
         }
         for volume in &self.volumes {
+            // An empty path means the whole sandbox or persistent volume, which a sidecar cannot replace.
             if let Source::OwnSandbox(path) | Source::InPersistent(_, path) = &volume.source
                 && !path.as_os_str().is_empty()
             {
@@ -259,14 +254,10 @@ impl VolumePlan {
     pub(crate) fn check_sources(&self, sandbox: &Path) -> Result<(), VolumeSetupError> {
         let check = |volume: &Volume, source: &Path| match &volume.source {
             Source::Host(_) => self.rules.check_host_path(source, volume.read_only),
-            Source::OwnSandbox(_)
-                if !resolve_symlinks(source)?.starts_with(resolve_symlinks(sandbox)?) =>
-            {
+            Source::OwnSandbox(_) if leads_out_of(source, sandbox)? => {
                 Err(MountError::LinkOutOfSandbox)
             }
-            Source::InPersistent(data, _)
-                if !resolve_symlinks(source)?.starts_with(resolve_symlinks(data.path())?) =>
-            {
+            Source::InPersistent(data, _) if leads_out_of(source, data.path())? => {
                 Err(MountError::LinkOutOfPersistentVolume)
             }
             _ => Ok(()),
@@ -312,7 +303,8 @@ impl VolumePlan {
         }
         let mounts = self.volumes.iter().filter_map(|volume| {
             let source = volume.source.path(sandbox)?;
-            let base = match &volume.source {
+            // Only the agent can change this part of the path. The shim opens the rest as the container's user.
+            let trusted_base = match &volume.source {
                 Source::OwnSandbox(_) => sandbox,
                 Source::ParentSandbox(_) => super::executor_sandbox(sandbox),
                 Source::Persistent(data) | Source::InPersistent(data, _) => data.path(),
@@ -320,7 +312,10 @@ impl VolumePlan {
                 Source::Host(_) | Source::Docker { .. } => Path::new("/"),
             };
             Some(Mount {
-                checked_below: self.rules.checks_permissions.then(|| base.to_owned()),
+                checked_below: self
+                    .rules
+                    .checks_permissions
+                    .then(|| trusted_base.to_owned()),
                 source,
                 // `join` leaves an absolute path unchanged.
                 target: sandbox.join(&volume.container_path),
@@ -328,6 +323,12 @@ impl VolumePlan {
             })
         });
         mounts.collect()
+    }
+
+    /// Whether the source exists and is left as it is, because it was fetched or holds data of an earlier task. The
+    /// sources of a built-in executor are always set up, as directories that its tasks can share.
+    fn keeps_existing_source(&self, volume: &Volume, sandbox: &Path) -> bool {
+        !self.is_for_built_in_executor && volume.source.path(sandbox).is_some_and(|it| it.exists())
     }
 
     fn make_source(
@@ -338,17 +339,17 @@ impl VolumePlan {
     ) -> Result<(), MountError> {
         let mode = self.rules.mode;
         match &volume.source {
-            // An existing source is left as it is: it was fetched, or holds data of an earlier task.
-            Source::OwnSandbox(_) | Source::InPersistent(..)
-                if !self.is_for_built_in_executor
-                    && volume.source.path(sandbox).is_some_and(|it| it.exists()) => {}
-            Source::InPersistent(data, path) => make_directory(data.path(), path, user, None)?,
-            Source::OwnSandbox(path) => make_directory(
-                sandbox,
-                path,
-                user,
-                self.is_for_built_in_executor.then_some(mode),
-            )?,
+            Source::InPersistent(data, path) => {
+                if !self.keeps_existing_source(volume, sandbox) {
+                    make_directory(data.path(), path, user, None)?;
+                }
+            }
+            Source::OwnSandbox(path) => {
+                if !self.keeps_existing_source(volume, sandbox) {
+                    let mode_in_group_sandbox = self.is_for_built_in_executor.then_some(mode);
+                    make_directory(sandbox, path, user, mode_in_group_sandbox)?;
+                }
+            }
             // A reserved directory is never created here; if it is missing, the volume fails.
             Source::ParentSandbox(path) if is_reserved(path) => {}
             Source::ParentSandbox(path) => {
@@ -375,14 +376,27 @@ impl VolumePlan {
     }
 }
 
+/// Whether `path` is outside of `directory` once symlinks are followed.
+fn leads_out_of(path: &Path, directory: &Path) -> Result<bool, MountError> {
+    Ok(!resolve_symlinks(path)?.starts_with(resolve_symlinks(directory)?))
+}
+
+fn remove_if_present(sandbox: &Path, file: &Path) -> io::Result<()> {
+    let root = Dir::open_ambient_dir(sandbox, ambient_authority());
+    match root.and_then(|root| root.remove_file(file)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
 fn is_reserved(path: &Path) -> bool {
     RESERVED_DIRECTORIES
         .iter()
         .any(|name| path.starts_with(name))
 }
 
-/// Creates a directory in a sandbox, without following a symlink out of it. `mode` is for the sandbox of a task group,
-/// which all users can traverse.
+/// Creates a directory in a sandbox, without following a symlink out of it. All users can traverse the sandbox of a
+/// task group, so a directory there needs a `mode` of its own to keep them out.
 fn make_directory(
     sandbox: &Path,
     path: &Path,
@@ -456,7 +470,8 @@ fn make_mount_point(volume: &Volume, source: &Path, sandbox: &Path) -> Result<()
     Ok(())
 }
 
-/// Creates a symlink to a volume's source. Symlinks cannot enforce read-only access.
+/// Creates a symlink to a volume's source. Symlinks cannot enforce read-only access, so a read-only path of the host
+/// or of the own sandbox is refused. Sources that the agent manages are linked even if they are read-only.
 fn link(volume: &Volume, source: &Path, sandbox: &Path) -> Result<(), MountError> {
     let target = &volume.container_path;
     let is_agent_managed = matches!(

@@ -84,7 +84,7 @@ pub(crate) fn user_name(uid: Option<u32>) -> String {
     user.map_or_else(|| uid.to_string(), |user| user.name)
 }
 
-/// All groups of a user whose own is `group`.
+/// The primary `group` of a user, and the supplementary ones.
 fn groups(user: Uid, group: Gid) -> io::Result<Vec<Gid>> {
     let Some(user) = User::from_uid(user)? else {
         return Ok(vec![group]);
@@ -94,8 +94,8 @@ fn groups(user: Uid, group: Gid) -> io::Result<Vec<Gid>> {
 
 #[allow(
     unsafe_code,
-    reason = "the standard library drops all other groups of who becomes another user, and has no \
-              stable way to give them"
+    reason = "the standard library drops supplementary groups when it changes the user, and has no \
+              stable way to set them"
 )]
 fn run_with(command: &mut Command, identity: Identity) {
     let change = move || identity.assume();

@@ -97,6 +97,15 @@ pub(super) struct AttemptContext<'a> {
     pub(super) answer_timeout: Duration,
 }
 
+/// A call that the master has accepted and answered.
+struct Handshake {
+    inbound: tonic::Streaming<rpc::MasterMessage>,
+    /// `None` if the master ended the stream without a message.
+    first_message: Option<rpc::MasterMessage>,
+    /// The id of the agent's cluster; empty if it has none yet.
+    own_cluster: Bytes,
+}
+
 /// Runs one stream to its end, or until `next_hint` names another leader. Reports its opening and closing as events.
 pub(super) async fn run_attempt(
     master: AttemptContext<'_>,
@@ -177,18 +186,18 @@ async fn exchange_messages(
             .map_err(|_| timeout_error(master.answer_timeout))?
             .context("the agent left the stream")?;
         let mut own_cluster = Bytes::new();
-        // The master first accepts the gRPC call, and then decides on the attachment in its first message. Only the
-        // decision has another timeout for a new agent.
+        // The master answers twice: it accepts the gRPC call, and then decides on the attachment in its first message.
         let mut decision_timeout = master.answer_timeout;
         if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
             attach.own_cluster_only = is_learnt;
             own_cluster = attach.cluster_id.clone();
             let is_new_agent = attach.agent_id.is_empty();
             if is_new_agent {
-                // A new agent opens no leader watches: thousands of new agents would open three streams each.
                 decision_timeout = REGISTRATION_TIMEOUT;
                 attach.registration_timeout_ms = REGISTRATION_TIMEOUT.as_millis() as u64;
             } else {
+                // If this master stays silent, the others can name the leader. New agents do not ask them, since
+                // thousands of new agents would open three streams each.
                 master.scope.send_replace(Some(WatchScope {
                     cluster: own_cluster.clone(),
                     term_min: attach.highest_term,
@@ -207,13 +216,21 @@ async fn exchange_messages(
         master.scope.send_replace(None);
         search::check_grpc(&answer)?;
         let mut inbound = answer.into_inner();
-        let first = timeout_at(started_at + decision_timeout, inbound.message())
+        let first_message = timeout_at(started_at + decision_timeout, inbound.message())
             .await
             .map_err(|_| timeout_error(decision_timeout))?
             .map_err(|status| anyhow!(search::describe_error(&status)))?;
-        anyhow::Ok((inbound, first, own_cluster))
+        anyhow::Ok(Handshake {
+            inbound,
+            first_message,
+            own_cluster,
+        })
     };
-    let (mut inbound, mut message, own_cluster) = tokio::select! {
+    let Handshake {
+        mut inbound,
+        first_message,
+        own_cluster,
+    } = tokio::select! {
         answer = handshake => {
             attempt.timed_out = has_timed_out;
             answer?
@@ -223,9 +240,9 @@ async fn exchange_messages(
             return Ok(());
         }
     };
-    if let Some(first) = &message {
+    if let Some(first) = &first_message {
         attempt.is_own_cluster = !own_cluster.is_empty() && first.cluster_id == own_cluster;
-        // Masters of earlier releases ignore `own_cluster_only`.
+        // Masters of earlier releases ignore `own_cluster_only`, so the agent compares the clusters too.
         if is_learnt && !attempt.is_own_cluster {
             bail!(
                 "this master is not of the agent's cluster; to join its cluster, name it in --master"
@@ -233,7 +250,8 @@ async fn exchange_messages(
         }
     }
     let mut transfer = TransferMonitor::default();
-    while let Some(envelope) = message {
+    let mut next_message = first_message;
+    while let Some(envelope) = next_message {
         if let Some(Message::Ping(ping)) = &envelope.message {
             master.known_masters.learn_members(&ping.member_addresses);
         }
@@ -278,7 +296,7 @@ async fn exchange_messages(
                 return Ok(());
             }
             next = arrivals.read_with_progress(inbound.message(), report_bytes) => {
-                message = next.map_err(|status| anyhow!(search::describe_error(&status)))?;
+                next_message = next.map_err(|status| anyhow!(search::describe_error(&status)))?;
             }
         }
     }

@@ -47,7 +47,8 @@ impl Target {
         Self::new(address, true)
     }
 
-    /// Whether the address is a host name that may stand for several masters.
+    /// Whether the address is a host name that may stand for several masters. A learnt address is that of one master,
+    /// and simulation tests do not use the real resolver.
     pub(super) fn needs_lookup(&self) -> bool {
         let is_name = self.socket.is_none() && self.address.parse::<SocketAddr>().is_err();
         is_name && !self.is_learnt && !regency_runtime::simulated()
@@ -57,6 +58,14 @@ impl Target {
         let lookup = tokio::net::lookup_host(self.address.clone());
         let sockets = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await??;
         Ok(sockets.take(ADDRESSES_MAX).collect())
+    }
+
+    fn is_same_master(&self, other: &Self) -> bool {
+        match (self.socket, other.socket) {
+            // They may share a host name, which stands for several masters.
+            (Some(socket), Some(other_socket)) => socket == other_socket,
+            _ => self.is_at(&other.address) || other.is_at(&self.address),
+        }
     }
 
     pub(super) fn is_at(&self, address: &str) -> bool {
@@ -82,8 +91,8 @@ pub struct MasterList {
     configured: Vec<String>,
     /// The addresses of the configured names at their last lookup.
     resolved: Vec<Target>,
-    /// The members that the leader sent. They are used only once `--master` has named one of them; otherwise the
-    /// operator wants the agent to go through a proxy.
+    /// The members that the leader sent. Empty as long as `--master` names none of them: it is then taken for the
+    /// address of a proxy, which the agent must not bypass.
     members: Vec<String>,
     /// Whether the leader has named several members, and `--master` none of them.
     is_behind_proxy: bool,
@@ -139,15 +148,17 @@ impl MasterList {
         let mut round: Vec<_> = configured
             .chain(learnt.map(|address| Target::learnt(address)))
             .collect();
-        round.sort_by_key(|target| {
+        let is_lost_leader = |target: &Target| {
             self.lost_leader
                 .as_ref()
                 .is_some_and(|leader| leader.is_at(&target.address))
-        });
+        };
+        round.sort_by_key(is_lost_leader);
         round.into()
     }
 
-    /// Puts the addresses of a configured name at the front of `round`.
+    /// Puts the addresses of a configured name at the front of `round`, in their order, but that of a lost leader at
+    /// the back. They replace learnt targets with the same address.
     pub(super) fn expand_host_name(
         &mut self,
         name: &Target,
@@ -187,10 +198,7 @@ impl MasterList {
         let mut targets: Vec<Target> = unresolved.chain(self.resolved.iter().cloned()).collect();
         let has_only_proxy = self.is_behind_proxy && targets.len() <= 1;
         if !has_only_proxy {
-            targets.retain(|target| match (target.socket, current.socket) {
-                (Some(socket), Some(other)) => socket != other,
-                _ => !target.is_at(&current.address) && !current.is_at(&target.address),
-            });
+            targets.retain(|target| !target.is_same_master(current));
         }
         targets
     }
@@ -201,18 +209,19 @@ impl MasterList {
 
     /// Adopts the members of a ping. An empty list means no change.
     pub(super) fn learn_members(&mut self, members: &[String]) {
+        if members.is_empty() {
+            return;
+        }
         let members = &members[..members.len().min(ADDRESSES_MAX)];
         let is_configured = |member: &String| {
             self.configured.contains(member)
                 || self.resolved.iter().any(|target| target.is_at(member))
         };
-        // The agent reaches the masters without a proxy if `--master` names a member now, or did so earlier: only then
-        // were members kept.
-        let is_direct = !self.members.is_empty() || members.iter().any(is_configured);
-        if !members.is_empty() {
-            self.is_behind_proxy = !is_direct && members.len() > 1;
-        }
-        if is_direct && !members.is_empty() && self.members != members {
+        // The agent reaches the masters directly, without a proxy, if `--master` has ever named a member.
+        let was_direct = !self.members.is_empty();
+        let is_direct = was_direct || members.iter().any(is_configured);
+        self.is_behind_proxy = !is_direct && members.len() > 1;
+        if is_direct && self.members != members {
             self.members = members.to_vec();
             self.save();
         }

@@ -106,7 +106,9 @@ pub(crate) fn to_master(
             command_seq,
             tasks: encode_reports(tasks, constants, agent_id),
             inventory,
+            // Set later, if the message is split into parts.
             more: false,
+            // These two are added later, and only to an inventory.
             frameworks: Vec::new(),
             reservations: None,
             executors: executors

@@ -1,7 +1,8 @@
 //! Decoding of task launches: the fields that the state machine needs, and the reason if this agent cannot run a task.
 //!
 //! That reason is the task's *defect*. A defect is no decoding error: it is passed on with the launch, so that the
-//! state machine can report it in a status update. A single task is decoded like a member of a task group.
+//! state machine can report it in a status update. Every task is first decoded to a `GroupMember`, even one that is in
+//! no task group, because both need the same fields.
 
 use bytes::Bytes;
 use prost::Message;
@@ -197,8 +198,10 @@ fn command_defect(
     if let Err(error) = validate::command_in_container(command, container) {
         return Some(error.to_string());
     }
-    let is_docker_in_group = consumer == VolumeConsumer::DockerInGroup;
-    if is_docker_in_group && is_docker(container) {
+    // Docker runs every task that has an image. In a group, that image must be in a container of type MESOS.
+    let has_image_in_group = consumer == VolumeConsumer::DockerInGroup;
+    let has_type_docker = is_docker(container);
+    if has_image_in_group && has_type_docker {
         return Some("Tasks of a group cannot run in Docker containers".to_owned());
     }
     if let Some(defect) =
@@ -212,7 +215,7 @@ fn command_defect(
         return Some(error.to_string());
     }
     if consumer.is_docker() {
-        return arguments::why_unrunnable(task, is_docker_in_group, support.assigns_gpus);
+        return arguments::why_unrunnable(task, has_image_in_group, support.assigns_gpus);
     }
     None
 }

@@ -32,6 +32,8 @@ impl<H: Host> Driver<H> {
             Action::Check(id) => self.start_checks(&id),
             Action::Terminate(id) => self.host.terminate(&id),
             Action::SendSigkill(id) => self.host.destroy(&id),
+            // An executor must not start a task whose resources the host could not provide. `report_failed_grants`
+            // tells the state machine about that task.
             Action::SendToExecutor(_, event) if self.is_launch_with_failed_grant(&event) => {}
             Action::SendToExecutor(id, event) => self.send_to_executor(&id, event),
             Action::RemoveLaunchFiles(id, container) => {
@@ -51,8 +53,8 @@ impl<H: Host> Driver<H> {
         {
             let has_members = task.progress.is_some();
             if has_members {
-                // GPUs are normally assigned with a checkpoint. After a restart of the agent, such a task may continue
-                // in a step that writes none.
+                // The driver assigns GPUs whenever it writes a checkpoint. A restarted agent may prepare the next
+                // process of such a task without writing one, so they are assigned here too.
                 self.host.assign_gpus(durable);
             }
             return match member {
@@ -63,6 +65,11 @@ impl<H: Host> Driver<H> {
                 None => self.host.prepare(agent_id, launch, info),
             };
         }
+        self.prepare_executor_process(id);
+    }
+
+    fn prepare_executor_process(&mut self, id: &LaunchId) {
+        let durable = self.core.durable();
         if let Some(executor) = durable.executors.get(id).cloned()
             && let Some(agent_id) = durable.agent_id.clone()
         {

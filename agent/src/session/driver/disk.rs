@@ -3,8 +3,6 @@
 //! The driver is the agent's event loop. A *step* is the output of the state machine: records, which must be durable in
 //! the checkpoint log, and then actions. An *outage* lasts from a failed write until the whole state is written again.
 //! During it the agent stops tasks and starts none; see [`CheckpointOutage`].
-//!
-//! In the nested results of this file, the outer error ends the agent, and the inner one begins or prolongs an outage.
 
 use std::time::Duration;
 
@@ -35,6 +33,13 @@ pub(super) struct DiskOutage {
     /// Decides which actions are performed, put off or failed while their records cannot be written.
     rules: CheckpointOutage,
     next_repair: Instant,
+}
+
+/// The result of a write. A failure begins or prolongs an outage, whereas an `anyhow` error ends the agent.
+#[must_use]
+enum WriteOutcome {
+    Written,
+    Failed(DiskError),
 }
 
 /// A failure of the disk that the agent outlives.
@@ -74,10 +79,11 @@ impl<H: Host> Driver<H> {
     ) -> anyhow::Result<Vec<Action>> {
         self.volumes_to_destroy.extend(volumes);
         if self.outage.is_none() {
-            // Acknowledgements that cause no action may wait, and are written with a later step.
+            // A step that only records acknowledgements of status updates is not written now. `due` keeps its records,
+            // and returns them with those of a later step.
             records = self.deferred.due(records, &actions);
             if !records.is_empty()
-                && let Err(error) = self.write_step(&mut records).await?
+                && let WriteOutcome::Failed(error) = self.write_step(&mut records).await?
             {
                 self.begin_outage(error);
             }
@@ -108,7 +114,7 @@ impl<H: Host> Driver<H> {
         let Some(mut outage) = self.outage.take_if(is_repair_due) else {
             return Ok(());
         };
-        if let Err(error) = self.write_whole_state().await? {
+        if let WriteOutcome::Failed(error) = self.write_whole_state().await? {
             self.report_failure(error);
             outage.next_repair = Instant::now() + REPAIR_INTERVAL;
             self.outage = Some(outage);
@@ -127,9 +133,9 @@ impl<H: Host> Driver<H> {
     }
 
     /// Destroys the queued volumes, and replaces the log with a snapshot of the state.
-    async fn write_whole_state(&mut self) -> anyhow::Result<Result<(), DiskError>> {
+    async fn write_whole_state(&mut self) -> anyhow::Result<WriteOutcome> {
         if let Err(error) = self.destroy_volumes() {
-            return Ok(Err(error));
+            return Ok(WriteOutcome::Failed(error));
         }
         let durable = self.core.durable().clone();
         let written = self.with_log(move |log| log.rewrite(durable)).await?;
@@ -138,14 +144,11 @@ impl<H: Host> Driver<H> {
 
     /// Destroys the queued volumes, assigns GPUs and resources, and writes `records`. On a full disk it retries for up
     /// to `SPACE_TIMEOUT`. The records are moved to the writing thread and put back unchanged.
-    async fn write_step(
-        &mut self,
-        records: &mut Vec<Record>,
-    ) -> anyhow::Result<Result<(), DiskError>> {
+    async fn write_step(&mut self, records: &mut Vec<Record>) -> anyhow::Result<WriteOutcome> {
         let begun = Instant::now();
         while let Err(error) = self.destroy_volumes() {
             if !error.may_retry(begun) {
-                return Ok(Err(error));
+                return Ok(WriteOutcome::Failed(error));
             }
             self.wait_for_space(&error).await;
         }
@@ -161,12 +164,12 @@ impl<H: Host> Driver<H> {
                 .with_log(move |log| (log.write(&batch, snapshot), batch))
                 .await?;
             *records = batch;
-            let Err(error) = self.classify_write_result(written)? else {
+            let WriteOutcome::Failed(error) = self.classify_write_result(written)? else {
                 ::metrics::histogram!(metrics::CHECKPOINT_SYNC_SECONDS).record(begun.elapsed());
-                return Ok(Ok(()));
+                return Ok(WriteOutcome::Written);
             };
             if !error.may_retry(begun) {
-                return Ok(Err(error));
+                return Ok(WriteOutcome::Failed(error));
             }
             self.wait_for_space(&error).await;
         }
@@ -190,19 +193,19 @@ impl<H: Host> Driver<H> {
         Ok(result)
     }
 
-    /// Remembers the position of a successful write, or classifies its error as fatal (outer) or not (inner).
+    /// Remembers the position of a successful write. Of the errors, only records that are too large end the agent.
     fn classify_write_result(
         &mut self,
         written: Result<(), WriteError>,
-    ) -> anyhow::Result<Result<(), DiskError>> {
+    ) -> anyhow::Result<WriteOutcome> {
         match written {
             Ok(()) => {
                 self.written_cursors = CheckpointCursors::from(self.core.durable());
                 self.clear_disk_full();
-                Ok(Ok(()))
+                Ok(WriteOutcome::Written)
             }
             Err(error @ WriteError::TooLarge { .. }) => Err(error.into()),
-            Err(error) => Ok(Err(DiskError::Checkpoint(error))),
+            Err(error) => Ok(WriteOutcome::Failed(DiskError::Checkpoint(error))),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::store::work_dir::Paths;
 /// The file of reservations, and the data that is kept in memory for its next write and for the next inventory.
 pub(super) struct Reservations {
     record: ReservationRecord,
-    /// The newest message, if it could not be written.
+    /// The newest encoded reservations, if they could not be written.
     unwritten: Option<Bytes>,
     /// The volumes that the last request for an inventory named.
     pub(super) known_volumes: Vec<Bytes>,
@@ -31,7 +31,8 @@ impl Reservations {
 }
 
 impl<H: Host> Driver<H> {
-    /// Stores the reservations of a step. A failed write is repeated in each later step, and holds up no task.
+    /// Called for each step of the agent's state machine, with the encoded reservations if a leader has sent new ones.
+    /// A failed write is repeated in each later call, and holds up no task.
     pub(super) async fn store_reservations(&mut self, received: Option<Bytes>) {
         let is_retry = received.is_none();
         let unwritten = self.reservations.unwritten.take();

@@ -62,7 +62,7 @@ pub(crate) struct Driver<H> {
     core: Core,
     /// `None` only while a blocking task writes to it.
     log: Option<Log>,
-    /// The command and report numbers of the last checkpoint.
+    /// The sequence numbers of the master's last command and of the agent's last report, as last checkpointed.
     written_cursors: CheckpointCursors,
     /// Records that wait for the next write. Empty while checkpoints cannot be written.
     deferred: DeferredRecords,
@@ -70,7 +70,7 @@ pub(crate) struct Driver<H> {
     outage: Option<DiskOutage>,
     /// Volumes whose data must go before the next checkpoint.
     volumes_to_destroy: VecDeque<Bytes>,
-    /// The failures of launches that an outage prevented, as inputs of the next step.
+    /// The failures of launches that a disk outage prevented, as inputs of the next step.
     failed_starts: Vec<Input>,
     host: H,
     executor_streams: ExecutorStreams,
@@ -160,7 +160,7 @@ impl<H: Host> Driver<H> {
             }
         }
         let step = self.step(|core, cx| {
-            // Outputs first: they can be added only to tasks that have not ended yet.
+            // `recover` ends the tasks whose processes have exited, and an ended task accepts no output data.
             for output in outputs {
                 core.handle(output, cx);
             }
@@ -204,6 +204,7 @@ impl<H: Host> Driver<H> {
             for respond_to_executor in batch.answers {
                 respond_to_executor();
             }
+            // During a disk outage, this periodically tries to write the whole state again.
             self.repair_checkpoints().await?;
         }
     }
@@ -320,12 +321,13 @@ impl<H: Host> Driver<H> {
             self.update_task_gauges();
         }
         let volumes = step.take_destroyed_volumes();
-        for action in self
+        let actions = self
             .checkpoint(volumes, records, step.take_actions())
-            .await?
-        {
+            .await?;
+        for action in actions {
             self.perform_action(action)?;
         }
+        // `regency discovery`, a separate process on this machine, learns whether the agent is attached.
         self.report_discovery();
         self.update_attachment_metrics();
         Ok(())

@@ -31,8 +31,8 @@ const POLL_FIRST: Duration = Duration::from_millis(50);
 const POLL_CHANGING_MAX: Duration = Duration::from_secs(1);
 /// The longest poll interval while the daemon does not respond.
 const POLL_RETRY_MAX: Duration = Duration::from_secs(5);
-/// Poll interval for a running container, whose end is normally seen on its process. Docker can miss that (moby issue
-/// 33820), and the process may be in another pid namespace.
+/// Poll interval for a running container, whose end is normally seen on its process. Polling is still needed:
+/// Docker can miss the exit (moby issue 33820), and a process in another pid namespace cannot be watched.
 const POLL_RUNNING: Duration = Duration::from_secs(60);
 
 /// An answer that takes longer may have waited for the start of the daemon.
@@ -49,7 +49,7 @@ pub(crate) enum StopRequest {
     Kill,
 }
 
-/// The call of the client that starts a container.
+/// The progress of `docker start`, by which the code that runs it informs the watcher.
 #[derive(Debug, Default)]
 pub(crate) struct StartCall {
     is_over: AtomicBool,
@@ -58,12 +58,14 @@ pub(crate) struct StartCall {
 }
 
 impl StartCall {
-    /// The client exited with an error. That is also how it passes on the status of the container.
+    /// Records that `docker start` exited with a status other than 0. That alone does not prove a failed start, because
+    /// it also passes on the exit status of the container.
     pub(crate) fn fail(&self) {
         self.has_failed.store(true, Ordering::Relaxed);
     }
 
-    /// Marks the call as over. Also used for later calls that end with the container.
+    /// Marks the start as over, and makes the watcher poll. It is called again when a later `docker logs` ends, which
+    /// may mean that the container has ended.
     pub(crate) fn mark_ended(&self) {
         self.is_over.store(true, Ordering::Release);
         self.ended.notify_one();
@@ -136,12 +138,7 @@ impl ContainerWatcher {
             // Read before inspecting, or a container that starts right afterwards would be mistaken for one that never
             // starts.
             let is_start_over = self.start.is_over.load(Ordering::Acquire);
-            let inspected_at = Instant::now();
-            let inspection = inspect(&self.spec).await;
-            self.daemon_may_have_restarted |=
-                inspection.is_err() || inspected_at.elapsed() > SLOW_ANSWER;
-            self.has_inspection_failed |= inspection.is_err();
-            let mut container = match inspection {
+            let mut container = match self.inspect_noting_outages().await {
                 Ok(Some(container)) => {
                     self.last_error.clear();
                     container
@@ -155,41 +152,63 @@ impl ContainerWatcher {
             let is_running = container.phase == Phase::Running;
             let has_started = is_running || matches!(container.phase, Phase::Ended { .. });
             if has_started && !self.was_started {
-                self.was_started = true;
-                // If the agent itself runs in a container, Docker's pid means another process, or none.
-                let visible_pid = container.pid.filter(|_| container.cgroups().is_some());
-                self.process = visible_pid.and_then(|pid| PidFd::open(pid).ok().flatten());
-                self.pause = if is_running {
-                    POLL_RUNNING
-                } else {
-                    Duration::ZERO
-                };
+                self.note_started(&container);
                 return ContainerEvent::Running(container);
             }
             self.find_oom_kill(&mut container).await;
             if let Some(end) = termination(&container, self.was_stopped) {
-                // A daemon that shuts down may stop its containers, and these may then exit with status 0.
-                let is_doubtful = end.exit == Exit::Container(0)
-                    && self.daemon_may_have_restarted
-                    && !self.was_stopped;
-                return if is_doubtful && ended_with_daemon(&self.spec).await {
-                    ContainerEvent::Ended(end.with_success_as_sigterm())
-                } else {
-                    ContainerEvent::Ended(end)
-                };
+                return ContainerEvent::Ended(self.correct_for_daemon_restart(end).await);
             }
             if is_running {
                 self.send_pending_stop(&container).await;
             } else if is_start_over {
-                // The outcome of the start is unknown. Removal ensures that the container never runs.
+                // `docker start` has ended, but the container has not run. The daemon might still start it, so it is
+                // removed before its end is reported.
                 match remove(&self.spec).await {
                     Ok(()) => return ContainerEvent::Ended(self.never_started(&container)),
                     Err(error) => self.log_error(&error),
                 }
             }
-            if is_running && self.stop.is_none() && self.process.is_some() {
+            // The exit of a watched process triggers a poll, so frequent polls are needed only to retry a stop.
+            let only_awaits_exit = is_running && self.stop.is_none() && self.process.is_some();
+            if only_awaits_exit {
                 self.pause = POLL_RUNNING;
             }
+        }
+    }
+
+    async fn inspect_noting_outages(&mut self) -> Result<Option<InspectedContainer>, CallError> {
+        let inspected_at = Instant::now();
+        let inspection = inspect(&self.spec).await;
+        self.daemon_may_have_restarted |=
+            inspection.is_err() || inspected_at.elapsed() > SLOW_ANSWER;
+        self.has_inspection_failed |= inspection.is_err();
+        inspection
+    }
+
+    /// Begins to watch the container's first process. If the container has already ended, the next poll is immediate.
+    fn note_started(&mut self, container: &InspectedContainer) {
+        self.was_started = true;
+        // If the agent itself runs in a container, Docker's pid means another process, or none. The container's cgroups
+        // are then not found under that pid.
+        let visible_pid = container.pid.filter(|_| container.cgroups().is_some());
+        self.process = visible_pid.and_then(|pid| PidFd::open(pid).ok().flatten());
+        self.pause = if container.phase == Phase::Running {
+            POLL_RUNNING
+        } else {
+            Duration::ZERO
+        };
+    }
+
+    /// A daemon that shuts down may stop its containers, and these may then exit with status 0. Such an end is reported
+    /// as one by SIGTERM, so that the task does not pass for finished.
+    async fn correct_for_daemon_restart(&self, end: Termination) -> Termination {
+        let is_doubtful =
+            end.exit == Exit::Container(0) && self.daemon_may_have_restarted && !self.was_stopped;
+        if is_doubtful && ended_with_daemon(&self.spec).await {
+            end.with_success_as_sigterm()
+        } else {
+            end
         }
     }
 
@@ -197,8 +216,9 @@ impl ContainerWatcher {
     async fn find_oom_kill(&self, container: &mut InspectedContainer) {
         if let Phase::Ended {
             status: KILLED_STATUS,
-            out_of_memory: out_of_memory @ false,
+            out_of_memory,
         } = &mut container.phase
+            && !*out_of_memory
             && !self.was_stopped
         {
             let id = container.id.clone();
@@ -210,7 +230,9 @@ impl ContainerWatcher {
         }
     }
 
-    /// The end of a container that is still `created` after its start. Podman 4.3 keeps no error of a failed start.
+    /// The end of a container that is still `created` after its start. Podman 4.3 keeps no error of a failed start,
+    /// so the exit status of `docker start` decides. If an inspection failed too, an outage of the daemon may be the
+    /// cause instead, and the container counts as lost.
     fn never_started(&self, container: &InspectedContainer) -> Termination {
         if self.has_inspection_failed || !self.start.has_failed.load(Ordering::Relaxed) {
             return Exit::Lost.into();
@@ -225,7 +247,8 @@ impl ContainerWatcher {
         }
     }
 
-    /// Waits until the next poll is due, or an event calls for one.
+    /// Waits until the next poll is due, or an event calls for one. The pause doubles after each uneventful wait,
+    /// and begins at `POLL_FIRST` again after an event.
     async fn wait_for_next_poll(&mut self) {
         let expects_change = !self.was_started || self.stop.is_some();
         let pause_max = if expects_change {

@@ -1,10 +1,10 @@
-//! The settings of the daemon, as `docker info` reports them.
+//! The settings of the Docker daemon, as `docker info` reports them.
 
 use serde::Deserialize;
 
 use super::spec::DockerClient;
 
-/// The fields that the agent uses. Podman's client reports none of them.
+/// The fields that the agent uses. All keep their defaults if the client program is `podman`, which reports none of them.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct DaemonInfo {
@@ -12,7 +12,7 @@ pub(crate) struct DaemonInfo {
     cgroup_driver: String,
     security_options: Option<Vec<String>>,
     live_restore_enabled: Option<bool>,
-    /// Empty unless the daemon is Podman's service.
+    /// Set only if Docker's client talks to Podman's service in place of a Docker daemon.
     buildah_version: String,
 }
 

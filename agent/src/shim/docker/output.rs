@@ -105,6 +105,7 @@ fn follow_logs_arguments(since: SystemTime) -> Vec<String> {
 }
 
 /// Runs `call`, and further calls as needed, until the container ends. `files` take stdout and stderr.
+/// `start` is shared with the task that watches the container's state, and wakes it whenever a call ends.
 async fn copy_output(
     spec: DockerSpec,
     mut call: Vec<String>,
@@ -119,13 +120,13 @@ async fn copy_output(
         let result = run_with_output_files(command, &files).await;
         let since = SystemTime::now();
         let code = result.as_ref().ok().and_then(ExitStatus::code);
-        // `start` tells the watcher of the container that a call has ended, and whether `docker start` exited with an
-        // error, which may also be the container's own exit status.
-        if call[0] == "start" && code.is_some_and(|code| code != 0) {
+        let subcommand = call[0].as_str();
+        // Either the container did not start, or `docker start` passes on its exit status.
+        if subcommand == "start" && code.is_some_and(|code| code != 0) {
             start.fail();
         }
         start.mark_ended();
-        if call[0] == "logs" && !result.is_ok_and(|status| status.success()) {
+        if subcommand == "logs" && !result.is_ok_and(|status| status.success()) {
             can_read_log = false;
         }
         // Another call is made only once Docker confirms that the container still runs.

@@ -1,4 +1,6 @@
-//! The confinement of a command: cgroups, mounts, namespaces, rlimits and capabilities. Its shim stays outside.
+//! The confinement of a command: cgroups, mounts, namespaces, rlimits and capabilities.
+//!
+//! The shim, the process that supervises the command, is not confined.
 
 use std::path::PathBuf;
 
@@ -42,8 +44,8 @@ pub(crate) struct Mount {
     /// The mount point. It exists, and is a file or a directory like the source.
     pub(crate) target: PathBuf,
     pub(crate) read_only: bool,
-    /// The beginning of `source` that only the agent can change; the rest is opened as the command's user. Absent: the
-    /// user's rights limit neither source nor target.
+    /// A parent directory of `source` that only the agent can change. The path below it is opened as the command's user,
+    /// so that a task cannot mount what its user may not reach. Absent: source and target are opened as the agent.
     #[serde(default)]
     pub(crate) checked_below: Option<PathBuf>,
 }
@@ -78,6 +80,7 @@ pub(crate) struct Capabilities {
 impl Confinement {
     /// Whether there is nothing that the command itself must enter.
     pub(crate) fn is_empty(&self) -> bool {
+        // `memory` and `kill` name groups that are watched or killed from outside; entering them is up to `groups`.
         let entered = Self {
             memory: None,
             kill: None,
@@ -86,7 +89,7 @@ impl Confinement {
         entered == Self::default()
     }
 
-    /// Whether the container has a mount namespace of its own.
+    /// Whether the container has a mount namespace of its own. A pid namespace needs one for its `/proc`.
     pub(crate) fn has_mounts(&self) -> bool {
         !self.mounts.is_empty() || self.shm.is_some() || self.pid_namespace
     }

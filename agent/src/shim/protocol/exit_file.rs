@@ -1,4 +1,4 @@
-//! The file in which a shim records how its command ended.
+//! The files in which a shim, the process that supervises a command, records that it started and how it ended.
 
 use std::io;
 use std::path::Path;

@@ -31,11 +31,13 @@ impl Preallocation {
         if self.unsupported || self.end >= required_end.saturating_add(PREALLOCATED_BYTES / 2) {
             return Ok(());
         }
-        match self.allocate(file, len, required_end.saturating_add(PREALLOCATED_BYTES)) {
-            // The smaller range may still be allocated from an earlier run.
-            Err(_) if self.end < required_end => self.allocate(file, len, required_end),
-            _ => Ok(()),
+        let wanted_end = required_end.saturating_add(PREALLOCATED_BYTES);
+        let is_disk_full = self.allocate(file, len, wanted_end).is_err();
+        if is_disk_full && self.end < required_end {
+            // This may succeed even on a full disk: an earlier run of the agent may have preallocated the range.
+            return self.allocate(file, len, required_end);
         }
+        Ok(())
     }
 
     /// To be called after the file was truncated, which frees the preallocated space.

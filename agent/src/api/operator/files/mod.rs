@@ -129,18 +129,31 @@ impl FileBrowser {
         if let Some(query) = SandboxQuery::parse(path) {
             return self.search(path, &query);
         }
-        let VirtualPath::Sandbox { sandbox, within } = VirtualPath::parse(path, &self.work_dir)?
-        else {
-            // This is the log, a file. Opening it checks that it exists and that the caller may read it.
-            self.open(path)?;
-            return Ok(Vec::new());
-        };
-        let sandbox = self.open_sandbox(path, &sandbox)?;
+        match VirtualPath::parse(path, &self.work_dir)? {
+            VirtualPath::Log => {
+                // Opening the file checks that it exists and that the caller may read it.
+                self.open(path)?;
+                Ok(Vec::new())
+            }
+            VirtualPath::Sandbox { sandbox, within } => {
+                self.list_in_sandbox(path, &sandbox, &within)
+            }
+        }
+    }
+
+    /// `path` is the whole path as requested, and `within` is its part below the sandbox.
+    fn list_in_sandbox(
+        &self,
+        path: &str,
+        sandbox: &Sandbox,
+        within: &Path,
+    ) -> Result<Vec<v1::FileInfo>, FileError> {
+        let sandbox = self.open_sandbox(path, sandbox)?;
         let io_error = |error| FileError::from_io(path, error);
-        if !sandbox.metadata(&within).map_err(io_error)?.is_dir() {
+        if !sandbox.metadata(within).map_err(io_error)?.is_dir() {
             return Ok(Vec::new());
         }
-        let dir = sandbox.open_dir(&within).map_err(io_error)?;
+        let dir = sandbox.open_dir(within).map_err(io_error)?;
         let mut names = NameCache::default();
         let mut infos: Vec<v1::FileInfo> = Vec::new();
         for entry in dir.entries().map_err(io_error)?.take(ENTRIES_MAX) {
@@ -238,7 +251,8 @@ fn open_in(dir: &Dir, within: &Path, path: &str) -> Result<File, FileError> {
         return Err(FileError::NotRegularFile(path.to_owned()));
     }
     let mut options = OpenOptions::new();
-    // Opening a FIFO would block.
+    // The task may have replaced the file by a FIFO since the check above. Opening that must not block, and the type
+    // is checked again afterwards.
     options.read(true).custom_flags(nix::libc::O_NONBLOCK);
     let file = dir.open_with(within, &options);
     require_regular_file(path, file.map(cap_std::fs::File::into_std))

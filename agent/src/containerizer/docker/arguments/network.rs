@@ -21,14 +21,14 @@ pub(super) fn options(
 ) -> anyhow::Result<Vec<String>> {
     let declared_name = declared_network(container, docker)?;
     let mut options = Vec::new();
-    let name = name(container, docker, parameters)?;
-    options.push(format!("--network={name}"));
-    options.extend(dns::options(dns, docker.network(), name, parameters));
-    if let Some(name) = &container.hostname {
+    let joined_name = name(container, docker, parameters)?;
+    options.push(format!("--network={joined_name}"));
+    options.extend(dns::options(dns, docker.network(), joined_name, parameters));
+    if let Some(hostname) = &container.hostname {
         if declared_name == HOST {
             bail!("Unable to set hostname with host network mode");
         }
-        options.push(format!("--hostname={name}"));
+        options.push(format!("--hostname={hostname}"));
     }
     if docker.port_mappings.is_empty() {
         return Ok(options);
@@ -50,7 +50,7 @@ pub(super) fn options(
     Ok(options)
 }
 
-/// The network that a container joins. A parameter wins over the field.
+/// The network that a container joins: the one in the task's Docker parameters, or else the declared one.
 pub(super) fn name<'a>(
     container: &'a v1::ContainerInfo,
     docker: &DockerInfo,
@@ -62,6 +62,7 @@ pub(super) fn name<'a>(
         .unwrap_or(declared_network(container, docker)?))
 }
 
+/// The network that the field `DockerInfo.network` selects.
 fn declared_network<'a>(
     container: &'a v1::ContainerInfo,
     docker: &DockerInfo,

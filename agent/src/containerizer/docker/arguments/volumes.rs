@@ -36,6 +36,7 @@ pub(super) fn options(
     };
     let mut options = Vec::new();
     let mut nested = Vec::new();
+    // `wire` is the protobuf message from which `volume` was parsed.
     for (volume, wire) in volumes.iter().zip(&container.volumes) {
         options.push(match (&volume.source, &wire.host_path) {
             (Source::Docker { name, .. }, _) => named_volume(name, volume, wire)?,
@@ -44,8 +45,11 @@ pub(super) fn options(
                 named_volume(name, volume, wire)?
             }
             (Source::Host(path), _) => volume_option(&path.to_string_lossy(), volume, wire),
+            // The agent provides the source: a path in a sandbox, a persistent volume or a secret.
             _ => {
+                // With a persistent volume at `data`, the sandbox path `data/db` means `db` in that volume.
                 let volume = redirect_into_persistent_volume(volume.clone(), &settings.persistent);
+                // If the whole sandbox is mounted at `/app`, that volume needs its own mount at `/app/data`.
                 let inner_volumes = nested_persistent_volumes(&volume, &settings.persistent);
                 nested.extend(
                     inner_volumes
