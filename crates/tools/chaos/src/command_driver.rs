@@ -69,7 +69,8 @@ pub struct MemberCommands {
 pub struct CommandDriver {
     file: ClusterFile,
     http: Http,
-    /// Members to resume and to restart at the end. Recorded before a command runs, and removed after it.
+    /// Members to resume and to restart at the end. A member is entered before its `freeze` or `kill` runs, which may be
+    /// interrupted, and removed once its `thaw` or `start` has succeeded.
     frozen: Vec<Member>,
     killed: Vec<Member>,
 }
@@ -166,7 +167,6 @@ impl CommandDriver {
     }
 
     async fn responds(&self, kind: Kind, address: &str) -> bool {
-        // Agents and masters both have this path.
         let http = Http::new(self.http.tls());
         let http = if kind == Kind::Agent {
             http.for_agents()
@@ -198,20 +198,15 @@ impl Driver for CommandDriver {
 
     /// The reason why a kind of fault (a *nemesis*) cannot be injected into this cluster; `None` if it can.
     fn unavailable(&self, nemesis: Nemesis) -> Option<String> {
-        if nemesis == Nemesis::SlowReader
-            && (self.http.uses_tls() || self.http.credentials().is_some())
-        {
-            return Some("its clients have neither TLS nor credentials".to_owned());
-        }
+        let is_secured = self.http.uses_tls() || self.http.credentials().is_some();
+        let can_freeze_masters = self.file.master.iter().all(|it| it.freeze.is_some());
         let unavailable = |reason: &str| Some(reason.to_owned());
         match nemesis {
-            Nemesis::LeaderFreeze | Nemesis::Overload
-                if self
-                    .file
-                    .master
-                    .iter()
-                    .any(|commands| commands.freeze.is_none()) =>
-            {
+            // The slow clients that this fault starts could not connect to a secured cluster.
+            Nemesis::SlowReader if is_secured => {
+                unavailable("its clients have neither TLS nor credentials")
+            }
+            Nemesis::LeaderFreeze | Nemesis::Overload if !can_freeze_masters => {
                 unavailable("a master has no 'freeze'")
             }
             Nemesis::AgentKill if self.file.agent.is_empty() => {
@@ -219,8 +214,8 @@ impl Driver for CommandDriver {
             }
             Nemesis::ClockJump => unavailable("cannot change the clocks of this cluster"),
             Nemesis::CpuStarvation => unavailable("the masters run on other machines"),
-            Nemesis::Upgrade => unavailable("not supported with --cluster"),
-            Nemesis::MembershipChurn
+            Nemesis::Upgrade
+            | Nemesis::MembershipChurn
             | Nemesis::DeletedDataDir
             | Nemesis::BitFlip
             | Nemesis::AgentGone

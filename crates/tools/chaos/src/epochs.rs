@@ -39,30 +39,30 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
         if !should_continue(&merged, plan) {
             break;
         }
-        let at_us = as_micros(begin.elapsed());
+        let restore_start_us = as_micros(begin.elapsed());
         match restore(plan, driver, &epoch).await {
-            Ok(fault) => add_injected_fault(&mut merged, fault, at_us),
+            Ok(fault) => add_injected_fault(&mut merged, fault, restore_start_us),
             Err(error) => {
                 harness_errors.push(format!("{error:#}"));
                 break;
             }
         }
-        let at_us = as_micros(begin.elapsed());
+        let epoch_start_us = as_micros(begin.elapsed());
         let mut next = epoch.plan;
+        // `kills` is the number of kills of masters that ends the whole run. This epoch gets the remainder.
         next.kills = plan.kills.map(|kills| kills.saturating_sub(merged.kills));
         let report = run::run(&next, driver).await;
-        append_report(&mut merged, report, epoch.first_step, at_us);
+        append_report(&mut merged, report, epoch.first_step, epoch_start_us);
     }
     merged.scenario = plan.scenario.clone();
     merged.schedule = plan.schedule.clone();
     merged.run_for_ms = u64::try_from(plan.run_for.as_millis()).unwrap_or(u64::MAX);
     merged.seed = plan.seed;
     merged.kills_demanded = plan.kills;
-    if !harness_errors.is_empty()
-        || !matches!(merged.result, RunResult::Failed | RunResult::HarnessError)
-    {
-        // Decide again from the merged data: a required fault that one epoch had no time for may have taken effect in
-        // another one.
+    let is_failure_final = has_failed(&merged) && harness_errors.is_empty();
+    if !is_failure_final {
+        // So far the result is that of the last epoch. Decide again from the merged data: a required fault that one
+        // epoch had no time for may have taken effect in another one.
         let (result, reasons) = run::decide_result(
             plan,
             &merged.verdicts,
@@ -83,7 +83,11 @@ fn is_restore(step: &Step) -> bool {
 /// The run ends after a violated invariant, or when enough masters were killed.
 fn should_continue(merged: &Report, plan: &RunPlan) -> bool {
     let done = plan.kills.is_some_and(|kills| merged.kills >= kills);
-    !done && !matches!(merged.result, RunResult::Failed | RunResult::HarnessError)
+    !done && !has_failed(merged)
+}
+
+fn has_failed(report: &Report) -> bool {
+    matches!(report.result, RunResult::Failed | RunResult::HarnessError)
 }
 
 /// A part of a run between two restores.
@@ -206,8 +210,8 @@ fn add_verdict(verdict: &mut Verdict, later: Verdict) {
     verdict.undecided = verdict.undecided.take().or(later.undecided);
 }
 
-/// Adds later observations, for display. They are not checked again.
-fn add_history(history: &mut History, mut later: History, at_us: u64) {
+/// Makes the times of an epoch that began at `at_us` count from the start of the whole run.
+fn shift_times(later: &mut History, at_us: u64) {
     for operation in &mut later.operations {
         operation.from_us += at_us;
         operation.to_us += at_us;
@@ -236,6 +240,11 @@ fn add_history(history: &mut History, mut later: History, at_us: u64) {
     for outage in &mut later.outages {
         outage.since_us += at_us;
     }
+}
+
+/// Adds later observations, for display. They are not checked again.
+fn add_history(history: &mut History, mut later: History, at_us: u64) {
+    shift_times(&mut later, at_us);
     history.outages.append(&mut later.outages);
     history.findings.append(&mut later.findings);
     history.overloads.append(&mut later.overloads);

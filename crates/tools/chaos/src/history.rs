@@ -271,7 +271,7 @@ pub struct LeaderObservation {
     pub master: Option<u64>,
     /// Its term.
     pub term: u64,
-    /// Whether it runs the older of two programs.
+    /// Whether it runs the earlier release, in a run that mixes two.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub old: bool,
 }

@@ -3,8 +3,7 @@
 //! A volume holds the id of the last task that started on it. Each task notes which id it found, so the ledger shows
 //! whose data it got.
 //!
-//! The *ledger* is a file to which the operator and the processes append one line for each event. An *epoch* is the
-//! part of a run between two restores.
+//! The *ledger* is a file to which the operator and the processes append one line for each event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// The content of a volume that no task has written, or that does not exist.
 pub const NO_DATA: &str = "-";
 
-/// The ledger since the first epoch, and the volumes at its end.
+/// The whole ledger, across all restores, and the volumes at its end.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct StatefulHistory {
     /// The lines of the ledger, in order.
@@ -151,7 +150,7 @@ pub struct AppState {
 }
 
 impl AppState {
-    /// Whether exactly the ordered processes run and serve.
+    /// Whether exactly the desired processes run and serve.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.running.len() == self.desired.instances
@@ -163,7 +162,7 @@ impl AppState {
 /// All apps at one line of the ledger.
 #[derive(Debug, Clone, Default)]
 pub struct LedgerState {
-    /// The apps that the operator has ordered, by id.
+    /// The apps that the operator has applied, by id.
     pub apps: BTreeMap<String, AppState>,
     /// Whether the operator has applied nothing since a restore.
     pub is_after_restore: bool,
@@ -215,6 +214,7 @@ impl LedgerState {
                     app.running.remove(&note.task);
                     app.serving.remove(&note.task);
                     if app.desired.kind == AppKind::Database {
+                        // The task has written its id to the volume, so that id is the volume's content.
                         app.idle_volumes.push(note.task.clone());
                     }
                 }

@@ -116,7 +116,8 @@ pub(crate) fn report_failure(error: &anyhow::Error, format: ErrorFormat) -> Exit
         // The reader closed the pipe, which needs no message.
         return ExitCode::from(FAILED);
     }
-    // Further lines are indented, so that none in a quoted name can pass for one of ours.
+    // Further lines are indented, so that a name with a line break cannot imitate a message of this program. Existing
+    // indentation is removed first, so that it is not doubled.
     let text = format!("error: {error:#}")
         .replace("\n  ", "\n")
         .replace('\n', "\n  ");

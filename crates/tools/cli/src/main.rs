@@ -219,6 +219,7 @@ fn main() -> ExitCode {
     }
     let command = help::with_short_help(input::with_normalized_variables(command_line()));
     let mut arguments: Vec<_> = input::normalize_arguments(std::env::args_os()).collect();
+    // For example, `agent list` becomes `agents list`.
     synonyms::resolve_process_noun(&command, &mut arguments);
     // `MESOS_*` variables become further flags. An error in them is reported below, after errors of usage.
     let variables = MesosVariables::from_environment(&command, &arguments, std::env::vars_os());
@@ -244,6 +245,7 @@ fn main() -> ExitCode {
         Err(error) => return errors::report_failure(&error, error_format()),
     };
     let result = match selection {
+        // To read several clusters, this starts the program once for each, instead of calling the closure.
         Some(selection) => selection.run(&arguments, || run(program, &variables)),
         None => run(program, &variables),
     };

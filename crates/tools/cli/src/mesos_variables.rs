@@ -52,6 +52,19 @@ struct UnsupportedSetting {
     advice: &'static str,
 }
 
+impl UnsupportedSetting {
+    fn check_is_harmless(&self, variable: &str, value: &str) -> anyhow::Result<()> {
+        if value.is_empty() || spell_out_boolean(value) == self.harmless_value {
+            Ok(())
+        } else {
+            Err(anyhow!(
+                "{variable} is not supported: {}; then unset it",
+                self.advice
+            ))
+        }
+    }
+}
+
 const fn unsupported(
     name: &'static str,
     commands: &'static [&'static str],
@@ -220,24 +233,18 @@ impl MesosVariables {
         let applies =
             |it: &&UnsupportedSetting| it.name == name && it.commands.contains(&command.get_name());
         if let Some(setting) = UNSUPPORTED.iter().find(applies) {
-            return if value.is_empty() || spell_out_boolean(value) == setting.harmless_value {
-                Ok(())
-            } else {
-                Err(anyhow!(
-                    "{variable} is not supported: {}; then unset it",
-                    setting.advice
-                ))
-            };
+            return setting.check_is_harmless(variable, value);
         }
         let Some(flag) = command.get_arguments().find(|flag| flag.get_id() == name) else {
             return Ok(());
         };
-        let is_set = !matches!(
+        let is_set_explicitly = !matches!(
             flags.value_source(name),
             None | Some(ValueSource::DefaultValue)
         );
+        // A flag may declare this very variable as its `env`.
         let is_read_by_clap = flag.get_env().is_some_and(|own| own == variable);
-        if is_set || is_read_by_clap {
+        if is_set_explicitly || is_read_by_clap {
             return Ok(());
         }
         let Some(long) = flag.get_long() else {

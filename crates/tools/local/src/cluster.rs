@@ -86,6 +86,7 @@ impl Cluster {
     /// Lays the cluster out in a directory, and starts nothing yet.
     pub fn new(dir: &Path, config: &Config) -> anyhow::Result<Self> {
         let ports = Ports::claim(config.port_base, config.masters, config.agents)?;
+        // Flags for the discovery may replace its ports, so these are checked only without flags.
         if config.has_discovery && config.discovery_flags.is_empty() {
             ports.check_discovery()?;
         }

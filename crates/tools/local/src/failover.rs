@@ -137,6 +137,7 @@ impl FailoverMeasurement<'_> {
                 if new_leader_index.is_some_and(|leader_index| leader_index != index) {
                     continue;
                 }
+                // Unless this master answers as leader, all survivors are polled again.
                 new_leader_index = None;
                 if let Ok(status) =
                     MasterStatus::get(self.http, address, status_timeout(self.fault_at)).await
@@ -194,7 +195,8 @@ fn record_status(
         && (leader != killed || is_single_master)
     {
         failover.election_ms.get_or_insert(now_ms);
-        if failover.term.is_none_or(|term| term <= status.term) {
+        let is_newest_term = failover.term.is_none_or(|term| term <= status.term);
+        if is_newest_term {
             failover.leader = Some(leader);
             failover.term = Some(status.term);
         }
@@ -203,7 +205,7 @@ fn record_status(
         // The leader reports how long it has served, which is more exact than the time of this poll.
         let serving_since_ms = now_ms.saturating_sub(status.serving_ms.unwrap_or_default());
         let first_commit = *failover.first_commit_ms.get_or_insert(serving_since_ms);
-        // Earlier steps may have been polled late.
+        // Detection and election precede the first commit, even if a poll saw them only later.
         for earlier_step in [&mut failover.detection_ms, &mut failover.election_ms] {
             *earlier_step = earlier_step.map(|ms| ms.min(first_commit));
         }

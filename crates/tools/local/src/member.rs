@@ -171,8 +171,8 @@ impl Member {
         Some(process.pid)
     }
 
-    /// Waits for a killed process. Returns the exit if it ended otherwise before, so that a crash does not
-    /// pass for a kill.
+    /// Kills the process if it still runs, and waits for its end. Returns the exit only if `kill -9` was not its cause,
+    /// so that an earlier crash does not pass for a kill.
     pub async fn wait_killed(&mut self) -> anyhow::Result<Option<MemberExit>> {
         let Some(mut process) = self.process.take() else {
             return Ok(None);

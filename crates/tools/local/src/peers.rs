@@ -1,4 +1,4 @@
-//! The layout of several local clusters that are peers of each other.
+//! The layout of several local clusters that are peers of each other: each can forward requests to the others.
 
 use std::fs;
 use std::path::Path;
@@ -39,9 +39,11 @@ pub fn lay_out_peers(dir: &Path, config: &Config, count: u16) -> anyhow::Result<
     let mut peers = Vec::new();
     for (position, name) in (0..count).zip(CLUSTER_NAMES) {
         let mut config = config.clone();
+        // With 0, each cluster finds free ports itself.
         if config.port_base != 0 {
             config.port_base += position * PORTS_PER_BLOCK;
         }
+        // The first cluster offers the usual ports to its tasks, so the others must not.
         config.has_neighbour = position > 0;
         // Only the first cluster runs the discovery: two would compete for the stable ports of apps.
         config.has_discovery &= position == 0;

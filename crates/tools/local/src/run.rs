@@ -57,6 +57,11 @@ pub enum Verdict {
     TooBusy,
 }
 
+enum Startup {
+    Ready,
+    Interrupted,
+}
+
 /// Starts the cluster, supervises it, and stops all processes in any case.
 ///
 /// The run ends when its time is over, or early on SIGINT, on SIGTERM, or when `cancelled` completes.
@@ -70,14 +75,13 @@ pub async fn run(
     tokio::pin!(interrupt);
     let http = cluster.info().admin_http()?;
     let demo_http = cluster.info().http(security_files::DEMO)?;
-    // `is_ready` is `Ok(false)` if a signal came before the cluster was ready.
-    let is_ready = tokio::select! {
-        startup = cluster.start(&http) => startup.map(|()| true),
-        signal = &mut interrupt => signal.map(|_| false).map_err(Into::into),
+    let startup = tokio::select! {
+        result = cluster.start(&http) => result.map(|()| Startup::Ready),
+        signal = &mut interrupt => signal.map(|_| Startup::Interrupted).map_err(Into::into),
     };
-    if !matches!(is_ready, Ok(true)) {
+    if !matches!(startup, Ok(Startup::Ready)) {
         let stop_result = cluster.stop().await;
-        is_ready?;
+        startup?;
         stop_result?;
         return Ok(Verdict::Clean);
     }
@@ -118,7 +122,7 @@ pub async fn run(
     };
 
     let started_at = Instant::now();
-    // Here `Drained` only asks for a full drain. `settle` may turn it into `Late`, if the cluster is too slow.
+    // The drain is still to come: `Drained` selects the full `DRAIN_LIMIT` for it, and `Interrupted` the short one.
     let supervision = tokio::select! {
         supervision = supervisor.run(options.faults) => supervision.map(|()| RunEnding::Drained),
         result = wait_for_demo_failure(&mut demo) => result.map(|()| RunEnding::Drained),
@@ -146,8 +150,8 @@ pub async fn run(
     supervision?;
     stop_result?;
     let demo_result = settlement?;
-    if demo_result.is_none() && !options.no_demo {
-        // The accounts were not settled, so there is no result.
+    let was_settlement_interrupted = demo_result.is_none() && !options.no_demo;
+    if was_settlement_interrupted {
         return Ok(Verdict::Clean);
     }
     Ok(report_summary(&monitor, seconds, demo_result))

@@ -1,4 +1,5 @@
-//! `regency local --tls`: certificates, secrets and ACLs that are made for one run.
+//! `regency local --tls`: certificates, secrets and ACLs that are made for one run. Also the masters' key for stored
+//! secrets, which does not depend on TLS.
 //!
 //! The principal `admin` may do everything, by certificate, token or password. `demo` may run a framework.
 

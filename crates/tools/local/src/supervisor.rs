@@ -234,6 +234,30 @@ impl Supervisor {
         term: u64,
     ) -> anyhow::Result<()> {
         let frozen = self.frozen_master.is_some();
+        let was_majority_lost = self.measure_failover(id, fault_at, term).await?;
+        if frozen {
+            sleep_until(fault_at + RESTART_DELAY).await;
+            return match self.thaw() {
+                Some(id) => self.await_rejoin(id).await,
+                None => Ok(()),
+            };
+        }
+        if was_majority_lost {
+            // The killed leader was already restarted with the other dead masters.
+            return Ok(());
+        }
+        sleep_until(fault_at + RESTART_DELAY).await;
+        self.restart_and_await_rejoin(MemberKind::Master, id).await
+    }
+
+    /// Reports the failover from the leader `id`. Returns whether the majority was lost during it.
+    async fn measure_failover(
+        &mut self,
+        id: u16,
+        fault_at: Instant,
+        term: u64,
+    ) -> anyhow::Result<bool> {
+        let frozen = self.frozen_master.is_some();
         // Without a majority there is no failover, so the dead masters are then restarted early.
         let mut was_majority_lost = self.restart_masters_if_no_majority().await?;
         let http = self.http.clone();
@@ -276,18 +300,7 @@ impl Supervisor {
                 ))
             );
         }
-        if frozen {
-            sleep_until(fault_at + RESTART_DELAY).await;
-            return match self.thaw() {
-                Some(id) => self.await_rejoin(id).await,
-                None => Ok(()),
-            };
-        }
-        if was_majority_lost {
-            return Ok(());
-        }
-        sleep_until(fault_at + RESTART_DELAY).await;
-        self.restart_and_await_rejoin(MemberKind::Master, id).await
+        Ok(was_majority_lost)
     }
 
     /// Restarts all dead masters if the live ones cannot elect a leader. Returns whether it did.
@@ -301,6 +314,7 @@ impl Supervisor {
         if self.live_masters().count() > masters.len() / 2 {
             return Ok(false);
         }
+        // The exits of masters leave the queue, or `run` would restart those masters a second time.
         let (exits, others) = std::mem::take(&mut self.unhandled_exits)
             .into_iter()
             .partition::<VecDeque<_>, _>(|exit| exit.kind == MemberKind::Master);

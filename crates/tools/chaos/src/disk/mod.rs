@@ -201,10 +201,11 @@ impl FaultyDisk {
     }
 
     /// Waits for as long as the disk is busy, at most for [`BUSY_TIMEOUT`]. A child process that another thread is
-    /// spawning holds copies of our descriptors until its exec, also of files that we have closed (fork(2)). The first
-    /// call with `MNT_EXPIRE` only marks an idle mount, and fails with EAGAIN (umount(2)).
+    /// spawning holds copies of our descriptors until its exec, also of files that we have closed (fork(2)).
     fn wait_until_idle(&self) {
         let deadline = Instant::now() + BUSY_TIMEOUT;
+        // `MNT_EXPIRE` is a probe: a busy mount gives EBUSY. An idle one gives EAGAIN at the first call, and stays
+        // mounted (umount(2)).
         while umount2(&self.mount_point, MntFlags::MNT_EXPIRE) == Err(nix::Error::EBUSY)
             && Instant::now() < deadline
         {

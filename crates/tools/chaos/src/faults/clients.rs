@@ -169,8 +169,9 @@ fn slow_streams_closed(metrics: &str) -> u64 {
     let lines = metrics.lines();
     let slow_lines = lines.filter(|line| {
         let is_operator_stream = line.starts_with("regency_master_operator_streams_closed_total{");
-        is_operator_stream && line.contains("reason=\"too_slow\"")
-            || line.starts_with("regency_master_framework_streams_too_slow_total")
+        let is_slow_operator = is_operator_stream && line.contains("reason=\"too_slow\"");
+        let is_slow_framework = line.starts_with("regency_master_framework_streams_too_slow_total");
+        is_slow_operator || is_slow_framework
     });
     let counts = slow_lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
     counts.sum()

@@ -100,23 +100,26 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
     };
     let follower = shuffled.iter().copied().find(|id| *id != leader);
     let follower = follower.unwrap_or(leader);
-    let (directions, rule, description): (Vec<(u64, u64)>, LinkRule, String) = match step.nemesis {
+    match step.nemesis {
         Nemesis::PartitionAsymmetric => {
             // Randomly, the leader's messages or those to the leader are lost.
             let (from, to) = match step.random_bits % 2 {
                 0 => (leader, follower),
                 _ => (follower, leader),
             };
-            let description = format!("messages from master {from} to master {to} are lost");
-            (vec![(from, to)], LinkRule::Lose, description)
+            LinkFault {
+                directions: vec![(from, to)],
+                rule: LinkRule::Lose,
+                description: format!("messages from master {from} to master {to} are lost"),
+            }
         }
-        Nemesis::PartitionLeader => (
-            all_directions()
+        Nemesis::PartitionLeader => LinkFault {
+            directions: all_directions()
                 .filter(|(from, to)| *from == leader || *to == leader)
                 .collect(),
-            LinkRule::Lose,
-            format!("the leader, master {leader}, is partitioned"),
-        ),
+            rule: LinkRule::Lose,
+            description: format!("the leader, master {leader}, is partitioned"),
+        },
         Nemesis::PartitionBridge => {
             let (bridge, halves) = shuffled.split_first().unwrap_or((&leader, &[]));
             let first_half = &halves[..halves.len() / 2];
@@ -130,36 +133,36 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
             let directions = all_directions()
                 .filter(|(from, to)| are_separated(from, to))
                 .collect();
-            (directions, LinkRule::Lose, description)
+            LinkFault {
+                directions,
+                rule: LinkRule::Lose,
+                description,
+            }
         }
         Nemesis::Delay => {
             let delay = Duration::from_millis(10 + step.random_bits % DELAY_MAX_MS);
-            let description = format!("all messages are delayed by {} ms", delay.as_millis());
-            (
-                all_directions().collect(),
-                LinkRule::Delay(delay),
-                description,
-            )
+            LinkFault {
+                directions: all_directions().collect(),
+                rule: LinkRule::Delay(delay),
+                description: format!("all messages are delayed by {} ms", delay.as_millis()),
+            }
         }
-        Nemesis::HalfOpen => (
-            all_directions()
+        Nemesis::HalfOpen => LinkFault {
+            directions: all_directions()
                 .filter(|(from, to)| {
                     [*from, *to].contains(&leader) && [*from, *to].contains(&follower)
                 })
                 .collect(),
-            LinkRule::Lose,
-            format!("connections between masters {leader} and {follower} carry no data"),
-        ),
+            rule: LinkRule::Lose,
+            description: format!(
+                "connections between masters {leader} and {follower} carry no data"
+            ),
+        },
         // `ConnectionDrop`, the only other fault of links.
-        _ => (
-            all_directions().collect(),
-            LinkRule::Reset,
-            format!("connections break every {} ms", RESET_EVERY.as_millis()),
-        ),
-    };
-    LinkFault {
-        directions,
-        rule,
-        description,
+        _ => LinkFault {
+            directions: all_directions().collect(),
+            rule: LinkRule::Reset,
+            description: format!("connections break every {} ms", RESET_EVERY.as_millis()),
+        },
     }
 }

@@ -58,6 +58,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         let ended = Instant::now();
         let after = self.wait_until_all_connected().await?;
         let reconnected_after_ms = after.as_ref().map(|_| ended.elapsed().as_millis() as u64);
+        // After a timeout the registrations are unknown, and no agent counts as marked unreachable.
         let after = after.as_ref().unwrap_or(&before);
         // An agent was marked unreachable if it is missing, or has registered again.
         let marked_unreachable = before
@@ -85,13 +86,10 @@ impl<D: Driver> FaultInjector<'_, D> {
         let n_agents = self.members_of_kind(Kind::Agent).len() as u64;
         while Instant::now() < deadline {
             let statuses = self.statuses().await;
+            let n_masters_in_term = |term| statuses.iter().filter(|it| it.term == term).count();
             if let Some(leader) = leader(&statuses)
                 && leader.agents_attached() >= n_agents
-                && statuses
-                    .iter()
-                    .filter(|status| status.term == leader.term)
-                    .count()
-                    == masters.len()
+                && n_masters_in_term(leader.term) == masters.len()
                 && let Some(master) = masters.get(&leader.node_id)
                 && let Ok(answer) = self.http.get(&master.http, "/slaves", ANSWER_TIMEOUT).await
                 && answer.status.is_success()

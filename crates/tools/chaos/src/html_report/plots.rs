@@ -32,6 +32,7 @@ pub(super) fn timeline(report: &Report) -> Markup {
             [] => String::new(),
         })
         .collect();
+    let no_leader_lane = lanes.len();
     lanes.push("no leader".to_owned());
     let first_fault_lane = lanes.len();
     let mut kinds: Vec<&str> = report
@@ -51,23 +52,17 @@ pub(super) fn timeline(report: &Report) -> Markup {
         .skip(1)
         .map(|leader| leader.at_us);
     let ends = ends.chain([report.ran_ms * 1000]);
-    let led = report.history.leaders.iter().zip(ends);
+    let leaders_with_ends = report.history.leaders.iter().zip(ends);
+    let lane_of_master = |id: u64| masters_by_lane.iter().position(|ids| ids.contains(&id));
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label="leaders and faults over time" {
             @for (lane, name) in lanes.iter().enumerate() {
                 text x="0" y=(y(lane) + 11.0) { (name) }
                 line class="grid" x1=(LABEL_WIDTH) x2=(WIDTH) y1=(y(lane) + LANE_HEIGHT - 3.0) y2=(y(lane) + LANE_HEIGHT - 3.0) {}
             }
-            @for (leader, to) in led {
-                @let lane = leader.master.and_then(|id| masters_by_lane.iter().position(|ids| ids.contains(&id))).unwrap_or(first_fault_lane - 1);
-                // The classes serve only as colors here: grey, blue and green.
-                @let class = match (leader.master, leader.old) { (None, _) => "none", (_, true) => "old", _ => "written" };
-                @let program = if leader.old { " with the old program" } else { "" };
-                (bar(report, lane, (leader.at_us, to), class,
-                    &match leader.master {
-                        Some(id) => format!("master {id} leads term {}{program} from {}", leader.term, seconds(leader.at_us)),
-                        None => format!("no leader from {}", seconds(leader.at_us)),
-                    }))
+            @for (leader, until_us) in leaders_with_ends {
+                @let lane = leader.master.and_then(lane_of_master).unwrap_or(no_leader_lane);
+                (leader_bar(report, lane, leader, until_us))
             }
             @for fault in &report.strikes {
                 @let kind = kinds.binary_search(&fault.nemesis.name()).unwrap_or_default();
@@ -80,6 +75,27 @@ pub(super) fn timeline(report: &Report) -> Markup {
     }
 }
 
+/// The bar of a period with one leader, or with none.
+fn leader_bar(report: &Report, lane: usize, leader: &LeaderObservation, until_us: u64) -> Markup {
+    const GREY_CLASS: &str = "none";
+    const BLUE_CLASS: &str = "old";
+    const GREEN_CLASS: &str = "written";
+    let from = seconds(leader.at_us);
+    let term = leader.term;
+    let (class, title) = match leader.master {
+        None => (GREY_CLASS, format!("no leader from {from}")),
+        Some(id) if leader.old => (
+            BLUE_CLASS,
+            format!("master {id} leads term {term} with the old program from {from}"),
+        ),
+        Some(id) => (
+            GREEN_CLASS,
+            format!("master {id} leads term {term} from {from}"),
+        ),
+    };
+    bar(report, lane, (leader.at_us, until_us), class, &title)
+}
+
 /// The x coordinate of a time.
 fn x_at_time(report: &Report, us: u64) -> f64 {
     let all = (report.ran_ms * 1000).max(1) as f64;
@@ -89,33 +105,39 @@ fn x_at_time(report: &Report, us: u64) -> f64 {
 /// Leaders by lanes of the timeline: one lane per master, or, if there are too many because masters were
 /// replaced, shared lanes for masters that led one after the other.
 fn leader_lanes(leaders: &[LeaderObservation]) -> Vec<Vec<u64>> {
-    // For each master, the indexes of the first and the last observation in which it led.
-    let mut led: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
-    for (nth, leader) in leaders.iter().enumerate() {
+    /// Masters, with the indexes of the first and the last observation in which one of them led.
+    struct Lane {
+        masters: Vec<u64>,
+        first: usize,
+        last: usize,
+    }
+    let mut by_master: BTreeMap<u64, Lane> = BTreeMap::new();
+    for (index, leader) in leaders.iter().enumerate() {
         if let Some(id) = leader.master {
-            led.entry(id).or_insert((nth, nth)).1 = nth;
+            let lane = by_master.entry(id).or_insert_with(|| Lane {
+                masters: vec![id],
+                first: index,
+                last: index,
+            });
+            lane.last = index;
         }
     }
-    let shares_lanes = led.len() > LEADERS_MAX;
-    let mut led: Vec<_> = led.into_iter().collect();
-    if shares_lanes {
-        led.sort_by_key(|(_, (first, _))| *first);
+    let mut own_lanes: Vec<Lane> = by_master.into_values().collect();
+    if own_lanes.len() <= LEADERS_MAX {
+        return own_lanes.into_iter().map(|lane| lane.masters).collect();
     }
-    // For each lane, the index of its last observation, and its masters.
-    let mut lanes: Vec<(usize, Vec<u64>)> = Vec::new();
-    for (id, (first, last)) in led {
-        match lanes
-            .iter_mut()
-            .find(|(end, _)| shares_lanes && *end < first)
-        {
-            Some((end, ids)) => {
-                *end = last;
-                ids.push(id);
+    own_lanes.sort_by_key(|lane| lane.first);
+    let mut shared_lanes: Vec<Lane> = Vec::new();
+    for lane in own_lanes {
+        match shared_lanes.iter_mut().find(|it| it.last < lane.first) {
+            Some(shared) => {
+                shared.last = lane.last;
+                shared.masters.extend(lane.masters);
             }
-            None => lanes.push((last, vec![id])),
+            None => shared_lanes.push(lane),
         }
     }
-    lanes.into_iter().map(|(_, ids)| ids).collect()
+    shared_lanes.into_iter().map(|lane| lane.masters).collect()
 }
 
 fn bar(report: &Report, lane: usize, (from, to): (u64, u64), class: &str, title: &str) -> Markup {
@@ -182,9 +204,9 @@ pub(super) fn write_plots(report: &Report) -> Markup {
     let mut line = String::new();
     for (n, bucket) in buckets.iter().enumerate() {
         if bucket.slowest_us > 0 {
-            let first = if line.is_empty() { 'M' } else { 'L' };
+            let path_command = if line.is_empty() { 'M' } else { 'L' };
             line.push_str(&format!(
-                "{first}{:.1} {:.1}",
+                "{path_command}{:.1} {:.1}",
                 bucket_x(n),
                 2.0 * PLOT_HEIGHT + 20.0 - latency_height(bucket.slowest_us)
             ));

@@ -32,8 +32,9 @@ pub(super) fn check(history: &History) -> Verdict {
     // The ledger is a file to which each task appends its id when it starts.
     for task in history.ledger.iter().flat_map(|ledger| ledger.keys()) {
         verdict.count_check();
-        // Without recovery, tasks may be unreported; I16 reports that.
-        if history.healed_after_ms.is_some() && !reported_tasks.contains(task.as_str()) {
+        // A cluster that never recovered from the faults cannot report all tasks. That violates I16 instead.
+        let has_recovered = history.healed_after_ms.is_some();
+        if has_recovered && !reported_tasks.contains(task.as_str()) {
             verdict.add_violation(format!("{task} ran, but no master reported it"));
         }
     }

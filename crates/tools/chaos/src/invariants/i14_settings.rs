@@ -21,14 +21,13 @@ pub(super) fn check(history: &History) -> Verdict {
             .filter(|change| change.to_us.is_some_and(|to| to < sample.from_us));
         let last_acknowledged = answered.map(|change| change.value).max();
         verdict.count_check();
-        let is_valid = match observed {
+        let is_valid = match (last_acknowledged, observed) {
             // Before the first acknowledged setting, the value may be left from an earlier run.
-            Some(value) => {
-                last_acknowledged.is_none()
-                    || changes
-                        .any(|change| may_be_visible(change, value, last_acknowledged, sample))
+            (None, _) => true,
+            (Some(_), None) => false,
+            (Some(acknowledged), Some(value)) => {
+                changes.any(|change| may_be_visible(change, value, acknowledged, sample))
             }
-            None => last_acknowledged.is_none(),
         };
         if !is_valid {
             verdict.add_violation(format!(
@@ -45,13 +44,13 @@ pub(super) fn check(history: &History) -> Verdict {
 fn may_be_visible(
     change: &SettingChange,
     observed: u64,
-    last_acknowledged: Option<u64>,
+    last_acknowledged: u64,
     sample: &StateSample,
 ) -> bool {
+    let is_unanswered = change.to_us.is_none();
     change.value == observed
         && change.from_us < sample.to_us
-        && (change.to_us.is_none()
-            || last_acknowledged.is_none_or(|last_acknowledged| observed >= last_acknowledged))
+        && (is_unanswered || observed >= last_acknowledged)
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub(super) fn check(history: &History) -> Vec<Verdict> {
     ]
 }
 
-/// Each read with the revision that was acknowledged before it.
+/// Each response of the masters about the app, with the last revision that they had acknowledged before it.
 fn reads(app: &App) -> impl Iterator<Item = (usize, &AppRead)> {
     let all = app.deployments.iter().enumerate();
     all.flat_map(|(revision, deployment)| deployment.reads.iter().map(move |read| (revision, read)))
@@ -127,6 +127,7 @@ fn check_deployments_continue(history: &History) -> Verdict {
     let term_starts: BTreeMap<_, _> = leaderships
         .map(|leader| (leader.term, leader.at_us))
         .collect();
+    // The first leader has no predecessor.
     for (term, at_us) in term_starts.into_iter().skip(1) {
         let all = history.apps.iter().flat_map(|app| &app.deployments);
         let mut in_progress = all

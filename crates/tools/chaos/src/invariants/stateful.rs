@@ -20,7 +20,7 @@ pub fn check_stateful(history: &StatefulHistory) -> [Verdict; 4] {
     ]
 }
 
-/// Visits each line of a process, with its app as it was before that line.
+/// Visits each note, with its app as it was before that note.
 fn visit_notes(
     history: &StatefulHistory,
     mut visit: impl FnMut(&LedgerEvent, &ProcessNote, &AppState),
@@ -68,6 +68,12 @@ fn check_data(history: &StatefulHistory) -> Verdict {
             });
         }
     });
+    require_final_volumes(history, &mut verdict);
+    verdict
+}
+
+/// At the end, each volume in use or idle must still be on an agent. A volume is known by the task that last wrote it.
+fn require_final_volumes(history: &StatefulHistory, verdict: &mut Verdict) {
     let state = LedgerState::replay(&history.events);
     for app in state
         .apps
@@ -80,7 +86,6 @@ fn check_data(history: &StatefulHistory) -> Verdict {
             });
         }
     }
-    verdict
 }
 
 fn check_availability(history: &StatefulHistory) -> Verdict {

@@ -194,12 +194,14 @@ impl Deployer {
         let app = serde_json::from_slice::<Value>(&answer.body)?["app"].take();
         let tasks = app["tasks"].as_array().map_or(&[][..], Vec::as_slice);
         let is_broken = self.is_broken(revision);
+        let is_of_this_revision = |task: &Value| task["version"] == app["version"];
+        let has_health_check = !self.profile.has_broken_revisions;
         let is_healthy = |task: &&Value| {
-            let passes = if self.profile.has_broken_revisions {
-                // Without a health check, every task counts but those of the broken revision.
-                !is_broken || task["version"] != app["version"]
-            } else {
+            let passes = if has_health_check {
                 task["healthCheckResults"][0]["alive"] == true
+            } else {
+                let is_about_to_fail = is_broken && is_of_this_revision(task);
+                !is_about_to_fail
             };
             task["state"] == "TASK_RUNNING" && passes
         };
@@ -226,11 +228,10 @@ impl Deployer {
         };
         deployment.has_ended = !is_deploying;
         deployment.has_expected_outcome = if is_broken {
+            // A broken deployment should not end. If it does, polling stops too, and `has_ended` records it.
             !is_deploying || app["condition"]["status"] == "failing"
         } else {
-            !is_deploying
-                && read == fully_deployed
-                && tasks.iter().all(|task| task["version"] == app["version"])
+            !is_deploying && read == fully_deployed && tasks.iter().all(is_of_this_revision)
         };
         Ok(deployment.has_expected_outcome)
     }

@@ -33,7 +33,7 @@ const LEDGER_FUNCTION: &str = r#"sign() {
 /// The root job takes a while, so that a child that does not wait is noticed. Attempt 1 of index 1 fails.
 const ROOT_COMMAND: &str =
     r#"sign start; sleep 0.3; [ "$REGENCY_INDEX$REGENCY_ATTEMPT" != 11 ] && sign end"#;
-/// The slow job exits with 0, whether the leader kills it in time or not.
+/// The slow job outlasts its timeout, and exits with 0 whether it is killed or not. It must never count as succeeded.
 const SLOW_COMMAND: &str = "trap 'sign end; exit 0' TERM; sign start; sleep 5 & wait; sign end";
 
 pub(super) struct JobClient {
@@ -70,11 +70,24 @@ impl JobClient {
         }
         self.request(Method::PUT, "", definitions(&ledger, self.pool).to_string())
             .await?;
-        let from = now_secs()? + 1;
+        let scheduled_from = now_secs()? + 1;
         while *phase.borrow() == Phase::Running {
             self.submit(&phase).await?;
         }
-        let due = (from..now_secs()?).filter(|secs| secs % PERIOD_SECS == 0);
+        self.record_due_times_since(scheduled_from)?;
+        loop {
+            let have_all_started = self.record_progress(&ledger).await?;
+            if have_all_started {
+                break;
+            }
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Records each time at which the schedule was due as a trigger, in the format of `$REGENCY_DUE`.
+    fn record_due_times_since(&self, from_secs: u64) -> anyhow::Result<()> {
+        let due = (from_secs..now_secs()?).filter(|secs| secs % PERIOD_SECS == 0);
         let due = due.map(|secs| {
             humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_secs(secs)).to_string()
         });
@@ -84,13 +97,6 @@ impl JobClient {
             .get_or_insert_default()
             .triggers
             .extend(due);
-        loop {
-            let have_all_started = self.record_progress(&ledger).await?;
-            if have_all_started {
-                break;
-            }
-            sleep(PAUSE).await;
-        }
         Ok(())
     }
 
@@ -140,7 +146,8 @@ impl JobClient {
         let slow: JobStatus = serde_json::from_slice(&slow.body)?;
         let mut history = self.record.history();
         let jobs = history.jobs.get_or_insert_default();
-        (jobs.ledger, jobs.slow_succeeded) = (lines, slow.summary.succeeded_runs);
+        jobs.ledger = lines;
+        jobs.slow_succeeded = slow.summary.succeeded_runs;
         Ok(jobs.unstarted_tasks().is_empty())
     }
 
@@ -159,6 +166,7 @@ impl JobClient {
     }
 }
 
+/// The workflow: `CHILD` and `SLOW` follow `ROOT`; `CLEANUP` follows a failure of `SLOW`, and `NEVER_RUN` a success.
 fn definitions(ledger: &Path, pool: Option<&str>) -> Value {
     let job = |id: &str, command: &str, dependencies: Value| {
         let mut run = json!({"cmd": format!("{LEDGER_FUNCTION}{command}"), "cpus": 0.01, "mem": 32, "env": {"LEDGER": ledger}});

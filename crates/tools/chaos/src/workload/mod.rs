@@ -192,8 +192,8 @@ impl Clients {
         !self.jobs.iter().all(JoinHandle::is_finished)
     }
 
-    /// Stops all clients. Returns errors of clients that ended early: a refusal is a finding, anything else a
-    /// harness error.
+    /// Stops all clients. Returns errors of clients that ended early: a refused request is a fault of the cluster,
+    /// anything else one of this tool.
     pub async fn end(self) -> Vec<anyhow::Error> {
         self.phase.send_replace(Phase::Over);
         let mut errors = Vec::new();

@@ -81,12 +81,7 @@ impl RegisterClient {
         let mut master = self.random_master();
         loop {
             let from_us = self.record.now_us();
-            let key = format!(
-                "{}-{}-{}",
-                self.run,
-                self.rng.random_range(0..self.n_registers),
-                from_us / KEY_LIFE_US
-            );
+            let key = self.choose_register(from_us);
             let call = self.choose_call();
             let restarts_before = self.restart_count(master);
             let pending = PendingOperation::new(
@@ -130,6 +125,12 @@ impl RegisterClient {
             }
             tokio::time::sleep(pause).await;
         }
+    }
+
+    fn choose_register(&mut self, now_us: u64) -> String {
+        let number = self.rng.random_range(0..self.n_registers);
+        let period = now_us / KEY_LIFE_US;
+        format!("{}-{number}-{period}", self.run)
     }
 
     fn choose_call(&mut self) -> RegisterCall {
@@ -177,8 +178,9 @@ impl RegisterClient {
         operator::write(http, &self.record, first, &body).await
     }
 
-    /// Reads a register from `/weights`: consistently without `min_index`, otherwise possibly stale. The outcome
-    /// omits the master's number of restarts if that changed during the read.
+    /// Reads a register from `/weights`: consistently without `min_index`, otherwise possibly stale. A master may
+    /// return older data after a restart, so the outcome has its number of restarts (`start`), unless that changed
+    /// during the read.
     async fn read(
         &self,
         http: &Http,

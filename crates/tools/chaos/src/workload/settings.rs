@@ -46,8 +46,9 @@ pub(super) async fn change_settings(record: Arc<Recorder>, run: String, mut rng:
             history.settings.len() - 1
         };
         let masters: Vec<u64> = record.masters().into_keys().collect();
-        let first = masters[rng.random_range(0..masters.len())];
-        let outcome = operator::write(&http, &record, first, &call).await.0;
+        let first_master = masters[rng.random_range(0..masters.len())];
+        let (outcome, _answering_master) =
+            operator::write(&http, &record, first_master, &call).await;
         match outcome {
             OperationOutcome::Written => {
                 let now_us = record.now_us();
@@ -59,6 +60,7 @@ pub(super) async fn change_settings(record: Arc<Recorder>, run: String, mut rng:
                 record.history().settings.truncate(change_index);
                 tokio::time::sleep(BACKOFF).await;
             }
+            // The change may still take effect, so its record stays without an end time.
             OperationOutcome::Unknown | OperationOutcome::Read { .. } => {
                 tokio::time::sleep(BACKOFF).await;
             }

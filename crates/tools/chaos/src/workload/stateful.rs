@@ -1,9 +1,8 @@
 //! A workload client that upgrades, scales and suspends the apps of [`crate::stateful_history`].
 //!
-//! The apps outlive the client. The ledger stands for the operator's files, which a restore does not turn back.
-//!
-//! The *ledger* is a file with all applied definitions, and with the starts and stops of all processes.
-//! An *epoch* is the part of a run between two restores.
+//! The *ledger* is a file with all applied definitions, and with the starts and stops of all processes. Like an
+//! operator's own files, it is not turned back when the cluster is restored from a backup. The apps outlive a client,
+//! and the next client finds them in the ledger.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -35,7 +34,7 @@ pub(crate) struct StatefulClient {
     ledger: StatefulLedger,
 }
 
-/// Creates the apps in the first epoch, and changes them until the run winds down.
+/// Creates the apps unless the ledger has them, and changes them until the run winds down.
 pub(super) async fn run(
     record: Arc<Recorder>,
     run: String,
@@ -75,8 +74,8 @@ impl StatefulClient {
         }
     }
 
-    /// Creates a database, and changes the first app and those that the bits of `random_bits` choose until each has a new
-    /// revision. The restore must follow.
+    /// Makes the last backup outdated: creates a database, and upgrades the first app and those that `random_bits`
+    /// chooses. The caller must then restore that backup.
     pub(crate) async fn change_apps_after_backup(
         &mut self,
         random_bits: u64,
@@ -87,6 +86,7 @@ impl StatefulClient {
         if saved.len() < APPS_MAX {
             desired_apps.push(first_desired_app(AppKind::Database, saved.len()));
         }
+        // An app's next change may only scale it, so it is changed until it has a new revision.
         loop {
             let state = self.ledger.state()?;
             for (index, before) in saved.iter().enumerate() {
@@ -139,7 +139,7 @@ impl StatefulClient {
         Ok(())
     }
 
-    /// Whether the ordered processes serve, and the masters know these and no others.
+    /// Whether the desired instances serve, and the masters list exactly these and no deployment.
     async fn is_at_rest(&mut self) -> anyhow::Result<bool> {
         let apps = self.apps()?;
         if !apps.iter().all(AppState::is_settled) {
@@ -162,7 +162,8 @@ impl StatefulClient {
                 .iter()
                 .map(|task| (Some(task.as_str()), true))
                 .collect();
-            if listed != serving || answer["app"]["deployments"][0].is_object() {
+            let is_deploying = answer["app"]["deployments"][0].is_object();
+            if listed != serving || is_deploying {
                 return Ok(false);
             }
         }
@@ -200,8 +201,9 @@ fn first_desired_app(kind: AppKind, number: usize) -> DesiredApp {
 fn next_desired_app(app: &AppState) -> DesiredApp {
     let cycle = instance_cycle(app.desired.kind);
     let instances = cycle[(app.n_changes + 1) % cycle.len()];
+    let is_upgrade = instances == app.desired.instances;
     DesiredApp {
-        revision: app.desired.revision + usize::from(instances == app.desired.instances),
+        revision: app.desired.revision + usize::from(is_upgrade),
         instances,
         ..app.desired.clone()
     }

@@ -109,6 +109,7 @@ fn describe(change: &LeaderChange) -> String {
     let expected = change.agents_expected;
     let mut durations = Vec::new();
     durations.extend(outage_ms.map(|ms| format!("back to writes after {ms} ms")));
+    // `agents_back_ms` counts from the first commit, which ends the outage.
     durations.extend(match (stages.agents_back_ms, outage_ms) {
         (Some(back), Some(outage)) => Some(format!("agents after {} ms", outage + back)),
         (Some(back), None) => Some(format!("agents {back} ms later")),

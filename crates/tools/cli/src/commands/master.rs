@@ -23,7 +23,9 @@ pub(crate) fn run(
     logs: &LogFlags,
     variables: &MesosVariables,
 ) -> anyhow::Result<ExitCode> {
-    flags.parent.exit_with_parent(|| {})?;
+    let no_cleanup = || {};
+    flags.parent.exit_with_parent(no_cleanup)?;
+    // In a build with failpoints, tests inject faults and shift the clock through files in the data directory.
     #[cfg(debug_assertions)]
     if regency_master::failpoint::BUILT {
         regency_master::failpoint::enable(&flags.master.data_dir);

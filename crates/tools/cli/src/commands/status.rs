@@ -68,7 +68,7 @@ async fn show(common: QueryFlags) -> anyhow::Result<ExitCode> {
         tokio::join!(security::collect(&operator, members), operator.problems());
     let (problems, problems_json) = match problems {
         Ok(problems) => (problems.body, problems.json),
-        // A leader of an earlier release.
+        // A leader of an earlier release has no list of problems.
         Err(CallError::UnexpectedResponse(_)) => (ProblemReport::default(), Value::Null),
         Err(failure) => {
             health.notes.push(format!(
@@ -109,13 +109,16 @@ async fn print_leaderless(
     operator: &OperatorClient,
     failure: MembersError,
 ) -> anyhow::Result<ExitCode> {
-    // The request was for another cluster, whose masters are not asked one by one.
+    // A peer is another cluster, reached through the masters of this one. Its masters cannot be asked one by one.
     if operator.is_for_peer() {
         return Err(failure.into());
     }
-    let (MembersError::NoLeader { .. }, Ok(members)) = (&failure, operator.members().await) else {
+    let Ok(members) = operator.members().await else {
         return Err(failure.into());
     };
+    if !matches!(failure, MembersError::NoLeader { .. }) {
+        return Err(failure.into());
+    }
     if common.json {
         print(&members.json)?;
         return Ok(ExitCode::FAILURE);
@@ -164,8 +167,7 @@ fn slowness(id: u64, timing: &Timing) -> Option<String> {
 }
 
 fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> String {
-    let counts = &health.counts;
-    // Release 0.1.0 reports neither `writable` nor the counts below.
+    // Release 0.1.0 does not report `writable`.
     let writes = match health.writable {
         Some(false) => NOT_COMMITTED,
         _ => "committed",
@@ -175,30 +177,7 @@ fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> 
         ["leader".to_owned(), describe_leader(health)],
         ["masters".to_owned(), describe_masters(health)],
     ];
-    if let Some(attached) = counts.agents_attached {
-        let n_disconnected = counts.agents_registered.saturating_sub(attached);
-        let mut agents = count_pair(attached, "attached", n_disconnected, "away");
-        if counts.agents_unreachable > 0 {
-            agents += &format!(", {} unreachable", counts.agents_unreachable);
-        }
-        rows.push(["agents".to_owned(), agents]);
-        let n_disconnected = counts
-            .frameworks
-            .saturating_sub(counts.frameworks_connected);
-        let frameworks = count_pair(
-            counts.frameworks_connected,
-            "connected",
-            n_disconnected,
-            "disconnected",
-        );
-        rows.push(["frameworks".to_owned(), frameworks]);
-        let unreachable = counts.tasks_unreachable;
-        let reachable = counts.tasks_active.saturating_sub(unreachable);
-        rows.push([
-            "tasks".to_owned(),
-            count_pair(reachable, "active", unreachable, "unreachable"),
-        ]);
-    }
+    rows.extend(count_rows(health));
     if !report.services.is_empty() {
         let counts: Vec<_> = report
             .services
@@ -233,6 +212,32 @@ fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> 
     } else {
         unwrapped_table(["cluster", state], rows)
     }
+}
+
+/// The rows of agents, frameworks and tasks. Release 0.1.0 does not report their counts.
+fn count_rows(health: &Health) -> Vec<[String; 2]> {
+    let counts = &health.counts;
+    let Some(attached) = counts.agents_attached else {
+        return Vec::new();
+    };
+    let away = counts.agents_registered.saturating_sub(attached);
+    let mut agents = count_pair(attached, "attached", away, "away");
+    if counts.agents_unreachable > 0 {
+        agents += &format!(", {} unreachable", counts.agents_unreachable);
+    }
+
+    let connected = counts.frameworks_connected;
+    let disconnected = counts.frameworks.saturating_sub(connected);
+    let frameworks = count_pair(connected, "connected", disconnected, "disconnected");
+
+    let unreachable = counts.tasks_unreachable;
+    let reachable = counts.tasks_active.saturating_sub(unreachable);
+    let tasks = count_pair(reachable, "active", unreachable, "unreachable");
+    vec![
+        ["agents".to_owned(), agents],
+        ["frameworks".to_owned(), frameworks],
+        ["tasks".to_owned(), tasks],
+    ]
 }
 
 /// The problems of the masters' `health` and of the cluster's `report`, without those that another row has.

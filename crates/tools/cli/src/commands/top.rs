@@ -81,8 +81,9 @@ fn row(id: String, host: &str, consumption: Consumption) -> [String; 4] {
     ]
 }
 
+/// Three tables: the use of each whole machine, the sum of each agent's tasks, and the largest tasks.
 fn report(usage: &Usage, flags: &Flags) -> String {
-    let agents = usage.agents.iter().map(|agent| {
+    let task_sum_rows = usage.agents.iter().map(|agent| {
         let id = short_id::agent(&agent.id).to_owned();
         match &agent.error {
             None => row(id, &agent.hostname, agent.total),
@@ -101,11 +102,11 @@ fn report(usage: &Usage, flags: &Flags) -> String {
         .collect();
     tasks.sort_by(|(a, _), (b, _)| largest_first(a.total, b.total, flags.memory));
     let limit = flags.limit.unwrap_or(DEFAULT_LIMIT);
-    let rows = tasks
+    let task_rows = tasks
         .iter()
         .take(limit)
         .map(|(it, host)| row(short_id::task(&it.id), host, it.total));
-    let machines = usage.agents.iter().filter_map(|agent| {
+    let machine_rows = usage.agents.iter().filter_map(|agent| {
         let machine = agent.machine?;
         let id = short_id::agent(&agent.id).to_owned();
         let [id, host, cpus, mem] = row(id, &agent.hostname, machine.total);
@@ -119,10 +120,10 @@ fn report(usage: &Usage, flags: &Flags) -> String {
     let tables = [
         table(
             ["machine of", "host", "cpus", "memory, MiB", "disk, GiB"],
-            machines,
+            machine_rows,
         ),
-        table(["tasks of", "host", "cpus", "memory, MiB"], agents),
-        table(["task", "host", "cpus", "memory, MiB"], rows),
+        table(["tasks of", "host", "cpus", "memory, MiB"], task_sum_rows),
+        table(["task", "host", "cpus", "memory, MiB"], task_rows),
     ];
     let mut text = tables.join("\n\n");
     if tasks.len() > limit {

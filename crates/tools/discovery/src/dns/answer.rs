@@ -34,6 +34,7 @@ impl Question<'_> {
     ) -> Result<ResponseCode, ProtoError> {
         let mut records = zone.lookup(self.name);
         if records.is_unresolved() {
+            // The name stands for a host whose own name could not be resolved, so its addresses are unknown.
             return Ok(ResponseCode::ServFail);
         }
         response.header.metadata.authoritative = true;

@@ -97,11 +97,12 @@ impl Resolvers {
 fn code_if_response_matches(response: &[u8], id: u16, request: &Request) -> Option<ResponseCode> {
     let mut decoder = BinDecoder::new(response);
     let header = Header::read(&mut decoder).ok()?;
-    // A server without EDNS need not repeat the question, and the client must see that error to retry without EDNS.
-    let has_question = header.response_code == ResponseCode::FormErr
-        || Query::read(&mut decoder).ok() == request.question;
+    // A server without EDNS answers FORMERR, and need not repeat the question. The client must see that error to retry
+    // without EDNS.
+    let may_omit_question = header.response_code == ResponseCode::FormErr;
+    let matches_question = may_omit_question || Query::read(&mut decoder).ok() == request.question;
     let is_response = header.id == id && header.message_type == MessageType::Response;
-    (is_response && has_question).then_some(header.response_code)
+    (is_response && matches_question).then_some(header.response_code)
 }
 
 /// A copy of a message with another id in its first two bytes. The message must have a whole header.

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, Semaphore};
 use crate::state::State;
 use crate::table::Table;
 
-/// Listings of the whole zone that are written at a time; further requests wait. Each takes a thread.
+/// Responses that list all DNS records and are rendered at a time; further requests wait. Each takes a thread.
 const CONCURRENT_LISTINGS: usize = 2;
 
 pub(super) const JSON: [(HeaderName, &str); 1] = [(CONTENT_TYPE, "application/json")];
@@ -37,6 +37,7 @@ impl Context {
         }
     }
 
+    /// The endpoints of the newest list from the masters.
     pub(super) fn table(&self) -> Result<Arc<Table>, Unavailable> {
         self.state.table().ok_or(Unavailable::NoList)
     }

@@ -17,6 +17,25 @@ pub(super) struct PortFilter<'a> {
     pub(super) protocol: &'a str,
 }
 
+impl PortFilter<'_> {
+    fn is_tcp_or_udp(self) -> bool {
+        matches!(self.protocol, "tcp" | "udp")
+    }
+
+    fn selects(self, endpoint: &TaskEndpoint) -> bool {
+        let has_protocol = match &endpoint.spec.protocol {
+            Some(protocol) => to_dns_label(protocol) == self.protocol,
+            None => self.is_tcp_or_udp(),
+        };
+        let has_name = match (self.port_name, &endpoint.spec.name) {
+            (None, _) => true,
+            (Some(requested), Some(name)) => to_dns_label(name) == requested,
+            (Some(_), None) => false,
+        };
+        has_protocol && has_name
+    }
+}
+
 impl<'a> Zone<'a> {
     /// Adds the SRV records of a service whose name is `_NAME` or `_PORT._NAME`.
     pub(super) fn add_srv_records(
@@ -72,19 +91,9 @@ impl<'a> Zone<'a> {
         domain: TaskDomain,
         filter: PortFilter<'_>,
     ) -> Option<TaskDomain> {
-        let is_default_protocol = matches!(filter.protocol, "tcp" | "udp");
         match domain {
             TaskDomain::Mesos if task.spec.has_discovery_info => {
-                let has_protocol = match &endpoint.spec.protocol {
-                    Some(protocol) => to_dns_label(protocol) == filter.protocol,
-                    None => is_default_protocol,
-                };
-                let has_name = match (filter.port_name, &endpoint.spec.name) {
-                    (None, _) => true,
-                    (Some(requested), Some(name)) => to_dns_label(name) == requested,
-                    (Some(_), None) => false,
-                };
-                if !has_protocol || !has_name {
+                if !filter.selects(endpoint) {
                     return None;
                 }
                 // If another port is mapped to the agent, the task's name under `mesos` has the agent's address. A port of
@@ -98,8 +107,10 @@ impl<'a> Zone<'a> {
                 };
                 Some(target)
             }
+            // Without a `DiscoveryInfo`, and under `slave.mesos`, ports are not told apart by name or protocol. All ports
+            // at the agent's address are listed, with a target under `slave.mesos`, which resolves to that address.
             TaskDomain::Mesos | TaskDomain::Slave => {
-                let selects_all_ports = is_default_protocol && filter.port_name.is_none();
+                let selects_all_ports = filter.is_tcp_or_udp() && filter.port_name.is_none();
                 let is_selected = selects_all_ports && self.is_at_agent(task, endpoint);
                 if is_selected {
                     Some(TaskDomain::Slave)

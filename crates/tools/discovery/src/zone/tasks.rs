@@ -136,7 +136,8 @@ impl<'a> Zone<'a> {
             for own_name in self.effective_dns_names(task, name.framework).iter() {
                 let instance = instance_name(own_name, tag);
                 // If the instance is `api.web-TAG`, its parent `web-TAG` must not be NXDOMAIN.
-                records.exists |= strip_domain(&instance, name.name).is_some();
+                let is_instance_within_name = strip_domain(&instance, name.name).is_some();
+                records.exists |= is_instance_within_name;
                 if instance == name.name {
                     is_instance = true;
                     self.add_task_addresses(task, name.domain, records);

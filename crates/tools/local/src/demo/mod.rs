@@ -185,10 +185,11 @@ impl Demo {
         }
     }
 
+    /// Waits until the open tasks have ended, or `drain` gives up.
     async fn drain(&mut self, mut drain: Drain) -> anyhow::Result<RunEnding> {
         let drain_start = Instant::now();
         let framework = self.framework.clone();
-        // A DECLINE of nothing is committed like any other call.
+        // A probe tells `drain` how fast the cluster commits. A DECLINE of nothing is committed like any other call.
         let probe = || async {
             sleep(PROBE_INTERVAL).await;
             let probe_start = drain_start.elapsed();
@@ -305,11 +306,7 @@ impl Demo {
             .first_event_at
             .is_some_and(|at| now > at + RESEND_GRACE);
         if is_resend_over {
-            let n_before = self.held_offers.len();
-            self.held_offers
-                .retain(|_, held| held.last_received_at >= subscribed_at);
-            let n_lost = n_before - self.held_offers.len();
-            lock(&self.accounts).offer_counts_mut().lost += n_lost as u64;
+            self.drop_offers_not_resent(subscribed_at);
         }
         if lock(&self.accounts).n_open_tasks() >= TASKS_OPEN_MAX {
             return;
@@ -318,8 +315,9 @@ impl Demo {
             .held_offers
             .iter()
             .filter(|(_, held)| {
-                held.first_received_at + OFFER_HOLD_TIME <= now
-                    && held.last_received_at >= subscribed_at
+                let is_held_long_enough = held.first_received_at + OFFER_HOLD_TIME <= now;
+                let is_from_this_subscription = held.last_received_at >= subscribed_at;
+                is_held_long_enough && is_from_this_subscription
             })
             .map(|(id, _)| id.clone())
             .collect();
@@ -330,6 +328,15 @@ impl Demo {
         for held in due_offers {
             self.launch(held);
         }
+    }
+
+    /// Counts the held offers as lost that have not arrived on the current subscription.
+    fn drop_offers_not_resent(&mut self, subscribed_at: Instant) {
+        let n_before = self.held_offers.len();
+        self.held_offers
+            .retain(|_, held| held.last_received_at >= subscribed_at);
+        let n_lost = n_before - self.held_offers.len();
+        lock(&self.accounts).offer_counts_mut().lost += n_lost as u64;
     }
 
     fn launch(&mut self, held: HeldOffer) {

@@ -116,17 +116,27 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     block_on(run_action(flags.action))
 }
 
+impl Action {
+    /// The arguments of an action that marks an agent gone, which loses its volumes.
+    fn agent_to_mark_gone(&mut self) -> Option<(&mut AgentArgs, ConfirmationFlags)> {
+        match self {
+            Self::Gone { args, confirmation }
+            | Self::Drain {
+                mark_gone: true,
+                args,
+                confirmation,
+                ..
+            } => Some((args, *confirmation)),
+            _ => None,
+        }
+    }
+}
+
 async fn run_action(mut action: Action) -> anyhow::Result<()> {
-    if let Action::Gone { args, confirmation }
-    | Action::Drain {
-        mark_gone: true,
-        args,
-        confirmation,
-        ..
-    } = &mut action
+    if let Some((args, confirmation)) = action.agent_to_mark_gone()
         && confirmation.is_interactive()
     {
-        args.confirm_loss_of_volumes(*confirmation).await?;
+        args.confirm_loss_of_volumes(confirmation).await?;
     }
     match action {
         Action::List { layout, common } => list::show(&common, layout).await,

@@ -96,28 +96,32 @@ impl FileFlags {
                 continue;
             }
             let documents = definitions::parse(&file);
-            let sources = documents
-                .iter()
-                .flatten()
-                .flat_map(Document::config_sources);
-            config_files.extend(
-                sources
-                    .map(|it| canonical(&it))
-                    .filter(|it| *it != canonical(&file)),
-            );
+            if let Ok(documents) = &documents {
+                config_files.extend(config_files_named_in(&file, documents));
+            }
             results.push((file, documents));
         }
         for folder in folders {
             folder.report_unread(&config_files)?;
         }
         results.retain(|(file, _)| {
-            self.paths.contains(file) || !config_files.contains(&canonical(file))
+            let is_named_by_user = self.paths.contains(file);
+            is_named_by_user || !config_files.contains(&canonical(file))
         });
         results
             .into_iter()
             .map(|(file, documents)| Ok((file, documents?)))
             .collect()
     }
+}
+
+/// The canonical paths in the `from` fields of a file's documents, except that of the file itself.
+fn config_files_named_in(file: &Path, documents: &[Document]) -> Vec<PathBuf> {
+    let sources = documents.iter().flat_map(Document::config_sources);
+    sources
+        .map(|source| canonical(&source))
+        .filter(|source| *source != canonical(file))
+        .collect()
 }
 
 /// The canonical path, or else `path` itself: a missing file is reported later, when it is read.

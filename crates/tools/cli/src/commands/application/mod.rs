@@ -102,7 +102,8 @@ impl Application {
             let dry_run = true;
             request.send(&flags.common.masters, dry_run).await?;
         }
-        deletions::confirm(&self.services, None, flags, confirmation).await
+        let named_app = None;
+        deletions::confirm(&self.services, named_app, flags, confirmation).await
     }
 
     /// Returns the result for `--json`, and the apps that are paused at their canaries.

@@ -19,6 +19,7 @@ impl Application {
         let mut failed = Vec::new();
         for name in &common.masters.cluster_names {
             begin_step(common, "plan for", name)?;
+            // A plan that does not fit is a failure too, but is still printed.
             let (plans, result) = match self.plans(&common.masters.for_cluster(name)).await {
                 Ok(plans) => {
                     let fit = plan::check_fit(&plans);
@@ -114,7 +115,7 @@ impl Application {
     }
 }
 
-/// Prints the heading of a step in one cluster, to which suggested commands then refer.
+/// Prints the heading of a step in one cluster, and makes later hints to the user name that `--cluster`.
 fn begin_step(common: &QueryFlags, step: &str, name: &str) -> anyhow::Result<()> {
     clusters::set_suggested_cluster(name);
     if common.json {

@@ -26,16 +26,17 @@ impl Disks {
             return Ok(disks);
         }
         disks.unavailable_reason = FaultyDisk::unavailable(&plan.scratch);
-        if disks.unavailable_reason.is_none() {
-            disks.files = Some(plan.scratch.join("disks"));
+        if disks.unavailable_reason.is_some() {
+            return Ok(disks);
         }
+        disks.files = Some(plan.scratch.join("disks"));
         for master in &cluster.masters {
             disks.mount_for_master(u64::from(master.id), &master.dir)?;
         }
         Ok(disks)
     }
 
-    /// Mounts a faulty disk for one master.
+    /// Mounts a faulty disk for one master. Does nothing in a run without faulty disks.
     pub(super) fn mount_for_master(&mut self, id: u64, data_dir: &Path) -> anyhow::Result<()> {
         if let Some(files) = &self.files {
             let disk = FaultyDisk::mount(&files.join(id.to_string()), data_dir)?;

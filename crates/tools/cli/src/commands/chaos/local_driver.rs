@@ -1,8 +1,8 @@
 //! The chaos driver for a cluster that is started for the run: local processes of this binary, as in `regency local`.
 //!
 //! A *slot* is the set of ports of one master, counted from 1. A new master gets a new id, but may reuse the slot of a
-//! removed one. *Links* are proxies at which connections can be cut: `links` between masters, and `agent_links` from
-//! agents to masters. A *nemesis* is a kind of fault.
+//! removed one. *Links* are proxies at which connections can be cut, between masters or from agents to masters.
+//! A *nemesis* is a kind of fault.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -64,7 +64,7 @@ const FRAMEWORK_GRACE: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(super) struct LocalDriver {
     cluster: Cluster,
-    links: Option<Arc<Links>>,
+    master_links: Option<Arc<Links>>,
     agent_links: Option<Arc<Links>>,
     /// The port of the proxy for agents of each slot; empty without `agent_links`.
     agent_proxy_ports: Vec<u16>,
@@ -92,10 +92,7 @@ impl LocalDriver {
             "'masters' is {n_masters}; expected 1 to {}",
             SLOTS - 1
         );
-        let mut master_flags = MASTER_FLAGS.map(str::to_owned).to_vec();
-        let grace = humantime::format_duration(FRAMEWORK_GRACE);
-        master_flags.push(format!("--framework-grace={grace}"));
-        master_flags.extend(plan.master_flags.iter().cloned());
+        let mut master_flags = master_flags(plan);
         let agent_proxies = AgentProxies::for_plan(plan, SLOTS).await?;
         master_flags.extend(agent_proxies.master_flags(&plan.master_flags));
         let networks = Networks::for_plan(plan, SLOTS);
@@ -141,21 +138,25 @@ impl LocalDriver {
                 links.register_pid(pid, u64::from(member.id));
             }
         }
+        // A failure is returned only once the driver exists, which can stop the processes and unmount the disks.
         let ready = cluster.await_ready(&Http::default()).await;
-        let first: SocketAddr = cluster.masters[0].http.parse()?;
+        // The slots have consecutive HTTP ports.
+        let first_http: SocketAddr = cluster.masters[0].http.parse()?;
+        let http_address = |slot: u16| {
+            let port = first_http.port() + slot - 1;
+            format!("{}:{port}", config.netns.host(slot))
+        };
         let driver = Self {
             slots: (1..=n_masters).map(|id| (u64::from(id), id)).collect(),
             cluster,
-            links,
+            master_links: links,
             agent_links,
             agent_proxy_ports: config.agent_proxies.clone(),
             disks,
             networks,
             next_id: n_masters + 1,
             next_slot: n_masters + 1,
-            slot_addresses: (1..=SLOTS)
-                .map(|slot| format!("{}:{}", config.netns.host(slot), first.port() + slot - 1))
-                .collect(),
+            slot_addresses: (1..=SLOTS).map(http_address).collect(),
             ledger_dir: plan.scratch.clone(),
             programs,
             unreported_exits: Vec::new(),
@@ -216,18 +217,19 @@ impl LocalDriver {
         let slot = slots.into_iter().find(|slot| !taken(slot));
         let slot = slot.context("no free ports")?;
         let id = self.next_id;
-        let proxy = match &self.links {
+        let proxy = match &self.master_links {
             Some(_) => Some(self.networks.listen(slot).await?),
             None => None,
         };
-        let port = proxy.as_ref().map(|(_, port)| *port);
+        let raft_proxy = proxy.as_ref().map(|(_, port)| *port);
         let agent_proxy = self.agent_proxy_ports.get(usize::from(slot) - 1).copied();
-        let master = self.cluster.add_master(id, slot, port, agent_proxy)?;
+        let master = self.cluster.add_master(id, slot, raft_proxy, agent_proxy)?;
         let target = raft_address(master)?;
         let dir = master.dir.clone();
+        // Others reach the master through its proxies, if it has any.
         let candidate = NewMaster {
             id: u64::from(id),
-            raft: SocketAddr::new(target.ip(), port.unwrap_or(target.port())).to_string(),
+            raft: SocketAddr::new(target.ip(), raft_proxy.unwrap_or(target.port())).to_string(),
             http: master.http.clone(),
             agent: agent_proxy
                 .map(|port| SocketAddr::new(target.ip(), port).to_string())
@@ -255,7 +257,7 @@ impl LocalDriver {
         let pid = self
             .find_member_mut(Member::master(candidate.id))?
             .start()?;
-        if let (Some(links), Some((listener, target))) = (&self.links, proxy) {
+        if let (Some(links), Some((listener, target))) = (&self.master_links, proxy) {
             links.register_pid(pid, candidate.id);
             links.register_address(target.ip(), candidate.id);
             links.forward(listener, candidate.id, target);
@@ -271,6 +273,14 @@ impl LocalDriver {
             .map(|_| ())
             .with_context(|| format!("{member} is not running"))
     }
+}
+
+fn master_flags(plan: &RunPlan) -> Vec<String> {
+    let mut flags = MASTER_FLAGS.map(str::to_owned).to_vec();
+    let grace = humantime::format_duration(FRAMEWORK_GRACE);
+    flags.push(format!("--framework-grace={grace}"));
+    flags.extend(plan.master_flags.iter().cloned());
+    flags
 }
 
 fn chaos_member(kind: MemberKind, id: u16) -> Member {
@@ -372,7 +382,7 @@ impl Driver for LocalDriver {
         self.record_exits()?;
         let pid = self.find_member_mut(member)?.start()?;
         let outgoing = match member.kind {
-            Kind::Master => &self.links,
+            Kind::Master => &self.master_links,
             Kind::Agent => &self.agent_links,
         };
         if let Some(links) = outgoing {
@@ -431,7 +441,7 @@ impl Driver for LocalDriver {
     }
 
     fn links(&self) -> Option<&Arc<Links>> {
-        self.links.as_ref()
+        self.master_links.as_ref()
     }
 
     fn agent_links(&self) -> Option<&Arc<Links>> {
@@ -531,7 +541,7 @@ mod tests {
         let cluster = Cluster::new(dir.path(), &Config::new("/bin/false")).expect("a layout");
         let mut driver = LocalDriver {
             cluster,
-            links: None,
+            master_links: None,
             agent_links: None,
             agent_proxy_ports: Vec::new(),
             disks: Disks::default(),

@@ -169,60 +169,63 @@ fn parse_master_count(text: &str) -> anyhow::Result<u16> {
 pub(crate) fn run(command: ChaosCommand, logs: &LogFlags) -> anyhow::Result<ExitCode> {
     match command {
         ChaosCommand::List => list(),
-        ChaosCommand::Run(flags) => {
-            let mut scenario = Scenario::find(&flags.scenario)?;
-            if let Some(masters) = flags.masters {
-                scenario.masters = masters;
-            }
-            if flags.common.cluster.is_none() && !failpoint::BUILT {
-                remove_failpoint_faults(&mut scenario)?;
-            }
-            let seed = flags.seed.unwrap_or_else(rand::random);
-            let schedule = random_schedule(&scenario, seed, flags.run_for);
-            let master_flags = flags.common.master_flag.clone();
-            let old = flags.common.old_release(scenario.masters)?;
-            run_and_report(flags.common, logs, |program, scratch, driver| RunPlan {
-                old,
-                scenario,
-                seed,
-                run_for: flags.run_for,
-                schedule,
-                kills: flags.kills,
-                master_flags,
-                program,
-                scratch,
-                driver,
-            })
-        }
-        ChaosCommand::Replay(flags) => {
-            let file = &flags.file;
-            let text =
-                text::read_file(file).with_context(|| format!("cannot read {}", file.display()))?;
-            let report = Report::parse(&text)
-                .with_context(|| format!("{} is not a report", file.display()))?;
-            let master_flags = if flags.common.master_flag.is_empty() {
-                report.master_flags
-            } else {
-                flags.common.master_flag.clone()
-            };
-            let old = flags
-                .common
-                .old_release(report.scenario.masters)?
-                .or(report.old);
-            run_and_report(flags.common, logs, |program, scratch, driver| RunPlan {
-                old,
-                scenario: report.scenario,
-                seed: report.seed,
-                run_for: Duration::from_millis(report.run_for_ms),
-                schedule: report.schedule,
-                kills: report.kills_demanded,
-                master_flags,
-                program,
-                scratch,
-                driver,
-            })
-        }
+        ChaosCommand::Run(flags) => run_scenario(flags, logs),
+        ChaosCommand::Replay(flags) => replay(flags, logs),
     }
+}
+
+fn run_scenario(flags: RunFlags, logs: &LogFlags) -> anyhow::Result<ExitCode> {
+    let mut scenario = Scenario::find(&flags.scenario)?;
+    if let Some(masters) = flags.masters {
+        scenario.masters = masters;
+    }
+    if flags.common.cluster.is_none() && !failpoint::BUILT {
+        remove_failpoint_faults(&mut scenario)?;
+    }
+    let seed = flags.seed.unwrap_or_else(rand::random);
+    let schedule = random_schedule(&scenario, seed, flags.run_for);
+    let master_flags = flags.common.master_flag.clone();
+    let old = flags.common.old_release(scenario.masters)?;
+    run_and_report(flags.common, logs, |program, scratch, driver| RunPlan {
+        old,
+        scenario,
+        seed,
+        run_for: flags.run_for,
+        schedule,
+        kills: flags.kills,
+        master_flags,
+        program,
+        scratch,
+        driver,
+    })
+}
+
+fn replay(flags: ReplayFlags, logs: &LogFlags) -> anyhow::Result<ExitCode> {
+    let file = &flags.file;
+    let text = text::read_file(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let report =
+        Report::parse(&text).with_context(|| format!("{} is not a report", file.display()))?;
+    let master_flags = if flags.common.master_flag.is_empty() {
+        report.master_flags
+    } else {
+        flags.common.master_flag.clone()
+    };
+    let old = flags
+        .common
+        .old_release(report.scenario.masters)?
+        .or(report.old);
+    run_and_report(flags.common, logs, |program, scratch, driver| RunPlan {
+        old,
+        scenario: report.scenario,
+        seed: report.seed,
+        run_for: Duration::from_millis(report.run_for_ms),
+        schedule: report.schedule,
+        kills: report.kills_demanded,
+        master_flags,
+        program,
+        scratch,
+        driver,
+    })
 }
 
 /// Removes the faults that need failpoints, which release builds lack.
@@ -261,12 +264,12 @@ fn list() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Carries out a run, and reports its result. `plan` gets the path of this program, the directory of the run, and the
-/// name of the driver.
+/// Carries out a run, and reports its result. `build_plan` gets the path of this program, the directory of the run, and
+/// the name of the driver.
 fn run_and_report(
     flags: CommonFlags,
     logs: &LogFlags,
-    plan: impl FnOnce(PathBuf, PathBuf, &'static str) -> RunPlan,
+    build_plan: impl FnOnce(PathBuf, PathBuf, &'static str) -> RunPlan,
 ) -> anyhow::Result<ExitCode> {
     regency_telemetry::init_tracing(logs.log_format, OWN_LOG_FILTER)?;
     let program = std::env::current_exe().context("cannot find own executable")?;
@@ -275,7 +278,7 @@ fn run_and_report(
         Some(_) => chaos::COMMAND,
         None => chaos::LOCAL,
     };
-    let plan = plan(program, dir.path().to_owned(), driver);
+    let plan = build_plan(program, dir.path().to_owned(), driver);
     let report = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

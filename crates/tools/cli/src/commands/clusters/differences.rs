@@ -48,14 +48,16 @@ impl AppDefinition {
 
     /// The value to compare; `None` if the field is absent or null, or the cluster sets it itself.
     fn field(&self, name: &str) -> Option<&Value> {
-        let is_scaled = || {
-            self.field("autoscale").is_some()
-                || self.field("everyAgent") == Some(&Value::Bool(true))
-        };
-        let is_status = STATUS_FIELDS.contains(&name) || (name == "instances" && is_scaled());
-        self.fields
-            .get(name)
-            .filter(|it| !is_status && !it.is_null())
+        let is_set_by_cluster =
+            STATUS_FIELDS.contains(&name) || (name == "instances" && self.is_scaled_by_cluster());
+        if is_set_by_cluster {
+            return None;
+        }
+        self.fields.get(name).filter(|it| !it.is_null())
+    }
+
+    fn is_scaled_by_cluster(&self) -> bool {
+        self.field("autoscale").is_some() || self.field("everyAgent") == Some(&Value::Bool(true))
     }
 }
 

@@ -1,5 +1,5 @@
-//! A reading command for several clusters. Each gets a process of its own, so no command needs code for it, and no
-//! response of one peer can disturb the output of another.
+//! A read-only command that is run for several clusters. This program runs itself once for each cluster, so commands
+//! need not know of several clusters, and no response of one can disturb the output of another.
 //!
 //! The *home* cluster is the one at `--masters`. Its *peers* are the other clusters, to which it forwards requests.
 
@@ -65,6 +65,7 @@ pub(super) async fn show(
             Some(_) => failed.push(list::label(&output.cluster)),
         }
     }
+    // The lists of apps are followed by the apps whose definitions differ between the clusters.
     if selection.command == "service list" && succeeded.len() > 1 {
         succeeded.sort();
         differences::show(selection, &succeeded).await?;
@@ -89,7 +90,7 @@ async fn query(
     };
     // A peer with a known error is not asked. The home cluster always is: even without a leader it has a status.
     if cluster.is_home || cluster.error.is_none() {
-        // The process writes to a pipe, and cannot see the terminal.
+        // The child writes to a pipe, so it needs `--wide` to print the columns that a terminal gets.
         let is_wide = selection.accepts_added_wide_flag
             && !selection.is_json
             && std::io::stdout().is_terminal();
@@ -99,19 +100,23 @@ async fn query(
         }
     }
     if !cluster.is_home && output.stdout.is_empty() {
-        if output.error.is_some()
-            && let Some(current) = current_entry(selection, &cluster.name).await
-        {
-            output.cluster = current;
-        }
-        // Prefer the home cluster's report that the peer is unreachable. It may not have noticed that yet; then the
-        // process's error is shown, with the peer's age.
-        let failure = output
-            .error
-            .map(|it| format!("{it} ({})", list::describe_last_answer(&output.cluster)));
-        output.error = list::describe_unreachable(&output.cluster).or(failure);
+        explain_silent_peer(selection, &mut output).await;
     }
     output
+}
+
+/// Completes the error of a peer without output with what the home cluster knows about that peer.
+async fn explain_silent_peer(selection: &ClusterSelection, output: &mut ClusterOutput) {
+    let process_error = output.error.take();
+    // The entry is from before the process failed; the home cluster may have noticed the failure since.
+    if process_error.is_some()
+        && let Some(current) = current_entry(selection, &output.cluster.name).await
+    {
+        output.cluster = current;
+    }
+    let error_with_age = process_error
+        .map(|error| format!("{error} ({})", list::describe_last_answer(&output.cluster)));
+    output.error = list::describe_unreachable(&output.cluster).or(error_with_age);
 }
 
 async fn current_entry(selection: &ClusterSelection, name: &str) -> Option<ClusterEntry> {
@@ -131,7 +136,7 @@ async fn run_process(arguments: Vec<OsString>) -> anyhow::Result<Output> {
     Ok(result.with_context(|| format!("unreachable: no answer within {RESPONSE_TIMEOUT:?}"))??)
 }
 
-/// The arguments after the program, for one cluster.
+/// The user's arguments without the program's name, and with `--cluster` narrowed to one cluster.
 fn arguments_for(arguments: &[OsString], cluster: &ClusterEntry, is_wide: bool) -> Vec<OsString> {
     let end = arguments
         .iter()
@@ -157,9 +162,11 @@ fn arguments_for(arguments: &[OsString], cluster: &ClusterEntry, is_wide: bool) 
 }
 
 impl ClusterOutput {
+    /// Keeps a child's stderr as warnings if it succeeded, and else as the error, without the prefixes that it added.
     fn read_process_output(&mut self, process: &Output) {
         self.stdout = String::from_utf8_lossy(&process.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&process.stderr);
+        // With `--json`, a child prints its error as a last line of JSON.
         let json_error = stderr
             .lines()
             .last()

@@ -56,13 +56,13 @@ struct FileChunk {
     data: String,
 }
 
-/// Collects the files of all masters, and of up to `agents` agents.
+/// Collects the files of all masters, and of up to `agents_max` agents.
 ///
 /// # Errors
 /// When no master answers.
 pub(super) async fn collect_all(
     operator: OperatorClient,
-    agents: usize,
+    agents_max: usize,
 ) -> anyhow::Result<Vec<BundleEntry>> {
     // A bundle that contains only refusals is useless.
     if let Err(CallError::Denied(denied)) = operator.status().await {
@@ -81,7 +81,7 @@ pub(super) async fn collect_all(
         let reason = entry.note.clone().unwrap_or_default();
         anyhow::bail!("no master answers ({reason}); check --masters");
     }
-    let (list_entry, addresses) = list_agents(http, masters, agents).await;
+    let (list_entry, addresses) = list_agents(http, masters, agents_max).await;
     entries.push(list_entry);
     // Agents get only the client certificate: a compromised agent could replay a token or secret at the masters.
     let http = Http::new(http.tls()).for_agents();
@@ -93,7 +93,11 @@ pub(super) async fn collect_all(
 }
 
 /// The entry that lists all agents, and the addresses of those to collect from.
-async fn list_agents(http: &Http, masters: &[String], agents: usize) -> (BundleEntry, Vec<String>) {
+async fn list_agents(
+    http: &Http,
+    masters: &[String],
+    agents_max: usize,
+) -> (BundleEntry, Vec<String>) {
     let mut failures = Vec::new();
     for master in masters {
         let response = match get(http, master, &format!("{}{AGENTS_QUERY}", routes::TARGETS)).await
@@ -109,7 +113,7 @@ async fn list_agents(http: &Http, masters: &[String], agents: usize) -> (BundleE
         all.sort_by_key(|agent| agent.labels.agent_state.as_deref() == Some("active"));
         let n_all = all.len();
         let addresses = all.into_iter().flat_map(|agent| agent.targets);
-        let addresses: Vec<String> = addresses.take(agents).collect();
+        let addresses: Vec<String> = addresses.take(agents_max).collect();
         let note = (addresses.len() < n_all)
             .then(|| format!("{} of {n_all} agents were asked: --agents", addresses.len()));
         let text = redact::json(&response.body);
@@ -187,13 +191,11 @@ async fn fetch_file(
     route: &str,
     format: FileFormat,
 ) -> Result<String, FetchError> {
-    if format == FileFormat::Log {
-        return Ok(redact::log(&fetch_log_tail(http, address, route).await?));
-    }
-    let response = get(http, address, route).await?;
     Ok(match format {
-        FileFormat::Json => redact::json(&response.body),
-        FileFormat::Text | FileFormat::Log => {
+        FileFormat::Log => redact::log(&fetch_log_tail(http, address, route).await?),
+        FileFormat::Json => redact::json(&get(http, address, route).await?.body),
+        FileFormat::Text => {
+            let response = get(http, address, route).await?;
             redact::text(&String::from_utf8_lossy(&response.body))
         }
     })

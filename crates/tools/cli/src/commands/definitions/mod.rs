@@ -72,7 +72,8 @@ pub(crate) fn report_warnings(
         it.is_unknown_field && matches!(policy, UnknownFieldPolicy::Refuse { .. })
     };
     for warning in warnings.iter().take(WARNINGS_MAX) {
-        let line = if warning.line == 0 {
+        let is_line_unknown = warning.line == 0;
+        let line = if is_line_unknown {
             String::new()
         } else {
             format!(":{}", warning.line)

@@ -22,11 +22,7 @@ impl Timeline {
         let mut previous_events = std::mem::take(&mut self.0);
         let mut new_events = Vec::new();
         for mut history in event_histories(state) {
-            // The newest status has the agent's time, and earlier ones the later time of their commit.
-            // So each time is lowered to that of the next event, which keeps their order.
-            for n in (1..history.len()).rev() {
-                history[n - 1].time = history[n - 1].time.min(history[n].time);
-            }
+            make_times_ascend(&mut history);
             let Some(newest) = history.last().cloned() else {
                 continue;
             };
@@ -54,14 +50,10 @@ impl Timeline {
         let task_state = record.task_updated.as_ref().map(|it| it.state());
         let mut event = ClusterEvent::from_record(record)?;
         if let Some(previous) = self.0.get(&event.subject_key()) {
-            // The state of a task is ahead of its updates while an update waits for its acknowledgement. So
-            // "starting" may arrive after the task has moved on. It is then dropped, unless it follows "staging".
-            if event.state == "starting"
-                && task_state != Some(TaskState::TaskStarting)
-                && previous.state != "staging"
-            {
+            if is_outdated_start(&event, previous, task_state) {
                 return None;
             }
+            // The record of an agent's removal has only its id, not its host name.
             event.name.clone_from(&previous.name);
         }
         let Some(previous) = self.0.insert(event.subject_key(), event.clone()) else {
@@ -72,6 +64,26 @@ impl Timeline {
             previous.state == "running" && previous.message != event.message;
         (has_new_state || runs_with_new_message).then_some(event)
     }
+}
+
+/// Lowers times so that sorting by time keeps the order of a task's events. Its newest status has the time at which the
+/// agent made it, but earlier ones have that of their commit, which can be later.
+fn make_times_ascend(history: &mut [ClusterEvent]) {
+    for n in (1..history.len()).rev() {
+        history[n - 1].time = history[n - 1].time.min(history[n].time);
+    }
+}
+
+/// Whether printing `event` would take a task back to "starting". Updates lag behind the task's `current_state` while
+/// they wait for the framework's acknowledgements, so "running" may have been printed already.
+fn is_outdated_start(
+    event: &ClusterEvent,
+    previous: &ClusterEvent,
+    current_state: Option<TaskState>,
+) -> bool {
+    let has_task_moved_on = current_state != Some(TaskState::TaskStarting);
+    let is_in_order = previous.state == "staging";
+    event.state == "starting" && has_task_moved_on && !is_in_order
 }
 
 /// The events of each task, agent and framework in `state`, the oldest first.

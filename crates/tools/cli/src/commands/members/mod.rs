@@ -269,7 +269,8 @@ async fn replace(
     let is_voter = |id| members.body.members.iter().any(|m| m.id == id && m.voter);
     let is_member = |id| members.body.members.iter().any(|m| m.id == id);
     if is_voter(new.id) && !is_member(old) {
-        // An earlier attempt had been left half-way; adding completed it.
+        // An earlier `replace` was interrupted while it changed the voters. The leader finishes such a change before it
+        // adds a learner, so nothing is left to do.
         return Ok(members);
     }
     let replace = MemberChange::Replace(ReplaceMember {

@@ -36,7 +36,7 @@ pub(crate) enum PoolCommand {
     },
     /// List pools with their capacity, use, loans, waiting work and overhang.
     List(PoolQuery),
-    /// Show a pool with its settings, claims and sales.
+    /// Show a pool with its settings, the resources claimed for waiting work, and its sales.
     Status(PoolQuery),
     /// Remove the quota, weight and policy of a pool. Its tasks go on.
     Remove {
@@ -65,13 +65,14 @@ pub(crate) struct SettingFlags {
     /// Resources that are kept for it, such as `cpus:4,mem:1024`, or `none`; memory and disk are in MiB. Replaces all of its guarantee.
     #[arg(long, value_name = "AMOUNTS", value_parser = parse_amounts)]
     guarantee: Option<Amounts>,
-    /// The most that it may use, or `none`. Replaces all of its limits. A lower limit preempts what may be preempted above it.
+    /// The most that it may use, or `none`. Replaces all of its limits. If it uses more, preemptible tasks are killed.
     #[arg(long, value_name = "AMOUNTS", value_parser = parse_amounts)]
     limit: Option<Amounts>,
     /// Its share among pools of the same priority [default: 1].
     #[arg(long, value_name = "N", value_parser = parse_finite_number)]
     weight: Option<f64>,
     /// From 0 to 100; after guarantees, a higher one is served first [default: 50].
+    // `-1` is then refused as a value, and not as an unknown flag.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<u32>,
     /// Let preemptible jobs of other pools use its unused guarantee; `--lend=false` ends that.
@@ -80,22 +81,22 @@ pub(crate) struct SettingFlags {
     /// Lend only after no external framework has wanted offers in it for this long [default: 5m].
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     lend_after: Option<Duration>,
-    /// Its attempts are not preempted before they are this old [default: 60s].
+    /// Tasks in this pool are not preempted before they have run this long [default: 60s].
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     min_run_time: Option<Duration>,
-    /// Sell its room to the highest bids, for at least this many credits for one cpu and one hour.
+    /// Sell the pool's resources to the runs that bid most, for at least this many credits for one cpu and one hour.
     #[arg(long, value_name = "CREDITS", value_parser = parse_finite_number)]
     price_floor: Option<f64>,
     /// Higher bids count as this one.
     #[arg(long, value_name = "CREDITS", value_parser = parse_finite_number)]
     price_cap: Option<f64>,
-    /// The cpus that one GiB of memory costs [default: 0].
+    /// One GiB of memory costs as much as this many cpus [default: 0].
     #[arg(long, value_name = "CPUS", value_parser = parse_finite_number)]
     price_mem_rate: Option<f64>,
-    /// The cpus that one GPU costs [default: 0].
+    /// One GPU costs as much as this many cpus [default: 0].
     #[arg(long, value_name = "CPUS", value_parser = parse_finite_number)]
     price_gpu_rate: Option<f64>,
-    /// Stop selling its room.
+    /// Stop selling the pool's resources.
     #[arg(long)]
     no_price: bool,
 }

@@ -35,12 +35,12 @@ fn capacity_table(pools: &[Pool]) -> String {
             .chain(pool.used.keys())
             .map(String::as_str);
         let names: BTreeSet<&str> = named.chain(["cpus"]).collect();
-        names.into_iter().enumerate().map(move |(n, name)| {
-            let in_first_row = |text: String| if n == 0 { text } else { String::new() };
-            let cell = |amounts: &Amounts, none: &str| {
+        names.into_iter().enumerate().map(move |(row_index, name)| {
+            let in_first_row = |text: String| if row_index == 0 { text } else { String::new() };
+            let cell = |amounts: &Amounts, if_absent: &str| {
                 amounts
                     .get(name)
-                    .map_or_else(|| none.to_owned(), f64::to_string)
+                    .map_or_else(|| if_absent.to_owned(), f64::to_string)
             };
             [
                 in_first_row(pool.name.clone()),

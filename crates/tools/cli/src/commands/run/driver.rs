@@ -148,7 +148,7 @@ impl Driver {
             self.tear_down().await;
             return Err(error);
         }
-        if self.detach && self.signal.is_none() {
+        if self.wants_to_detach() {
             for task_id in self.instances.task_ids() {
                 execute::print(task_id)?;
             }
@@ -190,10 +190,15 @@ impl Driver {
                 _ = poll_timer.tick() => self.report_wait_reason().await,
             }
         }
-        if !self.detach {
-            return Ok(());
+        if self.detach {
+            self.finish_calls(interrupted).await?;
         }
-        // Pending acknowledgements must complete: nothing acknowledges updates after this process exits.
+        Ok(())
+    }
+
+    /// Waits for the calls in flight, or for a signal. They include acknowledgements of updates, which nothing sends
+    /// after this process has detached.
+    async fn finish_calls(&mut self, mut interrupted: impl Future + Unpin) -> anyhow::Result<()> {
         loop {
             tokio::select! {
                 call = self.calls.join_next() => match call {
@@ -205,11 +210,16 @@ impl Driver {
         }
     }
 
+    /// A signal cancels `--detach`: the tasks are then killed, as in an attached run.
+    fn wants_to_detach(&self) -> bool {
+        self.detach && self.signal.is_none()
+    }
+
     fn is_over(&self) -> bool {
         // A command that cannot start fails immediately, and a detached run should report that.
-        let settled = self.waiting_since.elapsed() >= EARLY_FAILURE_WINDOW;
-        let all_run = self.instances.have_all_started() && settled;
-        let may_detach = self.detach && self.signal.is_none() && all_run;
+        let is_past_early_failures = self.waiting_since.elapsed() >= EARLY_FAILURE_WINDOW;
+        let may_detach =
+            self.wants_to_detach() && self.instances.have_all_started() && is_past_early_failures;
         may_detach || self.instances.have_all_ended()
     }
 
@@ -287,6 +297,7 @@ impl Driver {
         }
         let framework = self.framework.clone();
         let status = status.clone();
+        // Unneeded offers were declined for `REFUSE_SECONDS`. A task that must be launched again needs them back.
         let revive = self.instances.wants_offers() && !wanted_offers_before;
         self.calls.spawn(async move {
             framework.acknowledge(&status).await?;

@@ -32,6 +32,7 @@ impl InputPipe {
         let setup = format!(
             r#"pipe="{directory}/.stdin"; mkfifo -m 600 "$pipe" "$pipe-end" 2>/dev/null; [ -p "$pipe" ] || {{ echo "cannot make $pipe" >&2; exit 126; }}"#
         );
+        // "regency" becomes `$0`, so that appended arguments become `$@`.
         ["/bin/sh", "-c", &format!("{setup}; {script}"), "regency"]
             .map(str::to_owned)
             .into()
@@ -56,10 +57,9 @@ impl InputPipe {
         framework: &str,
         task: &str,
     ) -> anyhow::Result<()> {
-        for (script, mode) in [
-            (r#"exec cat >"$pipe""#, InputMode::Pipe),
-            (r#"echo >"$pipe-end""#, InputMode::Empty),
-        ] {
+        let copy_data = (r#"exec cat >"$pipe""#, InputMode::Pipe);
+        let mark_complete = (r#"echo >"$pipe-end""#, InputMode::Empty);
+        for (script, mode) in [copy_data, mark_complete] {
             let status = session::run(
                 client,
                 framework,

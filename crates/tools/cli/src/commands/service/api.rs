@@ -26,6 +26,8 @@ use super::deployment_request::DeploymentRequest;
 use crate::commands::definitions::{ApiRefusal, readable_error};
 use crate::commands::{ClusterFlags, request};
 
+/// The words by which masters refuse an unknown id, as in "DeploymentPlan 'ID' does not exist".
+const UNKNOWN_ID_TEXT: &str = "does not exist";
 const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
 
 /// The feature level from which on masters know this field.
@@ -102,10 +104,10 @@ impl MarathonClient {
                 bail!("the leader does not know --if-version; upgrade the masters");
             }
         }
+        let wants_warnings = change.method == Method::PUT || change.is_undo();
         let parameters = format!(
-            "{}&warnings={}",
-            change.force_parameter(force),
-            change.method == Method::PUT || change.is_undo()
+            "{}&warnings={wants_warnings}",
+            change.force_parameter(force)
         );
         let response = self.send(change, &parameters).await?;
         DeploymentResult::deserialize(response).context("the response names no deployment")
@@ -303,9 +305,7 @@ impl MarathonClient {
     pub(super) async fn has_deployment(&self, id: &str) -> anyhow::Result<bool> {
         match self.0.get(&v2_path("deployments", id)).await {
             Ok(_) => Ok(true),
-            Err(CallError::Refused { reason, .. }) if reason.contains("does not exist") => {
-                Ok(false)
-            }
+            Err(CallError::Refused { reason, .. }) if reason.contains(UNKNOWN_ID_TEXT) => Ok(false),
             Err(failure) => Err(readable_error(failure, &Value::Null)),
         }
     }
@@ -364,7 +364,7 @@ impl MarathonClient {
     pub(super) async fn wait_reasons(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let queue: Vec<QueuedApp> = self.get("/v2/queue", "/queue").await?;
         let mut reasons = BTreeMap::<String, String>::new();
-        // The old version of an app has an item of its own.
+        // An app is listed twice if instances of both its old and its new version wait. The reasons are then joined.
         for item in queue {
             if let Some(reason) = item.processed_offers_summary.reason {
                 reasons

@@ -62,20 +62,20 @@ impl App {
 
     /// The id of the task that failed last if the newest version fails to start, or else of the one that started last.
     pub(super) fn default_task_for_logs(&self) -> Option<&str> {
-        let failed = self
-            .condition
-            .failures
+        let new_version_failures = &self.condition.failures;
+        let last_failure = new_version_failures
             .first()
             .or(self.last_task_failure.as_ref());
-        let is_broken = !self.condition.failures.is_empty()
-            && (self.is_failing() || self.condition.up_to_date == 0);
-        let newest = if is_broken {
-            None
-        } else {
-            let unfinished = self.tasks.iter().filter(|it| it.state != "TASK_FINISHED");
-            unfinished.max_by_key(|it| &it.started_at).map(|it| &it.id)
-        };
-        newest.or(failed.map(|it| &it.task_id)).map(AsRef::as_ref)
+        let last_failed_task = last_failure.map(|it| &*it.task_id);
+        let new_version_serves = self.condition.up_to_date > 0;
+        let fails_to_start =
+            !new_version_failures.is_empty() && (self.is_failing() || !new_version_serves);
+        if fails_to_start {
+            return last_failed_task;
+        }
+        let unfinished = self.tasks.iter().filter(|it| it.state != "TASK_FINISHED");
+        let last_started = unfinished.max_by_key(|it| &it.started_at);
+        last_started.map(|it| &*it.id).or(last_failed_task)
     }
 
     /// The init step or sidecar that made this task fail.
@@ -90,16 +90,17 @@ impl App {
 
     /// The task whose id is `name`, or whose UUID begins with `name`.
     pub(super) fn task(&self, name: &str) -> anyhow::Result<&AppTask<'static>> {
-        // A bare prefix of a UUID needs four digits. Qualified by the app's id, it may be shorter.
+        // `match_task` takes a bare prefix of a UUID only from four digits on, but a shorter one as in `/web.3f`.
         let qualified = format!("{}.{name}", self.id);
         let tasks = names::resolve(&self.tasks, |task| {
+            // `NameMatch::Name` means that `name` is that of the app, which selects no particular task.
             let id_match =
                 names::match_task(name, &task.id).filter(|kind| *kind != NameMatch::Name);
             id_match.or_else(|| names::match_task(&qualified, &task.id))
         });
+        let has_empty_prefix = qualified.ends_with('.');
         match tasks[..] {
-            // A final dot means that no digits were given.
-            [task] if !qualified.ends_with('.') => Ok(task),
+            [task] if !has_empty_prefix => Ok(task),
             _ => Err(anyhow!(
                 "'{name}' is not one instance of {0}; see 'regency service status {0}'",
                 self.id

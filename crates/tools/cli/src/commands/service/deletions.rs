@@ -13,14 +13,17 @@ use crate::commands::plan::volume_effects;
 /// Most apps, and most volumes, that are named.
 const LISTED_MAX: usize = 20;
 
-/// Fails if a change would be refused. Prints the volumes that are concerned and the deleted apps other than `named_app`, and
-/// asks before data is destroyed, or a command for one app deletes another.
+/// Prints what `changes` would delete, and asks the user before data is destroyed. Fails if a change would be refused.
+///
+/// `named_app` is the app of a removal or rollback, and `None` when a file is applied. A rollback also deletes the
+/// other apps that the undone deployment created, and the user is asked about that too.
 pub(crate) async fn confirm(
     changes: &[DeploymentRequest],
     named_app: Option<&str>,
     flags: &DeployFlags,
     confirmation: ConfirmationFlags,
 ) -> anyhow::Result<()> {
+    // Several changes always get a dry run, so that none is made if a later one would be refused.
     if matches!(changes, [change] if !change.may_delete()) {
         return Ok(());
     }
@@ -57,6 +60,7 @@ pub(crate) async fn confirm(
         && confirmation.is_interactive()
         && !api.supports_volume_list().await?
     {
+        // Masters before 0.4.0 name no volumes in their plans, so `destroys_data` is false even if data is lost.
         confirmation
             .confirm("These masters destroy the volumes of every app that is deleted. Continue?")?;
     }

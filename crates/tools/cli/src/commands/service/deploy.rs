@@ -25,6 +25,9 @@ use crate::commands::execute::print;
 use crate::commands::tasks::logs;
 use crate::commands::terminal::{deployment_name, shows_short_ids};
 
+/// The success word of the commands that roll out a definition. It gets a remark if nothing was rolled out.
+const DEPLOYED: &str = "deployed";
+
 /// Flags of the commands that start a deployment.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct DeployFlags {
@@ -97,9 +100,7 @@ pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()>
         api,
         started: vec![(&scope, result)],
     };
-    await_all(&started, flags, "deployed", print)
-        .await
-        .map(drop)
+    await_all(&started, flags, DEPLOYED, print).await.map(drop)
 }
 
 /// Deployments with the requests that started them.
@@ -147,7 +148,8 @@ pub(crate) async fn start_all<'a>(
     Ok(StartedDeployments { api, started })
 }
 
-/// Prints the outcome of each deployment; with `--json`, it calls `report` instead. Returns the apps that are paused at a canary.
+/// Waits for each deployment, unless `--detach` is given, and prints its outcome; with `--json`, it calls `report`
+/// instead. Returns the apps that are paused at a canary.
 pub(crate) async fn await_all(
     StartedDeployments { api, started }: &StartedDeployments<'_>,
     flags: &DeployFlags,
@@ -173,7 +175,7 @@ pub(crate) async fn await_all(
                 // The app has its new count, but "deployed" would suggest that its upgrade succeeded too.
                 success_word = "scaled";
             }
-            let will_report_deployed = success_word == "deployed" && paused.is_empty();
+            let will_report_deployed = success_word == DEPLOYED && paused.is_empty();
             if will_report_deployed
                 && let Some(remark) = api
                     .remark_if_nothing_deployed(&deployment.deployment_id)

@@ -45,7 +45,7 @@ impl DeploymentRequest {
     }
 
     /// Sets the [`NON_MARATHON_FIELDS`] that its apps leave out to null. Otherwise the masters would keep their
-    /// stored values.
+    /// stored values. Also collects those that are set in `self.non_marathon_fields`.
     pub(super) fn set_omitted_non_marathon_fields_to_null(&mut self) {
         let root_kind = if self.path.starts_with("/v2/groups") {
             DefinitionKind::Group
@@ -69,6 +69,7 @@ impl DeploymentRequest {
                 }
                 (Value::Object(app), DefinitionKind::App) => {
                     // A definition with `versionInfo` was copied from `/v2/apps`, which omits these fields.
+                    // Their absence then does not ask for their removal.
                     let is_complete_definition = !app.contains_key("versionInfo");
                     for field in NON_MARATHON_FIELDS {
                         if app.get(field).is_some_and(is_set) {

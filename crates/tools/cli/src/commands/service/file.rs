@@ -73,7 +73,7 @@ impl ServiceDefinitions {
         mut document: Document,
         warnings: &mut Vec<FieldWarning>,
     ) -> anyhow::Result<()> {
-        // The responses of `GET /v2/apps` and `GET /v2/apps/ID`.
+        // Unwraps `{"apps": …}` and `{"app": …}`, the responses of `GET /v2/apps` and `GET /v2/apps/ID`.
         if let Node::Object(members) = &mut document.node
             && matches!(&members[..], [only] if only.key == "apps" || only.key == "app")
         {
@@ -103,11 +103,14 @@ impl ServiceDefinitions {
     pub(crate) fn refuse_overlaps(&self) -> anyhow::Result<()> {
         let groups = Vec::from_iter(with_ids(&self.groups));
         for (id, document) in with_ids(&self.groups).chain(with_ids(&self.apps)) {
-            // Another group overlaps this definition if it encloses it and lists members, or if both have the same id.
             let enclosing = groups.iter().find(|(group_id, group)| {
-                !std::ptr::eq(document, *group)
-                    && is_within(id, group_id)
-                    && (group.has_any_key(&["apps", "groups"]) || is_within(group_id, id))
+                let is_itself = std::ptr::eq(document, *group);
+                if is_itself || !is_within(id, group_id) {
+                    return false;
+                }
+                let lists_members = group.has_any_key(&["apps", "groups"]);
+                let has_same_id = is_within(group_id, id);
+                lists_members || has_same_id
             });
             if let Some((group_id, group)) = enclosing {
                 bail!(
@@ -162,6 +165,7 @@ fn with_ids(list: &DefinitionList) -> impl Iterator<Item = (&str, &Document)> {
         .filter_map(|(body, document)| Some((body["id"].as_str()?, document)))
 }
 
+/// A group lists members, or else sets `enforceRole` and has no field of an app.
 fn is_group(document: &Document) -> bool {
     let Node::Object(members) = &document.node else {
         return false;

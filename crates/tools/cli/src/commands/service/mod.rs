@@ -364,7 +364,7 @@ async fn show_versions(app: &str, diff: bool, common: &QueryFlags) -> anyhow::Re
     }
 }
 
-/// Returns what the requests would change, and prints which of their apps are locked.
+/// Returns what the requests would change, and warns about apps that a deployment in progress locks.
 pub(super) async fn plans(
     changes: &[DeploymentRequest],
     masters: &ClusterFlags,
@@ -381,11 +381,11 @@ pub(super) async fn plans(
         .flat_map(|it| it.affected_apps)
         .collect();
     for plan in plans.iter().filter(|it| locked.contains(it.id.as_str())) {
-        // No warning if the deployment has failed at a gate such as `beforeDeploy`, or waits for a promotion or
-        // another app: a further change is expected then.
-        if api.app(&plan.id).await.is_ok_and(|app| {
-            app.has_failed_gate() || app.awaits_promotion() || app.condition.awaited_app.is_some()
-        }) {
+        if api
+            .app(&plan.id)
+            .await
+            .is_ok_and(|app| expects_further_change(&app))
+        {
             continue;
         }
         writeln!(
@@ -395,6 +395,11 @@ pub(super) async fn plans(
         )?;
     }
     Ok(plans)
+}
+
+/// Whether the app's deployment has failed at a step such as `beforeDeploy`, or waits for a promotion or another app.
+fn expects_further_change(app: &app::App) -> bool {
+    app.has_failed_gate() || app.awaits_promotion() || app.condition.awaited_app.is_some()
 }
 
 async fn show_plan(changes: Vec<DeploymentRequest>, common: &QueryFlags) -> anyhow::Result<()> {

@@ -46,7 +46,8 @@ pub(super) async fn wait_for_completion(
     own_deployment: &DeploymentResult<'_>,
 ) -> anyhow::Result<Standstill> {
     let mut standstill = Standstill::default();
-    // These are noted now, because one that ends during the wait below is no longer listed afterwards.
+    // An earlier deployment may fail while another is being followed, and is then no longer listed as running. So the
+    // ids are noted first, and the last loop checks the results of those that were never followed.
     let earlier_ids = deployments_of_unchanged_apps(api, change, own_deployment).await?;
     if api.has_deployment(&own_deployment.deployment_id).await? {
         standstill = follow(api, &own_deployment.deployment_id, change, own_deployment).await?;
@@ -122,8 +123,9 @@ async fn ensure_not_abandoned(
     }
     let own_name = short_id::deployment(&own_deployment.deployment_id);
     // The result of a replaced deployment ends with the name of the one that replaced it.
+    let is_replaced_by_own = |result: &str| result.ends_with(own_name);
     match api.deployment(id).await?.result.as_deref() {
-        Some(reason) if reason != "succeeded" && !reason.ends_with(own_name) => {
+        Some(reason) if reason != "succeeded" && !is_replaced_by_own(reason) => {
             bail!("deployment {name} did not finish: {reason}")
         }
         _ => Ok(()),
@@ -193,8 +195,8 @@ async fn follow(
     }
 }
 
-/// Whether the command changes nothing and only waits for running deployments. It then names its app by a GET request,
-/// which is never sent.
+/// Whether the command starts no deployment and only waits for running ones, as `promote` does. It then names its app
+/// by a GET request, which is never sent.
 fn only_waits(change: &DeploymentRequest) -> bool {
     change.method == http::Method::GET
 }
@@ -211,6 +213,7 @@ fn check_requested_gates(
         let Some(app) = states.apps.get(&*action.app) else {
             continue;
         };
+        // A gate holds back only the new version. Stopping all instances, or scaling the old version, still works.
         let scales_to_zero = app.instances == 0 && action.action == Action::Scale.to_string();
         let scales_serving_version = change.scales_app(&app.id) && app.condition.serving > 0;
         let skips_gate = scales_to_zero || scales_serving_version;
@@ -231,7 +234,7 @@ struct ProgressPrinter {
 }
 
 impl ProgressPrinter {
-    /// Fails at the first app whose new version cannot start.
+    /// Prints the apps of the current step, and stops with an error at the first whose new version cannot start.
     fn print_step(
         &mut self,
         deployment: DeploymentStatus<'_>,

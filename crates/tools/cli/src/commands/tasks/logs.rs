@@ -7,7 +7,6 @@ use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use regency_api::names::{match_task_or_prefix, task_owner};
 use regency_operator::{CallError, OperatorClient};
 use tokio::sync::watch;
@@ -93,6 +92,7 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
     let task = tasks.and_then(|tasks| select_one_task(tasks, name));
     let may_mean_app = match &task {
         Ok(task) => task.is_instance() && output.selects_all_instances(),
+        // The request to the masters failed, which is reported below.
         Err(error) if error.is::<CallError>() => false,
         // The name matches no task or several, as that of a group or of an app with many instances does.
         Err(_) => true,
@@ -131,23 +131,29 @@ async fn show_task(
         result = copy_output(operator, sandbox, flags.tail, has_ended) => result,
         error = watch_for_end(operator, task, &ended) => return Err(error),
     };
-    match (result, &flags.member) {
+    match result {
         // The hint is only for a terminal. In a pipe, standard error has only what the task wrote.
-        (Ok(()), _) if flags.follow && task.is_instance() && std::io::stderr().is_terminal() => {
+        Ok(()) if flags.follow && task.is_instance() && std::io::stderr().is_terminal() => {
             let app = task_owner(task.id());
             Ok(print_to_stderr(with_cluster_flag(format!(
                 "--- the instance has ended; 'regency logs --all -f {app}' follows its successors"
             )))?)
         }
         // `Closed`: the program that reads this output, such as `head`, needs no more.
-        (Ok(()) | Err(CopyError::Closed(_)), _) => Ok(()),
-        (Err(error), Some(name)) => Err(error).context(format!(
+        Ok(()) | Err(CopyError::Closed(_)) => Ok(()),
+        Err(error) => Err(with_likely_cause(error, task, flags.member.as_deref())),
+    }
+}
+
+fn with_likely_cause(error: CopyError, task: &Task, member: Option<&str>) -> anyhow::Error {
+    if let Some(name) = member {
+        return anyhow::Error::from(error).context(format!(
             "no output of '{name}'; is it an init step or sidecar that has started?"
-        )),
-        (Err(error), None) => match init_step_hint(task) {
-            Some(hint) => Err(anyhow::anyhow!("{error}; {hint}")),
-            None => Err(error.into()),
-        },
+        ));
+    }
+    match init_step_hint(task) {
+        Some(hint) => anyhow::anyhow!("{error}; {hint}"),
+        None => error.into(),
     }
 }
 

@@ -53,7 +53,7 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
                     "warning: no framework '{name}' is known; see 'regency frameworks'"
                 )))?;
             }
-            // The caller may see tasks without seeing their framework.
+            // `name` may be the id of a framework that the ACLs hide from the caller, who may still see its tasks.
             ids.push(name.clone());
             Some(ids)
         }
@@ -99,14 +99,16 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         table(
             header,
             rows.zip(&tasks)
-                .map(|([id, state, age, host, framework], task)| {
-                    let host = format!("{host} ({})", short_id::agent(&task.agent_id.value));
-                    [short_id::task(&id), state, age, host, framework]
-                }),
+                .map(|(row, task)| with_short_ids(row, task)),
         )
     } else {
         unwrapped_table(header, rows)
     })
+}
+
+fn with_short_ids([id, state, age, host, framework]: [String; 5], task: &Task) -> [String; 5] {
+    let host = format!("{host} ({})", short_id::agent(&task.agent_id.value));
+    [short_id::task(&id), state, age, host, framework]
 }
 
 /// The lists of GET_TASKS with the wanted tasks, each with all its fields.

@@ -42,18 +42,7 @@ pub(super) async fn show(
         tail,
     } = selection;
     let total = run.indexes.total;
-    ensure!(
-        index.is_none_or(|it| it < total),
-        "run {} of {} has the indexes 0 to {}",
-        run.id,
-        run.job,
-        total - 1
-    );
-    ensure!(
-        attempt.is_none() || index.is_some() || total == 1,
-        "{} is an array, so --attempt needs --index",
-        run.job
-    );
+    check_selection(run, selection)?;
     let client = api.client_for_tasks(run)?;
     let sandboxes = lookup::sandboxes(&client, run, selection).await?;
     if sandboxes.is_empty() && run.launches == 0 {
@@ -73,33 +62,28 @@ pub(super) async fn show(
             run.id
         );
     }
-    let n_launched = if index.is_some() {
+    let n_expected = if index.is_some() {
         1
     } else {
         (total - run.indexes.waiting - run.indexes.skipped) as usize
     };
     let n_sandboxes = sandboxes.len();
     let mut stderr = std::io::stderr();
-    let n_without_sandbox = n_launched.saturating_sub(n_sandboxes);
+    let n_without_sandbox = n_expected.saturating_sub(n_sandboxes);
     let mut n_unavailable = n_without_sandbox;
     for task in sandboxes {
         if total > 1 && index.is_none() {
             writeln!(stderr, "--- {} index {}", run.job, task.index)?;
         } else if n_sandboxes > 1 {
+            // One attempt number has several tasks after a drain or `job retry`.
             writeln!(stderr, "--- task {}", task.id)?;
         }
         match copy_output(&client, task.sandbox, tail, already_ended()).await {
             Ok(()) => {}
+            // The reader of the output has exited, as `head` does.
             Err(CopyError::Closed(_)) => return Ok(()),
             Err(error) => {
-                let attempt = run.attempts.iter().find(|it| it.task_id == task.id);
-                if let Some(stored_stderr) = attempt.and_then(|it| it.stderr.as_ref()) {
-                    writeln!(
-                        stderr,
-                        "end of its stderr, as the masters keep it:\n{}",
-                        printable_lines(stored_stderr)
-                    )?;
-                }
+                print_stored_stderr(run, &task.id)?;
                 if n_sandboxes == 1 {
                     return Err(error.into());
                 }
@@ -117,4 +101,35 @@ pub(super) async fn show(
         "the output of {n_unavailable} index(es) is not available: it was not launched, its agent is away, or its sandbox was removed or is closed to you"
     );
     Ok(())
+}
+
+fn check_selection(run: &Run, selection: LogSelection) -> anyhow::Result<()> {
+    let LogSelection { index, attempt, .. } = selection;
+    let total = run.indexes.total;
+    ensure!(
+        index.is_none_or(|it| it < total),
+        "run {} of {} has the indexes 0 to {}",
+        run.id,
+        run.job,
+        total - 1
+    );
+    ensure!(
+        attempt.is_none() || index.is_some() || total == 1,
+        "{} is an array, so --attempt needs --index",
+        run.job
+    );
+    Ok(())
+}
+
+/// Prints the end of a task's stderr, if the masters have kept it.
+fn print_stored_stderr(run: &Run, task_id: &str) -> std::io::Result<()> {
+    let attempt = run.attempts.iter().find(|it| it.task_id == task_id);
+    let Some(stored_stderr) = attempt.and_then(|it| it.stderr.as_ref()) else {
+        return Ok(());
+    };
+    writeln!(
+        std::io::stderr(),
+        "end of its stderr, as the masters keep it:\n{}",
+        printable_lines(stored_stderr)
+    )
 }
