@@ -85,7 +85,8 @@ pub struct Schedule {
     /// A name of the IANA database.
     #[serde(default = "utc")]
     pub(crate) timezone: String,
-    // A run that has launched nothing within this time times out.
+    // A due time is missed unless its run is created within this time. In Metronome's dialect, a run that waits for
+    // no other also times out if it launches nothing for this long.
     #[serde(default = "quarter_hour")]
     pub(crate) starting_deadline_seconds: u32,
     /// What a due time does while earlier runs are unfinished.

@@ -40,7 +40,7 @@ pub struct Reader<'a> {
     pub conditions: LeaderKnowledge<'a>,
     /// The region of the masters.
     pub region: Option<&'a str>,
-    /// Whether jobs take reserved or unreserved resources, unless they say so themselves.
+    /// Whether jobs take reserved or unreserved resources.
     pub default_roles: AcceptedRoles,
     /// Cluster time.
     pub now: ClusterTime,
