@@ -3,6 +3,12 @@
 //! The *engines* are the built-in frameworks of apps and of jobs. An offer in the state names only
 //! its framework, so the planner remembers its *owner*: the app or run that it is meant for. A
 //! *claim* keeps resources for one owner in the state, and lists the offers that are made of them.
+//!
+//! An offer reaches its owner in one of three ways:
+//!
+//! - An offer without a claim is assigned to the app or run for which it was planned.
+//! - An offer of an app's claim is assigned to that app, even if an earlier leader planned it.
+//! - An offer of a run's claim needs no assignment, because the job engine reads those claims from the state itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,8 +44,8 @@ pub struct StopPermission {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assignments {
     pub(crate) offers: BTreeMap<OfferId, Assignment>,
-    /// The planner has yet to see the offers from this id on.
-    next_offer: u64,
+    /// Offer ids increase, so the planner has seen the offers with an id below this one.
+    first_unseen_offer: u64,
     pub(crate) stops: BTreeMap<Owner, StopPermission>,
 }
 
@@ -61,7 +67,11 @@ impl Assignments {
             state.claims().flat_map(|claim| claim.offers()).collect();
         let mut by_owner: BTreeMap<&Owner, Vec<OfferId>> = BTreeMap::new();
         let mut unowned = Vec::new();
-        for id in framework.offers.iter().filter(|id| id.0 < self.next_offer) {
+        for id in framework
+            .offers
+            .iter()
+            .filter(|id| id.0 < self.first_unseen_offer)
+        {
             match self.offers.get(id) {
                 Some(assignment) => by_owner.entry(&assignment.owner).or_default().push(*id),
                 // The job engine finds this offer through its run's claim.
@@ -95,29 +105,32 @@ impl Assignments {
         self.offers.retain(|id, _| state.offer(*id).is_some());
         self.assign_planned_offers(state, planned);
         self.assign_offers_of_app_claims(state);
-        self.next_offer = state.counters().offer;
+        self.first_unseen_offer = state.counters().offer;
     }
 
     /// An offer gets its id only when it is committed, so it is matched with its plan by content.
     fn assign_planned_offers(&mut self, state: &State, planned: &mut Vec<(OfferPlan, Assignment)>) {
-        let mut by_agent: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut plans_by_agent: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (plan, assignment) in planned.drain(..) {
-            let entries = by_agent.entry(plan.agent.clone()).or_default();
+            let entries = plans_by_agent.entry(plan.agent.clone()).or_default();
             entries.push((plan, assignment));
         }
-        let frameworks = [SERVICES, JOBS].map(|engine| engine.current(state));
-        let ids = frameworks
-            .into_iter()
-            .flatten()
-            .flat_map(|framework| &framework.offers);
-        let new_ids = ids.filter(|id| id.0 >= self.next_offer);
-        let claims = state.claims();
-        let claimants: BTreeMap<OfferId, &str> = claims
+        let claimants: BTreeMap<OfferId, &str> = state
+            .claims()
             .flat_map(|claim| claim.offers().map(|id| (id, claim.owner.as_str())))
             .collect();
-        for offer in new_ids.filter_map(|id| state.offer(*id)) {
+
+        let frameworks = [SERVICES, JOBS].map(|engine| engine.current(state));
+        let new_offers = frameworks
+            .into_iter()
+            .flatten()
+            .flat_map(|framework| &framework.offers)
+            .filter(|id| id.0 >= self.first_unseen_offer)
+            .filter_map(|id| state.offer(*id));
+        // Each new offer uses up the first matching plan for its agent.
+        for offer in new_offers {
             let claimant = claimants.get(&offer.id).copied();
-            if let Some(entries) = by_agent.get_mut(&offer.agent)
+            if let Some(entries) = plans_by_agent.get_mut(&offer.agent)
                 && let Some(index) = entries.iter().position(|(plan, assignment)| {
                     may_take_offer(&assignment.owner, claimant) && is_as_planned(offer, plan)
                 })
@@ -126,7 +139,7 @@ impl Assignments {
                 self.offers.insert(offer.id, assignment);
             }
         }
-        planned.extend(by_agent.into_values().flatten());
+        planned.extend(plans_by_agent.into_values().flatten());
     }
 
     /// A claim names its app, so a new leader can assign its offers without a plan. A claim has no

@@ -1,7 +1,11 @@
-//! The input that the engines give the planner: what their apps and runs lack.
+//! The input of the planner: the tasks that apps and jobs want to launch.
 //!
-//! The *engines* are the built-in frameworks of apps and of jobs. A *shape* is what one task needs of
-//! an agent, and a *claim* is a stored record that keeps resources for one app or run.
+//! Two built-in frameworks, the *engines*, supply this input. The service engine fills in `AppDemands` for its apps.
+//! The job engine fills in `RunDemands` for its *runs*, the executions of jobs. In each *pass*, the planner reads both
+//! and decides which tasks get *room*, the resources that no task uses.
+//!
+//! Tasks run in *pools*, the top-level roles. In a pool that has a price, runs compete for room with *bids*, the prices
+//! that they offer, and pay from a budget.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +20,8 @@ use crate::cluster::ActiveRun;
 use crate::owner::Owner;
 use crate::shape::Shape;
 
-/// A queue of demands with the same shape: one app, or runs that differ only in their time of
-/// submission. When the first demand has no room, the others are not tried.
+/// A queue of demands with the same *shape*, which is what one task needs of an agent. A lane is for one app, or for
+/// runs that differ only in their time of submission. When the first demand has no room, the others are not tried.
 ///
 /// `shape` and `demands` are lazy, so a lane that is known to fit no agent costs almost nothing.
 pub struct Lane<'a> {
@@ -31,7 +35,7 @@ pub struct Lane<'a> {
     pub priority: Option<u8>,
     /// The principal that submitted its runs.
     pub submitter: Option<&'a str>,
-    /// No demand of it has a lower [`Demand::sequence`].
+    /// A lower bound of the [`Demand::sequence`] of its demands, which is known without reading `demands`.
     pub sequence: u64,
     /// Builds its shape in one of its roles; `None` if it cannot run there.
     pub shape: Box<dyn Fn(&'a str) -> Option<Shape<'a>> + 'a>,
@@ -44,7 +48,8 @@ pub struct Lane<'a> {
 pub struct Demand<'a> {
     /// The app or run.
     pub owner: Owner,
-    /// Among equals, the lowest goes first.
+    /// For a run, its position in the order of submission. If priorities, bids and the other criteria leave a tie
+    /// between demands, the one with the lowest position goes first.
     pub sequence: u64,
     /// The tasks that its engine would launch now.
     pub count: usize,
@@ -54,13 +59,14 @@ pub struct Demand<'a> {
     pub is_gang: bool,
     /// Whether it is for an app on every agent, which launches before the queues are served.
     pub is_for_every_agent: bool,
-    /// Whether it may use the guarantees that other pools lend.
+    /// Whether it may use resources that are guaranteed to other pools, while those pools lend them out.
     pub may_borrow_guarantees: bool,
     /// Whether tasks of jobs may be killed for it.
     pub may_preempt: bool,
     /// The agent on which it has just failed.
     pub failed_on: Option<&'a str>,
-    /// The bytes that it adds to a log entry if it wins a bid, because the price is recorded.
+    /// The space that the run's stored record needs. If its bid wins, the record is written again with the price, so
+    /// the planner counts these bytes against the size limit of its log entry.
     pub record_bytes: usize,
     /// Its bid and budget; `None` if none of its pools has a price.
     pub bidder: Option<Box<dyn Bidder + 'a>>,
@@ -112,9 +118,10 @@ pub enum BidStatus {
 /// A bid in a pool with a price.
 #[derive(Debug, Clone, Copy)]
 pub struct EffectiveBid {
-    /// The price that it offers for one cpu and hour. A run with `aged_since` bids the pool's minimum price.
+    /// The price that the run offers for one cpu and hour; the pool's minimum price if `aged_since` is set.
     pub rate: Milli,
-    /// The start of its wait, if the run has waited long enough to go before all bids.
+    /// Set to the start of its wait once the run has *aged*: it has waited so long that it goes before all bids.
+    /// Otherwise a run with a low bid could starve.
     pub aged_since: Option<ClusterTime>,
     /// The tasks that its budget covers at that rate.
     pub n_tasks: usize,
@@ -155,7 +162,8 @@ pub struct AppDemands<'a> {
     pub volumes: Vec<VolumeDemand<'a>>,
     /// The room that no other work gets before the engine's next round.
     pub new_agents: Vec<NewAgentDemand<'a>>,
-    /// The state from which the engine derived these demands. They omit instances that ended later.
+    /// The state from which the engine derived these demands. If an instance has ended since then, the demands do not
+    /// include its replacement yet.
     pub state_seen_by_engine: Option<&'a State>,
 }
 
@@ -197,7 +205,7 @@ pub struct RunDemands<'a> {
     pub hosts: Option<&'a Hosts>,
     /// The runs that wait only for room.
     pub lanes: Vec<Lane<'a>>,
-    /// Whether a new leader has yet to read some runs. Until then, no claim is made and nobody is preempted.
+    /// Whether a new leader has yet to read some runs. Until then, no room is reserved and no task is preempted.
     pub is_partial: bool,
     /// Whether any job sets `pools`, `preemptible`, `gang` or `bid`.
     pub uses_pools: bool,
@@ -205,6 +213,6 @@ pub struct RunDemands<'a> {
     pub n_running: BTreeMap<Option<&'a str>, usize>,
     /// Lists the runs that have tasks. It is called only in a cluster that uses pools.
     pub list_active_runs: Option<Box<dyn Fn() -> Vec<ActiveRun<'a>> + 'a>>,
-    /// The stored claims whose runs still wait.
+    /// The stored claims whose runs still wait. A *claim* is a record that reserves room for one app or run.
     pub claims: Vec<&'a Claim>,
 }

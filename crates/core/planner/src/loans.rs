@@ -1,5 +1,7 @@
 //! The lending of guarantees: which pools lend now, and how much of a loan preemption can take back.
 //!
+//! A *pool* is a top-level role. Its *guarantee* is the amount of resources that its quota promises it.
+//!
 //! A pool with the policy `lend` lets preemptible runs of other pools use its unused guarantee, and
 //! gets it back by preempting them. It stops lending while an outside framework (one that is not
 //! built in) wants offers in it, and for `lend_after` afterwards.
@@ -56,7 +58,9 @@ pub fn reclaimable(
     used: &Quantities,
     preemptible: &Quantities,
 ) -> Quantities {
-    preemptible.least(&used.less(guarantee))
+    // For each resource, `less` subtracts without going below zero, and `least` takes the smaller amount.
+    let above_guarantee = used.less(guarantee);
+    preemptible.least(&above_guarantee)
 }
 
 /// The leader's memory of lenders and borrowers. Losing it only delays a loan. It costs nothing unless a pool lends.
@@ -85,10 +89,12 @@ impl Loans {
         }
         self.update_last_wanted(state, now);
         let wanted = pools_wanted_by_frameworks(state);
-        let recent = self.last_wanted.iter().filter(|(pool, time)| {
+        let wanted_now_or_recently = self.last_wanted.iter().filter(|(pool, time)| {
             wanted.contains(pool.as_str()) || now.since(**time) < state.policy_of(pool).lend_after
         });
-        self.paused = recent.map(|(pool, _)| pool.clone()).collect();
+        self.paused = wanted_now_or_recently
+            .map(|(pool, _)| pool.clone())
+            .collect();
         self.follow_tasks(state);
     }
 
@@ -113,7 +119,10 @@ impl Loans {
         let before = std::mem::replace(&mut self.state, state.clone());
         let mut changed: BTreeSet<_> = state
             .tasks_since(&before)
-            .filter_map(|it| Some(&it.after.or(it.before)?.key))
+            .filter_map(|change| {
+                let task = change.after.or(change.before)?;
+                Some(&task.key)
+            })
             .collect();
         for change in state.agents_since(&before) {
             if let Some(old) = change.before
@@ -144,9 +153,11 @@ impl Loans {
         &self.paused
     }
 
-    /// Lowers the lenders' guarantees in the allocator's view by what preempting borrowers would give back. The
-    /// allocator keeps unused guarantees free. Without this, it would keep a lent amount free a second time, out of
-    /// resources that outside frameworks could use.
+    /// Lowers the lenders' guarantees in the allocator's view by what preempting borrowers would give back.
+    ///
+    /// The allocator keeps enough resources free to cover every unused guarantee. But a lent amount is already covered,
+    /// because the lender can preempt the borrowers. Keeping it free as well would needlessly withhold resources from
+    /// outside frameworks.
     ///
     /// For example, a lender has 6 unused cpus, and preemption would recover 4. The allocator then keeps only 2 free.
     pub fn reduce_guarantees(&self, view: &mut ClusterView) {
@@ -173,6 +184,7 @@ impl Loans {
 
 /// Whether a task is preemptible, and uses resources on an agent that takes work.
 fn frees_room_if_preempted(state: &State, task: &Task) -> bool {
+    // A task is charged to its quota until it has ended or become unreachable.
     task.is_charged()
         && state
             .agent(&task.agent)

@@ -61,8 +61,10 @@ impl Owner {
 
     /// The key of an app's second claim, such as `app /web (starting)`.
     ///
-    /// Say three instances restart, and the claim `app /web` keeps the room of all three. One can start now, and
-    /// needs an offer. An ordinary offer that overlaps a claim would be rescinded, so this one gets its own claim.
+    /// Suppose that three instances restart, and the claim `app /web` keeps the room of all three. If only one of
+    /// them can start now, only its part of the room should be offered. The planner makes that part a second claim
+    /// and offers it, while the first claim keeps the rest. It cannot use an ordinary offer instead, because an offer
+    /// that overlaps a claim is rescinded.
     pub(crate) fn starting_key(&self) -> String {
         format!("{self}{STARTING_SUFFIX}")
     }

@@ -72,13 +72,16 @@ impl Planner {
         cycle: Cycle,
     ) -> Plan {
         let state = inputs.state;
+        // First, catch up with the state. It may be newer than at the caller's last call of `assign_offers_to_owners`,
+        // so the offers are matched once more before the last plan is forgotten.
         self.assign_offers_to_owners(state);
         self.forget_last_plan();
-        // The allocator keeps unused guarantees free, and must not do so for amounts that are lent.
+        // Bring the loans between pools up to date, and subtract the lent amounts from the guarantees. Otherwise the
+        // allocator would keep those amounts free, as it does with any unused guarantee.
         self.loans.follow(state, cycle.now);
         self.loans.reduce_guarantees(&mut view);
-        // An engine with waiting work that it cannot launch now must get no offers, yet keep its claims. A pass does
-        // just that for an engine whose demands are `None`.
+        // If an engine has waiting work but cannot launch it now, its demands are replaced by `None`. The pass then
+        // gives that engine no offers, but keeps its claims.
         let apps = inputs
             .apps
             .filter(|apps| apps.lanes.is_empty() || can_launch(&view, SERVICES));
@@ -87,6 +90,7 @@ impl Planner {
             .filter(|runs| runs.lanes.is_empty() || can_launch(&view, JOBS));
         deactivate_engines(&mut view);
 
+        // Second, decide whether this round needs a pass.
         let uses_pools = are_pools_in_use(state, runs.as_ref());
         let has_demands = has_demands(state, apps.as_ref(), runs.as_ref());
         // Only the tasks of jobs are preempted.
@@ -97,12 +101,14 @@ impl Planner {
         if !needs_pass {
             return self.plan_without_pass(&view, options, &cycle, may_preempt_for_quotas);
         }
-        // Hosts are the properties of agents that constraints test. A pass needs them, and either engine has them all.
+        // A pass needs `hosts`, the properties of all agents that placement constraints test. Either engine can supply
+        // them, but does so only if it has any apps or jobs.
         let hosts = apps.as_ref().and_then(|it| it.hosts);
         let Some(hosts) = hosts.or_else(|| runs.as_ref()?.hosts) else {
             return self.plan_without_pass(&view, options, &cycle, may_preempt_for_quotas);
         };
 
+        // Third, run the pass, and keep the results that are needed to carry out its plan.
         self.record_changed_agents(state);
         self.last_pass = Some(cycle.now);
         let knowledge = LeaderKnowledge {
@@ -214,6 +220,7 @@ fn can_launch(view: &ClusterView, engine: BuiltinFramework) -> bool {
 fn deactivate_engines(view: &mut ClusterView) {
     for client in &mut view.frameworks {
         let is_engine = framework::is_builtin_id(client.id.as_str());
+        // `is_planned` marks a framework whose resources the planner chooses, so the allocator offers it nothing.
         client.is_planned = is_engine;
         if is_engine {
             client.active = false;

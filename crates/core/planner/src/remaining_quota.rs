@@ -1,10 +1,15 @@
-//! The remaining quota of a pool: how much more it may take without exceeding its limits or using up
-//! the unused guarantees of other pools. The rules are those for offers to frameworks, plus lending:
-//! a pool may lend its unused guarantee to *borrowers*, the preemptible runs of other pools.
+//! The remaining quota of a pool, which the planner checks before it gives room to the pool's tasks.
 //!
-//! For example, 10 cpus are free in the cluster (the *headroom*), and another pool has 6 unused cpus
-//! of a guarantee that it does not lend. That leaves a *surplus* of 4. A pool may take those 4, or
-//! the unused part of its own guarantee if that is more, but never more than its limit leaves.
+//! A *pool* is a top-level role. It may take more resources as long as it stays within its limits, and leaves enough
+//! for the unused guarantees of the other pools. These are also the rules for offers to frameworks. In addition, a pool
+//! may lend its unused guarantee to *borrowers*, the preemptible runs of other pools.
+//!
+//! For example, 10 cpus are free in the cluster (the *headroom*), and another pool has 6 unused cpus of a guarantee
+//! that it does not lend. That leaves a *surplus* of 4. A pool may take those 4, or the unused part of its own
+//! guarantee if that is more, but never more than its limit leaves.
+//!
+//! All amounts are computed for a *horizon*, the time for which the planner looks for room: now, *soon* (when offers
+//! have returned and pending kills have taken effect), or after all jobs have ended.
 
 use std::collections::BTreeMap;
 
@@ -52,11 +57,10 @@ impl RemainingQuota {
         }
         let account = cluster.account(pool);
         let mut usage = usage_at(account, rules.horizon);
-        // A waiting claim collects room for a waiting app or run of this pool. If that work goes first, its claim
-        // counts as used, or later tasks would take the quota that it needs.
-        let claim_pool = pool;
-        if let Some(claim) = cluster.waiting_claims.get(&pool)
-            && rules.avoids_waiting_claim(cluster, pool, claim_pool, claim)
+        // The pool's *waiting claim* collects room for an app or run that does not fit yet. If the rules let that work
+        // go first, its claim counts as used. Otherwise later tasks would take the quota that it needs.
+        if let Some((claim_pool, claim)) = cluster.waiting_claims.get_key_value(&pool)
+            && rules.avoids_waiting_claim(cluster, pool, *claim_pool, claim)
         {
             usage.add_all(&claim.amounts);
         }
@@ -117,17 +121,18 @@ impl RemainingQuota {
         surplus.is_some_and(|surplus| amount > *surplus)
     }
 
-    /// Whether the amounts use the pool's guarantee, and fit into its unused part.
+    /// Whether `amounts` fit into the unused part of the pool's guarantee, and take at least some of it.
     ///
-    /// With a guarantee of cpus and mem, work that lacks only cpus (`scarce`) may exceed the guarantee
-    /// of mem. Work that lacks only gpus, which that guarantee does not name, must stay within both.
+    /// `scarce` names the resources that the waiting work lacks. If the guarantee covers any of them, only those are
+    /// checked. Otherwise all resources of the guarantee are checked. For example, with a guarantee of cpus and mem,
+    /// work that lacks only cpus may exceed the guarantee of mem, but work that lacks only gpus must stay within both.
     fn is_within_guarantee(&self, scarce: &[String], amounts: &Quantities) -> bool {
-        let is_any_scarce_guaranteed = scarce
+        let checks_only_scarce = scarce
             .iter()
             .any(|name| self.below_guarantee.contains_key(name));
         let mut uses_guarantee = false;
         for (name, unused) in &self.below_guarantee {
-            if is_any_scarce_guaranteed && !scarce.contains(name) {
+            if checks_only_scarce && !scarce.contains(name) {
                 continue;
             }
             if amounts.get(name) > *unused {
@@ -153,7 +158,8 @@ impl RemainingQuota {
     }
 }
 
-/// The amounts that count against a pool's quota now, once pending kills have ended, or once all runs have ended.
+/// The amounts that count against a pool's quota at `horizon`. The account stores the use at the horizon `Soon`. The
+/// use now also includes the offers that will return, and the tasks that are being killed (`ending`).
 fn usage_at(account: &PoolAccount, horizon: Horizon) -> Quantities {
     let mut used = account.used_soon.clone();
     match horizon {

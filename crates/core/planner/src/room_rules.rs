@@ -1,5 +1,13 @@
 //! The rules that say which unused resources (*room*) a placement may count on.
 //!
+//! A *placement* is the planner's choice of agents (*nodes*) for the tasks of an app or a run. The planner selects
+//! `RoomRules` according to whether the tasks are to launch now or to wait, and `Cluster::usable_room` applies them to
+//! one node.
+//!
+//! Each placement is made in a *pool*, a top-level role. Pools are served in order of *precedence*: first those that
+//! use less than their guaranteed quota, and then by priority. A pool's *rank* is its precedence, with ties broken by
+//! fair share.
+//!
 //! Claims keep room for other apps and runs. An *assured* claim has its room once pending kills and
 //! offers have ended, and a *waiting* claim only when tasks of jobs have ended. A waiting claim is
 //! *released* when the current *pass*, one run of the planner, moves or drops it.
@@ -8,9 +16,11 @@ use regency_resources::Resources;
 
 use crate::cluster::{Cluster, Horizon, NodeIndex, PoolName, WaitingClaim};
 
-/// The room that a placement may use. The default is all that comes soon, on attached agents.
+/// The room that a placement may use. By default, that is what will be free on connected agents once offers have
+/// returned and pending kills have taken effect.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RoomRules<'r> {
+    /// When the room must be free: now, after pending kills and offers, or after all tasks of jobs have ended.
     pub(crate) horizon: Horizon,
     pub(crate) claims: AvoidedClaims,
     pub(crate) offers: AvoidedOffers,
@@ -35,6 +45,7 @@ pub(crate) enum AvoidedClaims {
     /// least the same precedence.
     #[default]
     AssuredOrAhead,
+    /// Every claim. Only the rules for a launch use this.
     All,
 }
 
@@ -43,7 +54,8 @@ pub(crate) enum AvoidedClaims {
 pub(crate) enum AvoidedOffers {
     #[default]
     None,
-    /// An offer is rescindable if it is overdue, and its pool does not rank above the placement's.
+    /// Those that the placement may not rescind. It may rescind an offer only if that is *overdue*, which means that
+    /// work has waited `OFFER_WAIT_MAX` for its return, and if the offer's pool does not rank above the placement's.
     NotRescindable,
 }
 
@@ -93,12 +105,16 @@ impl RoomRules<'_> {
         }
     }
 
+    /// Whether these rules come from `for_launch`. No other rules avoid all claims.
+    fn is_for_launch(self) -> bool {
+        self.claims == AvoidedClaims::All
+    }
+
     /// Whether a placement in `pool` may count on the room that the waiting claim of `claim_pool` has just released.
     fn may_use_released_claim(self, pool: PoolName<'_>, claim_pool: PoolName<'_>) -> bool {
         // A launch needs an offer now. But the released claim may still be stored, and the state then refuses offers
         // of its room, even to its own pool.
-        let is_launch = self.claims == AvoidedClaims::All;
-        !is_launch && (claim_pool == pool || self.includes_released_claims)
+        !self.is_for_launch() && (claim_pool == pool || self.includes_released_claims)
     }
 
     /// Whether a placement in `pool` leaves the waiting claim of the pool `claim_pool` alone.
@@ -133,12 +149,15 @@ impl Cluster<'_> {
             AvoidedClaims::None => node.room_with_claims(rules.horizon),
             _ => node.unclaimed_room(rules.horizon),
         };
-        let released_claims = self
+        // A released claim still keeps its room for the rest of the pass, unless `may_use_released_claim` makes an
+        // exception. Otherwise later work would overtake the work that was denied this room earlier in the pass.
+        let released_claims_to_respect = self
             .released_claims
             .iter()
+            // Turns `&(A, B)` into `(&A, &B)`, to match the items of `waiting_claims`.
             .map(|(claim_pool, claim)| (claim_pool, claim))
             .filter(|(claim_pool, _)| !rules.may_use_released_claim(pool, **claim_pool));
-        for (claim_pool, claim) in self.waiting_claims.iter().chain(released_claims) {
+        for (claim_pool, claim) in self.waiting_claims.iter().chain(released_claims_to_respect) {
             if let Some(part) = claim.parts.get(&node_index)
                 && rules.avoids_waiting_claim(self, pool, *claim_pool, claim)
             {
@@ -146,6 +165,7 @@ impl Cluster<'_> {
             }
         }
         if rules.offers == AvoidedOffers::NotRescindable {
+            // Offers that were made in this pass cannot be overdue yet.
             room = room.saturating_sub(&node.availability().newly_offered);
             for offer in self.outside_offers(node_index) {
                 let may_rescind = self.overdue_offers.contains(&offer.id)

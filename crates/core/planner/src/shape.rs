@@ -1,8 +1,12 @@
-//! The needs of one task, and whether it fits into given resources of an agent.
+//! The *shape* of a task: everything that the planner must know to decide whether the task fits on an agent.
 //!
-//! *Scalars* are cpus, mem, disk and gpus. An *instance* is a task of an app, and a *run* is one
-//! execution of a job. A shape describes the *next* task: `record_placed_task` updates it after each one, since
-//! constraints and volumes depend on where the earlier tasks are.
+//! The task is either an *instance* of an app, or belongs to a *run*, which is one execution of a job. A shape has
+//! three layers. `needs.demand` is what the definition requests: a role, constraints, and *scalars* (cpus, mem, disk
+//! and gpus). `needs` adds where the earlier tasks are, for the constraints. The shape itself adds what only apps have,
+//! such as ports and persistent volumes.
+//!
+//! A shape always describes the next task to place. The planner calls `record_placed_task` after each placement, since
+//! constraints and volumes depend on the earlier tasks.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,18 @@
-//! The bookings of planned launches, offers, claims and kills in the model.
+//! The bookkeeping of the planner, which decides where the instances of apps and the runs of jobs get resources.
 //!
-//! Each booking updates the node, the account of the pool, and the *headroom* (the unused resources
-//! of the whole cluster, as far as they count against quotas).
-//! Most have an inverse, so that a search can try a change and take it back.
+//! In one *pass*, the planner makes many decisions on a [`Cluster`], its in-memory model of the agents and quotas. It
+//! *books* each decision with a method of this file, so that later decisions see it. A decision is a launch, an offer,
+//! a kill, or a *claim*, which sets resources aside for one waiting app or run. Most bookings have an inverse, so that
+//! a search can try a change and take it back.
 //!
-//! Room is booked for two times. A node's `idle` and `headroom.now` can be offered immediately. Its `free_soon` and
-//! `headroom.soon` also include what tasks that are being killed, and offers to other frameworks, may give back.
+//! A booking updates up to three places: the *node*, which represents one agent; the account of the *pool*, which is a
+//! top-level role with its quota; and the *headroom*, the unused resources of the whole cluster. The headroom covers
+//! only the resources that are charged to quotas; `count_charged` adds or subtracts that part.
+//!
+//! The model distinguishes between *room* (unused resources) that is there now and room that will be there soon. A
+//! node's `idle` and `headroom.now` can be offered immediately. A node's `free_soon` and `headroom.soon` also include
+//! the resources of tasks that are being killed, and of offers that may return from *outside* frameworks. Those are all
+//! frameworks but the two built-in *engines*, which run apps and jobs.
 
 use regency_resources::{Milli, Quantities, Resources, Sign, role};
 use regency_state::model::{Claim, Offer, Task};
@@ -55,7 +62,7 @@ impl<'a> Cluster<'a> {
         self.pending_launches.insert((node_index, consumer.pool));
     }
 
-    /// Counts an outstanding offer that a built-in framework will launch tasks on.
+    /// Counts an outstanding offer on which an engine will launch `n_tasks` tasks.
     pub(crate) fn count_engine_offer(&mut self, offer: &'a Offer, n_tasks: usize) {
         let consumer = QuotaConsumer {
             pool: PoolName::from_role(&offer.role),
@@ -71,7 +78,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Counts an offer that this pass makes to a framework that is not built in.
+    /// Counts an offer that this pass makes to an outside framework.
     pub(crate) fn count_new_outside_offer(
         &mut self,
         role: &str,
@@ -119,7 +126,7 @@ impl<'a> Cluster<'a> {
         self.change_use(Sign::Minus, consumer, Some(node_index), resources);
     }
 
-    /// Keeps resources from other apps and runs, and charges them to the consumer's quota.
+    /// Books a claim: keeps resources from other apps and runs, and charges them to the consumer's quota.
     pub(crate) fn set_aside(
         &mut self,
         consumer: QuotaConsumer<'a>,
@@ -169,7 +176,8 @@ impl<'a> Cluster<'a> {
     ) {
         let node = &mut self.nodes[node_index];
         change_resources(&mut node.availability_mut().claimed, sign, resources);
-        // `headroom.now` includes only the agents that are connected to the leader.
+        // The headroom shrinks when the claimed resources grow, hence the opposite sign. `headroom.now` includes only
+        // the agents that are connected to the leader.
         if node.is_attached
             && let Some(headroom) = &mut self.headroom
         {
@@ -200,8 +208,8 @@ impl<'a> Cluster<'a> {
         change_amounts(ending, sign, &quota_amounts(&task.resources));
     }
 
-    /// Charges resources to a consumer's quota and, if they are on a node, deducts them from the
-    /// headroom.
+    /// With `Sign::Plus`, charges resources to a consumer's quota and deducts them from `headroom.soon`. `node_index`
+    /// is `None` if the planner cannot use their agent; such resources are not part of the headroom.
     fn change_use(
         &mut self,
         sign: Sign,
@@ -221,7 +229,8 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Counts resources that return when all runs have ended.
+    /// Updates the sums of the resources that the tasks of runs, the *attempts*, will give back when they end. There is
+    /// one sum for the pool, one for all nodes together, and one for the node.
     pub(super) fn change_use_by_runs(
         &mut self,
         sign: Sign,

@@ -1,5 +1,9 @@
 //! The claims of the replicated state, booked in the planner's model of the cluster.
 //!
+//! In each *pass*, the planner adds the stored claims to its model, and then serves the waiting apps and runs one after
+//! another, which may move or end their claims. In the model, an agent is a *node*. A *pool* is a top-level role, whose
+//! quota has guarantees and limits.
+//!
 //! A claim keeps resources on named agents (its *parts*) for one app or run. There are two kinds:
 //!
 //! - An *assured* claim has its resources when pending kills and offers have ended. They are set
@@ -37,7 +41,7 @@ pub(crate) fn sum_by_node<'r>(
     parts
 }
 
-/// A claim that waits for tasks of jobs to end. A pool (a top-level role) has one at most.
+/// A claim that waits for tasks of jobs to end. A pool has one at most.
 #[derive(Debug, Clone)]
 pub(crate) struct WaitingClaim {
     pub(crate) owner: Owner,
@@ -103,7 +107,8 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// The parts of a claim; `None` if one of its agents is out of use.
+    /// The parts of a claim; `None` if no tasks may be placed on one of its agents, for example because that agent has
+    /// stopped responding.
     pub(crate) fn parts_of(&self, claim: &Claim) -> Option<RoomByNode> {
         let mut parts = RoomByNode::new();
         for (agent, part) in &claim.parts {
@@ -113,8 +118,8 @@ impl<'a> Cluster<'a> {
         Some(parts)
     }
 
-    /// Adds a stored claim if it is still valid, and returns whether it was added. No claim is valid
-    /// if one of its agents is out of use.
+    /// Adds a stored claim if it is still valid, and returns whether it was added. A claim of either kind is valid only
+    /// while tasks may be placed on all of its agents.
     pub(crate) fn add_claim(&mut self, claim: &'a Claim) -> bool {
         let consumer = QuotaConsumer::from_claim(claim);
         let Some(parts) = self.parts_of(claim) else {
@@ -175,9 +180,9 @@ impl<'a> Cluster<'a> {
         parts
     }
 
-    /// Records what a waiting claim gives up when its parts are replaced by `retained`. Work that had
-    /// an earlier turn in this pass of the planner could not use those resources. The record keeps
-    /// work with a later turn from taking them before the next pass.
+    /// Records the resources that a waiting claim gives up when its parts are replaced by `retained`, so that they stay
+    /// blocked until the next pass. Otherwise they would go to whatever is served next, ahead of the apps and runs that
+    /// were served earlier in this pass, while the claim was still in their way.
     pub(crate) fn release_waiting_claim(
         &mut self,
         pool: PoolName<'a>,
@@ -206,8 +211,11 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// A waiting claim has the precedence of its pool, but counts as below the guarantee only if the
-    /// pool would stay within its guarantee with the whole claim.
+    /// The precedence of a waiting claim, which decides whether work of other pools must respect it.
+    ///
+    /// Pools that use less than their guarantee go first, and after that their priority decides. A claim has the
+    /// priority of its pool. It shares the advantage of being below the guarantee only if the pool's use plus the whole
+    /// claim fits that guarantee. Otherwise a small guarantee would put a claim of any size first.
     pub(crate) fn precedence_of_claim(
         &self,
         pool: PoolName<'_>,

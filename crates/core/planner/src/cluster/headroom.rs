@@ -1,4 +1,8 @@
-//! The *headroom*: the unused resources of the whole cluster, from which guarantees are met.
+//! The *headroom*: the unused resources of the whole cluster. A pool (top-level role) may be guaranteed an amount of
+//! resources, and the planner uses the headroom to check that a placement leaves enough for the guarantees of others.
+//!
+//! The headroom depends on the *horizon*, the time for which the planner plans: `Now`; `Soon`, when offers have
+//! returned and pending kills have taken effect; or `AfterJobs`, when all tasks of jobs have ended as well.
 //!
 //! It covers only the resources that are charged to quotas, and the nodes (agents) that are *in use*. A what-if
 //! trial takes nodes into use or out of it, to see whether tasks would fit on more or fewer agents.
@@ -9,7 +13,7 @@ use regency_state::model::Agent;
 
 use super::{Cluster, Horizon, NodeIndex};
 
-/// The headroom at [`Horizon::Now`] and at [`Horizon::Soon`].
+/// The headroom at [`Horizon::Now`] and at [`Horizon::Soon`]. That at [`Horizon::AfterJobs`] is computed on demand.
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
     /// What can be offered immediately: it is on a connected agent, and neither allocated nor offered.
@@ -19,6 +23,8 @@ pub(super) struct Headroom {
 }
 
 impl Headroom {
+    /// Adds the unused resources of an agent. Tasks that are being killed still count as allocated here; their
+    /// resources are added to `soon` separately, by `Cluster::change_use`.
     pub(super) fn add_agent(&mut self, agent: &Agent, is_attached: bool) {
         count_charged(&mut self.soon, Sign::Plus, &agent.total);
         count_charged(&mut self.soon, Sign::Minus, &agent.allocated);

@@ -1,8 +1,17 @@
 //! The planner's model of agents and quotas, in which it finds room (unused resources) for apps and runs of jobs.
 //!
-//! A [`Cluster`] is built from the replicated state for one pass or query. It has a [`Node`] for each
-//! agent, and a [`PoolAccount`] for each pool (top-level role). Each decision is booked on both, so
-//! that later decisions see it. *Outside* frameworks are those that are not built in.
+//! The planner builds a [`Cluster`] from the replicated state for each *pass*, which is one round of its decisions, and
+//! for each status query. The model has a [`Node`] for each agent, and a [`PoolAccount`] for each pool (top-level
+//! role). Each decision is booked on both, so that later decisions see it. A node is *in use* if tasks may be placed on
+//! it, whether or not it has any.
+//!
+//! The planner does not launch tasks itself. It offers room to the built-in framework of apps or of jobs, which then
+//! launches tasks with that offer. All other frameworks are called *outside* frameworks.
+//!
+//! A *claim* keeps room on particular agents for one app or run that cannot launch yet. There are two kinds:
+//!
+//! - The room of an *assured* claim is free as soon as pending kills have taken effect and offers have returned.
+//! - The room of a *waiting* claim is free only after running tasks of jobs, called *attempts*, have ended.
 
 mod attempts;
 mod bookings;
@@ -54,14 +63,15 @@ pub struct Cluster<'a> {
     headroom: Option<Headroom>,
     /// The tasks of jobs. Unlike other tasks, they are expected to end.
     pub(crate) attempts: Attempts<'a>,
-    /// By app or run, the room that is kept for it and will be free once pending kills and offers have ended.
+    /// The assured claims by their app or run, each with the consumer that is charged for it in quotas, and its room.
     pub(crate) assured_claims: BTreeMap<&'a str, (QuotaConsumer<'a>, RoomByNode)>,
-    /// For at most one app or run of each pool, the room that is kept for it until tasks of jobs have ended.
+    /// The waiting claims, of which each pool has at most one.
     pub(crate) waiting_claims: BTreeMap<PoolName<'a>, WaitingClaim>,
     /// The room that waiting claims have given up in this pass. Apps and runs that were served earlier could not use
     /// it, so later ones must not take it before the next pass.
     pub(crate) released_claims: Vec<(PoolName<'a>, WaitingClaim)>,
-    /// The nodes and pools of the offers that apps and jobs have yet to launch on, also those of this pass.
+    /// The node and pool of each offer with which a built-in framework is about to launch tasks. This includes both
+    /// outstanding offers and those that this pass has planned.
     pub(crate) pending_launches: BTreeSet<(NodeIndex, PoolName<'a>)>,
     /// The offers of outside frameworks that work of a higher pool has awaited for long enough to rescind them.
     pub(crate) overdue_offers: BTreeSet<OfferId>,
@@ -110,7 +120,9 @@ impl<'a> Cluster<'a> {
             .filter(|it| it.is_active() && it.spec.faults().next().is_none());
         let nodes = agents.filter_map(|agent| {
             let host = hosts.get(&agent.id)?;
-            let mut node = Node::new(NodeKind::Active, agent, host, host.group());
+            // `host` has the agent's properties for placement constraints. One of them names its autoscaling group.
+            let agent_group = host.group();
+            let mut node = Node::new(NodeKind::Active, agent, host, agent_group);
             // Nothing is placed on an agent that has stopped responding. Nor, after a restore from a backup, on one
             // that has yet to report which tasks it really runs.
             node.is_in_use = agent.suspect_since.is_none() && !agent.awaits_inventory;
@@ -207,8 +219,9 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn add_node(&mut self, mut node: Node<'a>) {
-        // The node is added as out of use, so that `set_in_use` counts its room.
-        let is_in_use = std::mem::take(&mut node.is_in_use);
+        // `set_in_use` adds a node's room to the headroom only when the flag changes. So the node is added with the
+        // flag cleared, and the flag is restored afterwards.
+        let is_in_use = std::mem::replace(&mut node.is_in_use, false);
         self.nodes.push(node);
         self.nodes_with_reservations.take();
         self.set_in_use(self.nodes.len() - 1, is_in_use);

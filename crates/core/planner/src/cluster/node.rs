@@ -141,6 +141,8 @@ impl<'a> Node<'a> {
             .saturating_sub(&self.availability().claimed)
     }
 
+    /// The exact room. The first call computes its initial value from the agent alone. The module `bookings` then
+    /// adjusts it for kills, tasks of jobs, claims and planned offers.
     pub(crate) fn availability(&self) -> &NodeAvailability {
         self.availability.get_or_init(|| {
             let free_soon = self
@@ -159,6 +161,7 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn availability_mut(&mut self) -> &mut NodeAvailability {
+        // This call fills the cell if it is still empty.
         self.availability();
         self.availability.get_mut().expect("it was just computed")
     }

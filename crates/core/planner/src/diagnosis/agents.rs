@@ -1,5 +1,9 @@
-//! The cause for tasks that too few agents have room for. A *miss* is an agent on which one task does
-//! not fit, and a *shape* is what that task needs.
+//! The explanation that users get when their tasks wait because too few agents have room for them.
+//!
+//! The planner reports how many of the tasks would fit, and what the most suitable agents lack. A *shape* is what one
+//! task needs. A *miss* is an agent on which such a task does not fit, and its *mismatch* is the reason. The *nearest*
+//! miss comes closest to fitting. A *horizon* is the time at which room is counted: `Soon` is after pending kills and
+//! the return of offers, and `AfterJobs` is after all running tasks of jobs have ended too.
 
 use regency_resources::Resources;
 use regency_workload::explain::nearest_miss;
@@ -21,23 +25,33 @@ impl<'a> Cluster<'a> {
         let shape = request.shape;
         let n_fitting = |horizon| {
             let rules = RoomRules { horizon, ..rules };
-            let without_gang = PlacementRequest::up_to(request.required, shape);
-            self.place(without_gang, rules).map_or(0, |it| it.len())
+            // The tasks are placed independently. Otherwise tasks that must start together would count as all or none.
+            let as_many_as_fit = PlacementRequest::up_to(request.required, shape);
+            self.place(as_many_as_fit, rules).map_or(0, |it| it.len())
         };
         let misses = self.misses_with(shape, rules);
-        let hosts: Vec<_> = misses
+        let mismatches_with_hosts: Vec<_> = misses
             .iter()
-            .map(|(miss, node, _)| (miss.clone(), node.host))
+            .map(|(mismatch, node, _)| (mismatch.clone(), node.host))
             .collect();
-        // An instance that must return to its persistent volumes can use only their agent, so the
-        // message is about that one.
+        // An instance that must return to its persistent volumes can use only the agent that has them. Every other
+        // agent reports `Mismatch::Volumes`, which would not help the user, so the message names the agent of the
+        // volumes instead. A volume is idle if no instance of the app uses it.
         let idle_volume = shape.volumes.as_ref().and_then(|it| it.idle.first());
         let volume_agent = idle_volume.and_then(|volume| self.state.agent(&volume.agent));
-        let are_volumes_the_obstacle = matches!(hosts.first(), None | Some((Mismatch::Volumes, _)));
+        // If there is a nearer miss, such as too little memory on the agent of the volumes, that is the better
+        // explanation. There may also be no miss at all (`None`), for example if the only agent is unavailable.
+        let are_volumes_the_obstacle = matches!(
+            mismatches_with_hosts.first(),
+            None | Some((Mismatch::Volumes, _))
+        );
         let nearest = match volume_agent {
             Some(agent) if are_volumes_the_obstacle => {
-                let is_available = misses.iter().any(|(_, node, _)| node.agent.id == agent.id);
-                let obstacle = if is_available {
+                // `misses` lists only available agents. If the agent of the volumes is among them, the volumes were not
+                // part of its free resources, so something still holds them.
+                let is_agent_available =
+                    misses.iter().any(|(_, node, _)| node.agent.id == agent.id);
+                let obstacle = if is_agent_available {
                     "and are in use"
                 } else {
                     "which is not available"
@@ -50,7 +64,7 @@ impl<'a> Cluster<'a> {
             _ => nearest_miss(
                 &shape.needs.demand,
                 shape.amounts_with_new_volumes(),
-                &hosts,
+                &mismatches_with_hosts,
             ),
         };
         Cause::Agents {
@@ -76,14 +90,16 @@ impl<'a> Cluster<'a> {
         let nodes =
             nodes.filter(|it| it.is_in_use && (it.is_attached || rules.includes_detached_agents));
         let misses = nodes.filter_map(|node| {
+            // `room_with_claims` is the free resources plus those that are kept (claimed) for waiting apps and runs.
             let room = node.room_with_claims(Horizon::Soon);
+            // The seed only chooses among the free ports, so any value will do.
             let port_seed = 0;
             let mismatch = shape.fit(node.agent, node.host, &room, port_seed).err()?;
             Some((mismatch, node, room))
         });
         let mut misses: Vec<_> = misses.collect();
-        // A greater mismatch is a nearer miss.
-        misses.sort_by(|a, b| b.0.cmp(&a.0));
+        // A greater `Mismatch` is closer to fitting, so descending order puts the nearest miss first.
+        misses.sort_by(|(left, ..), (right, ..)| right.cmp(left));
         misses
     }
 }

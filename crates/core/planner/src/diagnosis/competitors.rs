@@ -1,5 +1,6 @@
-//! The causes for tasks whose room exists, but may be offered to a framework that is not built in (an
-//! *outside* framework), or claimed by another app or run.
+//! The explanation (`Cause`) of why an app or run still waits although the cluster has unused resources (*room*) for
+//! its tasks. That room may be offered to a framework that is not built in (an *outside* framework), or reserved by the
+//! *claim* of another app or run.
 //!
 //! A request fits *soon* if it fits once outstanding offers have returned and pending kills have taken effect.
 
@@ -21,8 +22,9 @@ struct AnyClaim<'c> {
 }
 
 impl<'a> Cluster<'a> {
-    /// The cause for a request that fits soon: `Offered` if it needs resources that are offered to
-    /// outside frameworks, and otherwise `Room`.
+    /// The cause for a request that fits soon. It is `Offered` if the request needs resources that are offered to
+    /// outside frameworks. Otherwise it is `Room`, which means that nothing blocks the request except perhaps pending
+    /// kills.
     pub(super) fn room_or_offers_cause(
         &self,
         request: PlacementRequest<'_, 'a>,

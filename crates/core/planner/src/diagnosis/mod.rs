@@ -1,8 +1,12 @@
-//! The search for the reason why a *demand*, the tasks that one app or run lacks, gets no room.
+//! The search for the reason why a *demand*, the tasks that one app or run lacks, gets no *room* (unused resources).
 //!
-//! The cause is found by elimination. The demand is placed under all rules, then without the claims
-//! that keep room for others, then without quotas. The rule whose removal lets it fit is the cause.
-//! If there is none, the agents themselves are too small or too full.
+//! A *claim* keeps room for one app or run. An *assured* claim gets its room as soon as pending kills and offers have
+//! ended. A *waiting* claim gets its room only when running jobs have ended.
+//!
+//! The cause is found by elimination. The demand is placed in the planner's model of the cluster under all rules,
+//! then without the claims of others, then without quotas. The rule whose removal lets it fit is the cause. If there
+//! is no such rule, the agents themselves are too small or too full. One further placement, as if all running jobs
+//! had ended, shows whether waiting would help.
 
 mod agents;
 mod competitors;
@@ -26,30 +30,34 @@ impl<'a> Cluster<'a> {
         demand: &Demand<'a>,
         run_priority: Option<u8>,
     ) -> Diagnosis {
-        // The demand may use its own claim, and the room of the instance that it replaces. Both are
-        // freed for the diagnosis, and restored at the end.
+        // Prepare the model. The demand may use the room that is set aside for its own claim, and the room of the
+        // instance that it replaces, so both are freed for the duration of the diagnosis.
         let own_claim = self.assured_claims.get(demand.owner.as_str()).cloned();
-        if let Some((consumer, parts)) = &own_claim {
-            self.undo_set_aside_all(*consumer, parts);
+        if let Some((quota_consumer, claimed_room)) = &own_claim {
+            self.undo_set_aside_all(*quota_consumer, claimed_room);
         }
         let predecessor = demand.restart.predecessor;
         if let Some(task) = predecessor {
             self.count_as_ending(task);
         }
+        // The checks of quotas need the pool's account (its quota and usage), which the model may not have read yet.
         self.load_account(PoolName::from_role(shape.role()));
         self.mark_claims_ahead_of(&demand.owner);
+
+        // Diagnose a request for exactly the required number of tasks. `up_to` alone would be satisfied with one.
+        let n_tasks = demand.n_required();
         let request = PlacementRequest {
-            required: demand.n_required(),
+            required: n_tasks,
             is_gang: demand.is_gang,
-            ..PlacementRequest::up_to(demand.n_required(), shape)
+            ..PlacementRequest::up_to(n_tasks, shape)
         };
         let mut rules = RoomRules {
             may_borrow_guarantees: demand.may_borrow_guarantees,
             ..RoomRules::default()
         };
         if own_claim.is_some() {
-            // The demand's room is assured: it is free once pending kills and offers have ended. So the demand need not
-            // yield to claims that still wait for room, nor to the guarantees of other pools.
+            // The demand's room is already assured, so it yields only to other assured claims and to the limits of
+            // its own pool. It need not yield to waiting claims, nor to the guarantees of other pools.
             rules.claims = AvoidedClaims::Assured;
             rules.quota = EnforcedQuotas::Limits;
         }
@@ -57,11 +65,13 @@ impl<'a> Cluster<'a> {
         if demand.may_preempt && !diagnosis.cause.has_room() {
             diagnosis.n_victims = self.count_victims(request, run_priority, rules);
         }
+
+        // Restore the model: book the room that was freed above again.
         if let Some(task) = predecessor {
             self.count_as_running(task);
         }
-        if let Some((consumer, parts)) = &own_claim {
-            self.set_aside_all(*consumer, parts);
+        if let Some((quota_consumer, claimed_room)) = &own_claim {
+            self.set_aside_all(*quota_consumer, claimed_room);
         }
         diagnosis
     }
@@ -82,6 +92,8 @@ impl<'a> Cluster<'a> {
         owner: &Owner,
         rules: RoomRules<'_>,
     ) -> Diagnosis {
+        // These rules show what waiting could give. Waiting claims are ignored, because they only decide who gets the
+        // room of the jobs first.
         let after_jobs = RoomRules {
             horizon: Horizon::AfterJobs,
             claims: AvoidedClaims::Assured,
@@ -96,6 +108,8 @@ impl<'a> Cluster<'a> {
         let lasting_shortage = self.place(request, after_jobs).err();
         let fits_after_jobs = lasting_shortage.is_none();
         let cause = if let Ok(placement) = self.place(request, rules) {
+            // No rule is in the way. Either the diagnosis is that there is room, or that room is currently offered to
+            // other frameworks.
             self.room_or_offers_cause(request, &placement, rules)
         } else {
             match self.place(request, ignoring_claims) {
@@ -113,6 +127,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Finds the cause for a request that does not fit even when claims are ignored: a quota, or the agents.
     fn shortage_cause(
         &self,
         request: PlacementRequest<'_, 'a>,
@@ -138,6 +153,8 @@ impl<'a> Cluster<'a> {
                     self.agents_cause(request, ignoring_quotas)
                 }
             }
+            // `OwnGuarantee` needs no cause of its own: it arises only under the rules by which a pool preempts to
+            // get its guarantee back.
             Shortage::Agents | Shortage::OwnGuarantee => self.agents_cause(request, rules),
         }
     }

@@ -1,4 +1,7 @@
 //! The causes for tasks that a quota holds back: the limit of their pool, or the guarantees of others.
+//!
+//! A *pool* is a top-level role. Its use is taken from `used_soon`, which is what it will use once the tasks that are
+//! being killed have ended.
 
 use regency_resources::Milli;
 
@@ -19,7 +22,8 @@ impl<'a> Cluster<'a> {
     ) -> Cause {
         let account = self.account(request.pool());
         let per_task = quantities(request.shape.amounts_with_new_volumes()).get(&resource);
-        let needed = Milli(per_task.0.saturating_mul(request.required as i64));
+        let n_required_tasks = request.required as i64;
+        let needed = Milli(per_task.0.saturating_mul(n_required_tasks));
         Cause::Limit {
             pool: request.pool().to_string(),
             used: account.used_soon.get(&resource),
@@ -29,6 +33,7 @@ impl<'a> Cluster<'a> {
                 .get(&resource)
                 .copied()
                 .unwrap_or_default(),
+            // If waiting for jobs to end cannot help, the cause reports the amount that the tasks need.
             never_fits: if fits_after_jobs { None } else { Some(needed) },
             resource,
         }
@@ -45,7 +50,7 @@ impl<'a> Cluster<'a> {
             account.used_soon.get(&resource)
         });
         if holders.is_empty() {
-            // No guarantee is unused now, so name the pools whose guarantees will be once jobs have ended.
+            // All other pools use their whole guarantee now. Name those that will fall below it when their jobs end.
             holders = self.other_pools_below_guarantee(request.pool(), &resource, |account| {
                 account.used_soon.get(&resource) - account.used_by_runs.get(&resource)
             });
@@ -61,7 +66,8 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Returns the name of each such pool, and whether it lends the unused part of its guarantee.
+    /// Finds the other pools that use less of `resource` than they are guaranteed. Returns the name of each, and
+    /// whether it lends the unused part of its guarantee.
     fn other_pools_below_guarantee(
         &self,
         own_pool: PoolName<'a>,

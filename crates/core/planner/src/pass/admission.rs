@@ -1,10 +1,14 @@
-//! The admission of waiting work to the queue of a pass.
+//! The admission of waiting apps and job runs to the planner's queue.
 //!
-//! Work comes in *lanes*: queues of apps or runs whose tasks have equal needs. A lane is left out
-//! if its tasks are known to fit no agent, or if its built-in framework (its *engine*) is overloaded.
+//! In each *pass*, the planner goes over all waiting work and serves one app or run at a time, which is called a
+//! *turn*. The work comes in *lanes*: queues of apps or runs whose tasks have equal needs. Before the first turn,
+//! this module decides which lanes compete for turns. It leaves a lane out if its tasks are known to fit no agent
+//! (*node*), or if the built-in framework that launches them (its *engine*) is overloaded.
 //!
-//! The `NoFitCache` holds the tasks that fitted no agent. Each pass starts an empty one, and carries an
-//! entry over from the previous pass if the task also fits none of the agents (nodes) that have changed.
+//! The `NoFitCache` remembers the tasks that fitted no node. Each pass starts with an empty cache, and carries an
+//! entry over from the previous pass if the task also fits none of the nodes that have changed since. There are two
+//! tests for that. The cheap test compares only *amounts*, such as cpus and memory. The exact test uses the task's
+//! *shape*, which is everything that it needs of a node, including ports and constraints.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +29,8 @@ pub(super) struct OverloadedEngines {
 }
 
 impl<'a> Pass<'_, 'a> {
-    /// Adds the lanes of runs to the lanes of apps, and lets all of them compete for turns.
+    /// Adds the lanes of runs, and then lets all lanes compete for turns. The caller has already added the lanes of
+    /// apps with `add_lanes`, because some apps are served before the first turn.
     pub(super) fn enqueue_lanes(
         &mut self,
         run_lanes: Vec<Lane<'a>>,
@@ -50,8 +55,9 @@ impl<'a> Pass<'_, 'a> {
         changed
     }
 
-    /// Drops the lanes that fitted nowhere in the last pass and are too large for all changed nodes.
-    /// Their cache entries are carried over to this pass.
+    /// Applies the cheap test to the lanes of runs, before any working state is built for them. It drops the lanes
+    /// that fitted nowhere in the last pass and are too large for all changed nodes, and carries their cache entries
+    /// over.
     fn drop_oversized_lanes(
         &mut self,
         mut lanes: Vec<Lane<'a>>,
@@ -62,8 +68,8 @@ impl<'a> Pass<'_, 'a> {
             .iter()
             .map(|index| &self.cluster.nodes[*index])
             .collect();
-        // A run that may claim can reserve the room of running jobs and wait for their end. It is then
-        // too large only if it would not fit without those jobs either.
+        // If `may_claim` is set, a run can reserve (claim) the resources of running jobs and wait for those jobs to
+        // end. The run is then too large only if it would not fit without those jobs either.
         let horizon = if self.may_claim {
             Horizon::AfterJobs
         } else {
@@ -89,15 +95,16 @@ impl<'a> Pass<'_, 'a> {
             let is_app = lane.is_app();
             self.queue.lanes.push(lane);
             if is_app {
-                // Some apps are served before the first turn, such as those that run on every agent. So the
-                // missing instances of an app are loaded now.
+                // A lane reads its demands (the tasks that each app or run lacks) from an iterator, and starts before
+                // the first one. The demand of an app is read right away, because some apps are served before the first
+                // turn, such as those that run on every agent.
                 self.queue
                     .advance_to_next_demand(self.queue.lanes.len() - 1);
             }
         }
     }
 
-    /// Lets one lane compete in the roles where it may get room.
+    /// Applies the exact test to one lane, and lets the lane compete in the roles in which it may get resources.
     fn enqueue_lane(
         &mut self,
         lane_index: LaneIndex,
@@ -106,13 +113,17 @@ impl<'a> Pass<'_, 'a> {
         overloaded: OverloadedEngines,
     ) {
         let lane = &mut self.queue.lanes[lane_index];
-        // An instance that replaces another may fit in its place, which the cache does not cover.
+
+        // Step 1: mark the open roles in which the task still fits no node. This is skipped for an instance that
+        // replaces another (its predecessor): it may fit in the place of that one, which the cache does not cover.
         if lane.predecessor().is_none() {
             let no_fit_cache = &mut self.memory.no_fit_cache;
-            // This also sets `fits_nowhere_at` in each open role in which the task still fits no node.
+            // Besides filling the new cache, this call marks each such role of `lane` by setting its `fits_nowhere_at`.
             no_fit_cache.carry_over_by_shape(previous_cache, lane, &self.cluster, changed_nodes);
         }
-        // A lane that fits nowhere can only reserve (claim) the room of running jobs, or preempt them.
+
+        // Step 2: drop the marked roles, unless `may_claim` is set. With `may_claim`, a task that fits no node can
+        // still use its turn to reserve the resources of running jobs, or to preempt those jobs.
         if !self.may_claim {
             lane.open_roles
                 .retain(|open_role| open_role.fits_nowhere_at.is_none());
@@ -125,7 +136,9 @@ impl<'a> Pass<'_, 'a> {
         if lane.open_roles.is_empty() || is_engine_overloaded {
             return;
         }
-        // The account of a pool has its quota and policy, and must be loaded before it is read.
+
+        // Step 3: queue the lane in its remaining roles. If the pool (top-level role) of a role charges a price, the
+        // queue ranks lanes there by their bids. The price is in the account of the pool, which must be loaded first.
         for open_role in &lane.open_roles {
             self.cluster
                 .load_account(PoolName::from_role(open_role.role));

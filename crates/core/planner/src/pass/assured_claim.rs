@@ -3,7 +3,15 @@
 //! Say a run needs 4 cpus, of which a task that is being killed still holds 2, and an offer that will be rescinded the
 //! other 2. The run cannot launch yet, so it claims all 4, and no other work takes them as they become free.
 //!
-//! A *lane* is a queue of apps or runs with equal tasks. Its `current_demand` is the one that gets the claim.
+//! The planner makes such a claim during a *pass* over all waiting work. It first finds a *placement*, which is an
+//! agent and resources for each task, and then turns the placement into a claim.
+//!
+//! A *demand* is the tasks that one app or run lacks. Demands with equal tasks wait in a queue, called a *lane*. The
+//! functions here act on the lane's `current_demand`.
+//!
+//! Each claim is charged to a *pool*, which is a top-level role. Pools are served in order of *precedence*: first those
+//! that use less than their guaranteed resources, and then by priority. Fair shares decide among pools of equal
+//! precedence. A pool may also have a price, in which case runs bid for its room and pay from a budget.
 
 use std::cmp::Reverse;
 
@@ -27,8 +35,9 @@ impl<'a> Pass<'_, 'a> {
         roles: &[&'a str],
     ) -> Option<(&'a str, Placement)> {
         let lane = &self.queue.lanes[lane_index];
-        // `may_claim` is false in a cluster without pools. An instance that replaces a serving one claims room even
-        // there, since the old instance is stopped before the new one launches.
+        // Normally a demand needs `may_claim`, which is set if the cluster uses pools and all waiting runs are known.
+        // The exception is an instance that replaces a serving one, its predecessor. It may always claim room, since
+        // the predecessor is stopped before the new instance launches.
         let replaces_instance = lane.predecessor().is_some();
         if !self.may_claim && !replaces_instance {
             return None;
@@ -62,6 +71,9 @@ impl<'a> Pass<'_, 'a> {
     }
 
     /// Turns a placement into an assured claim, and charges it to the demand's budget and fair share.
+    ///
+    /// To be fair to other pools, the claim may cover only the first tasks of the placement. The others are *deferred*
+    /// to the next pass. Their room is not stored in the claim, but no other work gets it during this pass.
     pub(super) fn make_assured_claim(
         &mut self,
         lane_index: LaneIndex,
@@ -73,7 +85,10 @@ impl<'a> Pass<'_, 'a> {
         let Some(demand) = &lane.current_demand else {
             return;
         };
+        // The pool whose quota is charged, and whether it is charged for an app or for a run.
         let consumer = lane.consumer(role);
+
+        // Step 1: decide how many of the placed tasks the claim covers.
         let n_claimed = match source {
             // Other tasks are killed for this room, so all of it is claimed.
             RoomSource::Preemption => placement.len(),
@@ -84,9 +99,10 @@ impl<'a> Pass<'_, 'a> {
         };
         let (claimed_tasks, deferred_tasks) = placement.split_at(n_claimed);
 
-        // In a pool with a price, a run bids for its tasks, and its budget pays for the claimed ones.
+        // Step 2: if the pool has a price, pay for the claimed tasks from the budget of the run.
         let bid = match lane.bid_in(role) {
             BidStatus::Priced(bid) => Some(bid),
+            // A run that cannot afford the pool gets no placement there, so only `Free` is expected here.
             BidStatus::Free | BidStatus::Unaffordable => None,
         };
         if let Some(bid) = bid
@@ -95,24 +111,29 @@ impl<'a> Pass<'_, 'a> {
             bidder.pay(role, bid.rate, n_claimed);
         }
 
-        // If 8 tasks fit and 4 are claimed, the stored claim has the room of 4. The room of all 8 is set aside for the
-        // rest of this pass, so that pools of lower precedence cannot take that of the deferred tasks.
+        // Step 3: record the claim. An instance that replaces another takes over the resources of that predecessor, so
+        // it claims only what it needs beyond them.
         let claimed_room = self.room_needed_beyond_predecessor(lane_index, claimed_tasks);
         let whole_room = self.room_needed_beyond_predecessor(lane_index, placement);
+        // Other apps and runs are kept out of the whole room. Otherwise pools of lower precedence could take the room
+        // of the deferred tasks.
         self.cluster.set_aside_all(consumer, &whole_room);
         // An earlier claim, with which the same app or run waited for tasks of jobs to end, is no longer needed.
         self.cluster
             .release_waiting_claim_of(&demand.owner, &whole_room);
         self.decisions
             .add_assured_claim(demand, role, claimed_room, bid, source);
-
-        // The bid for the tasks that got no claim counts towards the price that others pay.
+        // If the run has bid for more tasks than it has claimed, its bid also counts as a losing bid. The highest losing
+        // bid sets the price that the other winners in the pool pay.
         if let Some(bid) = bid
             && n_claimed < bid.n_tasks
         {
             self.decisions
                 .record_losing_bid(consumer.pool, &demand.owner, bid);
         }
+
+        // Step 4: update the allocator, which makes the offers to other frameworks and keeps its own accounts. It must
+        // not offer the room of the deferred tasks, but only the claimed tasks count towards fair shares.
         for (node_index, resources) in deferred_tasks {
             let agent = &self.cluster.nodes[*node_index].agent.id;
             self.allocator.withhold_from_offers(role, agent, resources);

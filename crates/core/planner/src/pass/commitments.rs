@@ -1,7 +1,17 @@
-//! The commitments that a pass starts from: outstanding offers, running tasks of jobs, and the
-//! stored claims of runs. They are added to the model before any new room is given out.
+//! The first step of a planner pass, which accounts for the resources that earlier passes have given out.
 //!
-//! Offers go to the engines, which are the built-in frameworks of apps and jobs, or to outside frameworks.
+//! In a *pass*, the planner finds room for the waiting apps and runs of jobs. It works on `self.cluster`, its *model*
+//! of the agents and of the *pools* (top-level roles with their quotas). The pass first adds these commitments to the
+//! model, because it could otherwise give out the same resources twice:
+//!
+//! - the outstanding offers to the *engines*, which are the built-in frameworks of apps and jobs;
+//! - the running tasks of jobs;
+//! - the *claims* of runs, which are stored records that keep resources for a run that cannot launch yet.
+//!
+//! What an app or run is about to get through an offer or a claim is also noted in the queue as *promised* to it.
+//!
+//! All other frameworks are *outside* frameworks. This step notes in which pools they wait for resources, and which
+//! offers they have held for too long.
 
 use regency_state::model::Claim;
 use regency_workload::framework::JOBS;
@@ -53,30 +63,37 @@ impl<'a> Pass<'_, 'a> {
         backlogs
     }
 
-    /// Marks the offers of outside frameworks that work has awaited for `OFFER_WAIT_MAX`. A claim of a
-    /// higher pool may rescind them.
+    /// Marks an offer to an outside framework as overdue if an app or run has waited `OFFER_WAIT_MAX` for its
+    /// resources. The pass may rescind such an offer for a pool that ranks at least as high as the offer's pool. Pools
+    /// are ranked by guarantee, priority and share.
     pub(super) fn mark_overdue_offers(&mut self) {
         let awaited = self.previous_timers.awaited_offers.iter();
         let overdue = awaited.filter(|(_, since)| self.now.since(**since) >= OFFER_WAIT_MAX);
         self.cluster.overdue_offers = overdue.map(|(id, _)| *id).collect();
     }
 
-    /// Adds the tasks and the claims of runs, and the outside frameworks that compete with them.
+    /// Adds the tasks and the claims of runs to the model, and the outside frameworks that compete with them.
+    ///
+    /// `runs` is the job engine's report of its waiting and running runs, if it has made one. `uses_pools` is true if a
+    /// pool is configured or the runs use the features of pools.
     pub(super) fn add_runs(&mut self, runs: Option<&mut RunDemands<'a>>, uses_pools: bool) {
         let state = self.cluster.state;
         let is_of_run = |claim: &&'a Claim| JOBS.has_id(claim.framework.as_str());
         let Some(runs) = runs else {
-            // The job engine has not reported which runs still wait, so all their claims stay.
+            // It is unknown which runs still wait, so their claims stay stored, and are neither renewed nor released.
             for claim in state.claims().map(AsRef::as_ref).filter(is_of_run) {
                 self.cluster.add_claim(claim);
                 self.decisions.leave_untouched(claim);
             }
             return;
         };
+        // The queue uses the number of running tasks of each submitter to favour those who have fewer.
         self.queue.n_running = std::mem::take(&mut runs.n_running);
+        // Running tasks are added as candidates for preemption, which is a feature of pools.
         if uses_pools && let Some(list_active_runs) = &runs.list_active_runs {
             self.cluster.add_runs(&list_active_runs(), self.now);
         }
+        // Stored claims hold resources whether or not pools are in use.
         for claim in runs.claims.iter().copied() {
             self.add_run_claim(claim);
         }
@@ -85,9 +102,11 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// Adds the stored claim of a run to the model, if it is still valid. If it is also assured (its
-    /// resources are free, or their tasks are being killed), it stays stored and counts as promised to
-    /// the run. An invalid claim is not retained, so the end of the pass releases it.
+    /// Adds the stored claim of a run to the model, if it is still valid. The end of the pass releases an invalid
+    /// claim.
+    ///
+    /// A claim is *assured* if its resources are free, or the tasks that use them are being killed. Such a claim counts
+    /// as promised to the run, and is *retained*: the pass renews it, and offers its resources once they are free.
     fn add_run_claim(&mut self, claim: &'a Claim) {
         let framework = self.cluster.state.framework(&claim.framework);
         let has_role =
@@ -95,9 +114,12 @@ impl<'a> Pass<'_, 'a> {
         if !has_role {
             return;
         }
+        // The model refuses a claim that has become invalid, for example because one of its agents takes no more tasks.
         let is_added = self.cluster.add_claim(claim);
         if is_added && claim.is_assured {
             self.decisions.retain_run_claim(claim);
+            // The cpus are enough to tell how many tasks the claim covers: the pass divides them by the cpus of one
+            // task.
             let cpus = claim
                 .parts
                 .values()
@@ -115,6 +137,7 @@ impl<'a> Pass<'_, 'a> {
         let state = self.cluster.state;
         for member in memberships(state) {
             let pool = PoolName::from_role(member.pool);
+            // The account of a pool is the model's record of its quota and of the resources that it uses.
             self.cluster.load_account(pool);
             // A framework that has declined nothing may take whatever becomes free.
             let has_declined_nothing = member.framework.filters.is_empty();

@@ -1,8 +1,15 @@
-//! The end of a pass, in which the planner hands out room (free resources) to waiting apps and runs: the offers of the
-//! remaining room, and the pause before the next pass.
+//! The last step of a *pass*, the round in which the planner hands out *room* (unused resources) to apps and runs.
 //!
-//! The *engines* are the built-in frameworks of apps and jobs; all others are *outside* frameworks.
-//! An engine has a *backlog* if it has too many unanswered offers to get more.
+//! After the apps and runs have had their turns, the planner does three things here.
+//!
+//! First, it drops outdated *waiting claims*. Such a claim is a stored record that collects the room of ending tasks
+//! for the app or run that is first in the queue of a *pool* (top-level role). Each pool has at most one.
+//!
+//! Second, it chooses the pause before the next pass. The pause is short if this pass has left something undecided.
+//!
+//! Third, it offers the remaining room to *outside* frameworks: all but the two built-in *engines*, which launch apps
+//! and runs. It holds that room back while the engines still need it, for example because an engine has a *backlog*:
+//! too many unanswered offers to get more in this pass.
 
 use regency_types::{ClusterTime, DurationMs};
 
@@ -15,7 +22,8 @@ use super::{OFFER_WAIT_MAX, Pass, PoolProgress};
 const BACKLOG_WAIT_MAX: DurationMs = DurationMs::from_secs(1);
 /// The pause after a pass that has left something for the next one to decide.
 const URGENT_PAUSE: DurationMs = DurationMs(10);
-/// The pause after a pass in which work has recently begun to wait for offers to return.
+/// The pause while an app or run waits for an outside framework to give back room that was offered to it. It is a
+/// fraction of the time limit of that wait, so that a pass follows soon after the limit is reached.
 const OFFER_WAIT_PAUSE: DurationMs = DurationMs(OFFER_WAIT_MAX.0 / 4);
 /// The pause after any other pass.
 const DEFAULT_PAUSE: DurationMs = DurationMs::from_secs(1);
@@ -34,22 +42,27 @@ impl Pass<'_, '_> {
     /// Drops the waiting claims that are no longer needed, lets the allocator offer the remaining
     /// room, and chooses the pause before the next pass.
     pub(super) fn finish(mut self, coverage: PassCoverage) -> PassResult {
+        // A claim can be judged outdated only if its owner has had the chance to confirm it in this pass.
         let has_seen_all_work =
             coverage.is_complete && !coverage.has_backlog && coverage.are_runs_known;
         if has_seen_all_work {
             self.drop_outdated_waiting_claims();
         }
+
         // Room that this pass has set aside may be free again in the next, which must look at those agents again.
-        let nodes = self.cluster.changed_nodes.iter();
-        self.memory.changed_agents = nodes
+        // This pass refers to agents by their index in `nodes`, but the next one needs their ids.
+        let changed_nodes = self.cluster.changed_nodes.iter();
+        self.memory.changed_agents = changed_nodes
             .map(|node| self.cluster.nodes[*node].agent.id.clone())
             .collect();
         if self.decisions.n_launches > 0 {
             self.memory.last_launch = self.now;
         }
-        let is_backlog_moving =
-            coverage.has_backlog && self.now.since(self.memory.last_launch) < BACKLOG_WAIT_MAX;
-        let engines_need_more = !coverage.is_complete || is_backlog_moving;
+
+        // An engine with a backlog will soon take more room, provided that tasks are still being launched.
+        let has_launched_recently = self.now.since(self.memory.last_launch) < BACKLOG_WAIT_MAX;
+        let engines_need_more =
+            !coverage.is_complete || (coverage.has_backlog && has_launched_recently);
         let pause = if engines_need_more || self.has_deferred_decisions() {
             URGENT_PAUSE
         } else if self.has_recent_offer_wait() {
@@ -57,6 +70,9 @@ impl Pass<'_, '_> {
         } else {
             DEFAULT_PAUSE
         };
+
+        // While the engines need more room, the rest is not offered. Otherwise outside frameworks would hold it when
+        // the next pass comes to the work that this one has left out.
         let outside_offers = if engines_need_more {
             self.allocator.finish_without_further_offers()
         } else {
@@ -69,15 +85,16 @@ impl Pass<'_, '_> {
         result
     }
 
-    /// A pool has at most one waiting claim, which collects the room of ending tasks for the app or run that is first
-    /// in its queue. This drops the claims whose owner is no longer first. If a pool reached its limit of failed
-    /// searches for room before the pass knew who is first, its claim stays.
+    /// Drops each waiting claim whose owner is no longer first in the queue of its pool.
+    ///
+    /// A pass stops searching for room for a pool after too many failed searches. If that happened before the pass
+    /// found out who is first, the claim stays, since its owner may still be first.
     fn drop_outdated_waiting_claims(&mut self) {
         self.cluster.waiting_claims.retain(|pool, claim| {
-            let was_cut_short = |progress: &PoolProgress<'_>| {
+            let may_still_be_first = |progress: &PoolProgress<'_>| {
                 progress.has_skipped_search && !progress.is_waiting_claim_decided
             };
-            claim.is_first_in_pool || self.pools.get(pool).is_some_and(was_cut_short)
+            claim.is_first_in_pool || self.pools.get(pool).is_some_and(may_still_be_first)
         });
     }
 
@@ -93,7 +110,9 @@ impl Pass<'_, '_> {
         has_released_room || has_postponed_claims || timers.unseen_ends.values().any(is_withheld)
     }
 
-    /// Whether any wait for the offers of outside frameworks is younger than `OFFER_WAIT_MAX`.
+    /// Whether an app or run has been waiting, for less than `OFFER_WAIT_MAX`, for room that is offered to an outside
+    /// framework. That includes an app that fits elsewhere, but waits because the offered agent is better: it has fewer
+    /// of the app's instances.
     fn has_recent_offer_wait(&self) -> bool {
         let timers = &self.memory.timers;
         let mut wait_starts = timers

@@ -1,8 +1,16 @@
-//! The state of one lane during a pass, one run of the planner over all waiting work.
+//! The state that the planner keeps for one queue of waiting work during a *pass*, in which it goes once over all such
+//! queues and finds resources (*room*) for them.
 //!
-//! A *demand* is the tasks that one app or run lacks. A *lane* is a queue of demands whose tasks
-//! have the same *shape*: they need the same of an agent. A lane serves one demand at a time.
-//! It either launches one task directly, or first gets a *claim*, which keeps room on agents for its tasks.
+//! A *demand* is the tasks that one app, or one run of a job, lacks. A *lane* is a queue of demands whose tasks need
+//! the same of an agent. A *shape* describes those needs in one role, so a lane that may run in several roles has a
+//! shape for each. A *node* is the planner's model of an agent.
+//!
+//! Where an app's next instance may go also depends on where its other instances are. So an app's shape includes their
+//! locations. During the pass, the *planned tasks* are added to it: those that have room but are not launched yet.
+//!
+//! A lane serves one demand at a time. It either launches one task directly, or first gets a *claim*, which keeps room
+//! on agents for its tasks. If the pool (the top-level role) has a price, a run must *bid* for the room from its
+//! budget.
 
 use std::iter::Peekable;
 
@@ -18,43 +26,55 @@ use crate::shape::Shape;
 
 /// A lane while it is being served.
 pub(super) struct LaneState<'a> {
-    /// A hash that changes whenever the shape does.
+    // These fields describe the lane, and stay the same throughout the pass.
+    /// A hash that identifies the lane's shapes as `build_shape` returns them, before any planned tasks are added.
     pub(super) shape_digest: u128,
+    /// Builds the shape for a role, or returns `None` if the lane cannot run in that role.
+    build_shape: Box<dyn Fn(&'a str) -> Option<Shape<'a>> + 'a>,
+    /// All roles in which the lane may run, the preferred one first.
     pub(super) roles: &'a [String],
     /// The cpus, mem, disk and gpus that one task needs at least.
     pub(super) amounts: [Milli; 4],
     /// `None` for an app.
     pub(super) run_priority: Option<u8>,
     pub(super) submitter: Option<&'a str>,
-    /// The roles in which the lane still competes in this pass.
-    pub(super) open_roles: Vec<OpenRole<'a>>,
+    /// No demand of the lane has an earlier place in the order of submission.
+    pub(super) lowest_sequence: u64,
+
+    // These fields track how far the pass has got in the lane's queue.
+    /// Demands are read lazily, because many lanes never get a turn.
+    pub(super) has_read_first_demand: bool,
     /// The demand being served, less the tasks that have got room. `None` before the first and after the last.
     pub(super) current_demand: Option<Demand<'a>>,
+    pub(super) further_demands: Peekable<Box<dyn Iterator<Item = Demand<'a>> + 'a>>,
+
+    // These fields track the search for room.
+    /// Those of `roles` in which the lane still competes in this pass.
+    pub(super) open_roles: Vec<OpenRole<'a>>,
     /// The room that earlier passes have given the current demand.
     pub(super) promised: PromisedRoom,
     /// The resources that an app keeps for its restarting instances, one entry for each.
     pub(super) kept_room: Placement,
-    /// Whether the shapes count instances of an app that are planned or offered, but not launched yet.
+    /// Whether planned tasks of an app were added to the shapes in `open_roles`. If so, `shape_digest` no longer
+    /// identifies those shapes, and a finding that the lane fits nowhere must not be cached under it.
     pub(super) has_planned_tasks: bool,
-    /// Demands are read lazily, because many lanes never get a turn.
-    pub(super) has_read_first_demand: bool,
-    /// No demand of the lane has an earlier place in the order of submission.
-    pub(super) lowest_sequence: u64,
-    pub(super) further_demands: Peekable<Box<dyn Iterator<Item = Demand<'a>> + 'a>>,
-    build_shape: Box<dyn Fn(&'a str) -> Option<Shape<'a>> + 'a>,
 }
 
 /// A role in which a lane still competes, with the results that the pass has cached for that role.
 pub(super) struct OpenRole<'a> {
     pub(super) role: &'a str,
-    /// How far ahead the lane is known to fit no agent: soon, or even after all jobs have ended. `None`
-    /// if it may fit.
+    /// Set once a task of the lane is known to fit on no agent. With `Soon`, it will not fit when pending offers and
+    /// kills have ended; with `AfterJobs`, not even when all running jobs have ended too. `None` if it may fit.
     pub(super) fits_nowhere_at: Option<Horizon>,
     /// Built when it is first needed.
     pub(super) shape: Option<Shape<'a>>,
     /// The nodes that may have room for it now; `None` until they are ranked.
     pub(super) ranked_nodes: Option<NodeQueue<NodeRank>>,
-    /// The fewest instances of the same app on a node that would have room if its offers returned.
+    /// The lowest number of the app's instances on any node that would have room if it were not on offer to another
+    /// framework.
+    ///
+    /// This helps to spread the app. For example, if the best free node has two instances and a node on offer has none,
+    /// the launch waits briefly for that offer to end.
     pub(super) fewest_instances_on_offered_node: Option<usize>,
 }
 
@@ -131,7 +151,7 @@ impl<'a> LaneState<'a> {
             .retain(|open_role| !roles.contains(&open_role.role));
     }
 
-    /// How far ahead the tasks are known to fit no agent in a role; `None` if they may fit.
+    /// The `fits_nowhere_at` of a role; `None` if the tasks may fit, or the role is closed.
     pub(super) fn no_fit_horizon(&self, role: &str) -> Option<Horizon> {
         self.open_role(role)?.fits_nowhere_at
     }
@@ -154,6 +174,8 @@ impl<'a> LaneState<'a> {
             let Some(shape) = &mut open_role.shape else {
                 continue;
             };
+            // Only the shape of an app tracks instances. (`self.is_app()` cannot be called while `open_roles` is
+            // borrowed.)
             let is_shape_of_app = shape.instances.is_some();
             if !is_shape_of_app {
                 continue;
@@ -184,6 +206,7 @@ impl<'a> LaneState<'a> {
         {
             shape.record_placed_task(node.agent, node.host, resources);
         }
+        // Only an app's shape counts the instances on each agent, so the flag stays unset for a run.
         self.has_planned_tasks |= self.is_app();
     }
 
@@ -245,7 +268,9 @@ impl<'a> LaneState<'a> {
     }
 }
 
-/// The tasks of a demand that one claim can have.
+/// The number of a demand's tasks that one claim can have. A gang starts together, so it claims all of them. Any other
+/// demand claims no more than one log entry can launch (`batch_max`), and no more than the number of agents that a
+/// claim may span, since each task may land on a different agent.
 fn n_claimable_tasks(demand: &Demand<'_>) -> usize {
     if demand.is_gang {
         demand.count

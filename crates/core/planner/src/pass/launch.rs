@@ -1,7 +1,14 @@
-//! The first step of a turn: the launch of one task on the best node that has room now. The plan
-//! offers exactly the task's resources to the built-in framework of apps or of jobs.
+//! The launch of one task on the best node (the planner's model of an agent) that has room now.
 //!
-//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks.
+//! A *pass* is one run of the planner over all waiting work. A *demand* is the tasks that one app or run lacks, and a
+//! *lane* is a queue of demands whose tasks have the same *shape*, which means that they need the same of an agent.
+//! A lane's *open roles* are the roles in which it still competes in this pass.
+//!
+//! When it is a lane's turn, the pass first tries to launch one task of its current demand. To do so, it plans an offer
+//! of exactly the task's resources to the built-in framework of apps or of jobs, and counts them as used.
+//!
+//! The launch of an app's instance may be postponed in order to spread the app. That happens if a node with fewer of
+//! its instances lacks room only because the room is offered to an *outside* framework, one that is not built in.
 
 use regency_resources::Resources;
 use regency_state::quota_amounts;
@@ -36,12 +43,13 @@ impl<'a> Pass<'_, 'a> {
             return LaunchResult::NoRoom;
         };
         let lane = &self.queue.lanes[lane_index];
+        // The search finds a node only for a lane with a single role, so the first open role is `role`.
         let (Some(demand), Some(open_role)) = (&lane.current_demand, lane.open_roles.first())
         else {
             return LaunchResult::NoRoom;
         };
-        // Another node may have fewer instances of the app, while its room is offered to an outside
-        // framework. To spread the app, the launch waits briefly for that offer to return.
+        // The search has also noted the app's lowest instance count among the nodes whose room is offered to outside
+        // frameworks. If that is lower than on the chosen node, the launch waits briefly for those offers to return.
         let node = &self.cluster.nodes[node_index];
         if let Some(shape) = &open_role.shape
             && let Some(fewest_instances) = open_role.fewest_instances_on_offered_node
@@ -72,6 +80,9 @@ impl<'a> Pass<'_, 'a> {
     }
 
     /// The best node on which one task can launch now, and the resources that the task takes there.
+    ///
+    /// For an app, the search has a second result, which it stores in the lane's open role as
+    /// `fewest_instances_on_offered_node`. An *offered node* lacks room only because of offers to outside frameworks.
     fn search_node_for_launch(
         &mut self,
         lane_index: LaneIndex,
@@ -79,6 +90,7 @@ impl<'a> Pass<'_, 'a> {
     ) -> Option<(NodeIndex, Resources)> {
         let rules = self.room_rules(lane_index).for_launch();
         let lane = &mut self.queue.lanes[lane_index];
+        // `fits_nowhere_at` is set if an earlier search has shown that the task fits on no node.
         let fits_nowhere = lane.open_role(role)?.fits_nowhere_at.is_some();
         // Some demands, such as gangs, never launch in this step. They first get a claim, which keeps
         // room for them on named agents.
@@ -137,11 +149,11 @@ impl<'a> Pass<'_, 'a> {
         if lane.is_run() {
             *self.queue.n_running.entry(lane.submitter).or_default() += 1;
         }
-        let engine = lane
+        let built_in_framework = lane
             .current_demand
             .as_ref()
             .map(|demand| demand.owner.framework());
-        if let Some(framework) = engine.and_then(|engine| engine.current(self.cluster.state)) {
+        if let Some(framework) = built_in_framework.and_then(|it| it.current(self.cluster.state)) {
             let agent = &self.cluster.nodes[node_index].agent.id;
             self.allocator.charge(&framework.id, role, agent, resources);
         }
@@ -185,6 +197,7 @@ impl<'a> NodeSearch<'_, 'a> {
             let fit = cluster.fit(node_index, shape, &room, self.seed);
             let is_app = shape.instances.is_some();
             if fit.is_err() && is_app && self.has_offered_room(node_index, open_role.role, shape) {
+                // This node is rejected below, but `launch` may decide to wait for it.
                 let n_app_instances = rank(node_index).n_app_instances;
                 let fewest = open_role
                     .fewest_instances_on_offered_node

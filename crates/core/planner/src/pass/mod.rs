@@ -1,7 +1,15 @@
 //! The working state of one pass of the planner over all waiting apps and runs.
 //!
-//! A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal tasks.
-//! A *claim* is a stored record that keeps resources of agents for a demand that cannot launch yet.
+//! In a pass, the planner decides where the missing tasks of apps and of job runs go. It works on a model of the
+//! cluster, in which each agent is a *node* and unused resources are *room*. This file has the state that the steps of
+//! a pass share, and three calculations about room that several steps need.
+//!
+//! - A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal tasks.
+//! - A *placement* gives the node and the resources for each of a demand's tasks.
+//! - A *claim* is a stored record that keeps room for a demand that cannot launch yet.
+//! - A *search* looks for room that such a demand can get later (steps 4b to 4e).
+//! - A *pool* is a top-level role. The allocator gives *turns* to roles, and each turn serves one demand.
+//! - An *outside framework* is one that is not built in.
 //!
 //! | order | module | step |
 //! |---|---|---|
@@ -70,7 +78,7 @@ struct Pass<'p, 'a> {
     allocator: Turns<'p>,
     queue: LaneQueue<'a>,
     pools: BTreeMap<PoolName<'a>, PoolProgress<'a>>,
-    /// The failed searches after which a pool's other lanes are skipped.
+    /// The number of searches that may fail for one pool in this pass. After that, its demands get no more searches.
     failed_searches_max: usize,
     /// The timers that the last pass left. Those of this pass are in `memory`.
     previous_timers: Timers,
@@ -112,7 +120,8 @@ impl Pass<'_, '_> {
         }
     }
 
-    /// The resources of a placement by node, minus those that the replaced instance will free.
+    /// The room that a placement needs on each node. If the lane's current demand replaces a running app instance, its
+    /// *predecessor*, the resources of that instance are subtracted, because they become free when it stops.
     fn room_needed_beyond_predecessor(
         &self,
         lane_index: LaneIndex,

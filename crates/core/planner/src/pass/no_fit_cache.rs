@@ -1,11 +1,16 @@
 //! A cache of the tasks that fit no agent.
 //!
-//! Without it, every pass of the planner would try all waiting work on every agent. With it, a pass
-//! tries only the agents that have changed, and carries the entry over if the task still does not fit.
+//! A *lane* is a queue of waiting apps or runs, its *demands*, whose tasks have the same *shape*: they need the same of
+//! an agent. A *node* is the planner's model of an agent. A [`Horizon`] is the time for which room is planned: now,
+//! soon, or after all jobs have ended. A later horizon has more room, so a shape that does not fit then does not fit
+//! earlier.
 //!
-//! A *lane* is a queue of waiting work whose tasks have the same *shape*: they need the same of an
-//! agent. A [`Horizon`] is the time for which room is planned: now, soon, or after all jobs have ended. A later
-//! one has more room, so a shape that does not fit then does not fit earlier.
+//! Each pass of the planner fills a new cache. It *carries over* an entry of the previous cache if the task fits none
+//! of the nodes that have changed since then. Otherwise every pass would have to try all waiting work on every node.
+//!
+//! There are two ways to carry entries over. `carry_over_by_amounts` compares only scalar amounts such as cpus and
+//! memory, which lets the pass drop a lane cheaply. `carry_over_by_shape` makes the full test for the lanes that
+//! remain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +48,7 @@ impl NoFitCache {
             let Some(cached_horizon) = previous.0.get(&key).copied() else {
                 return FitVerdict::MayFit;
             };
+            // An entry for an earlier horizon proves nothing: a task that does not fit now may still fit later.
             if cached_horizon < horizon {
                 return FitVerdict::MayFit;
             }
@@ -57,8 +63,8 @@ impl NoFitCache {
         FitVerdict::FitsNowhere
     }
 
-    /// For each role in which the lane still competes, carries over the entry if the shape fits none of the changed
-    /// nodes, and notes that in the lane.
+    /// For each of the lane's `open_roles`, the roles in which it still competes in this pass, carries over the entry
+    /// if the shape fits none of the changed nodes. Also sets `fits_nowhere_at` of that role.
     pub(super) fn carry_over_by_shape<'a>(
         &mut self,
         previous: &Self,
@@ -80,7 +86,8 @@ impl NoFitCache {
                 .copied()
                 .filter(may_have_room)
                 .peekable();
-            // The shape is built only if a changed node passes the cheap test of `may_have_room`.
+            // The shape is built only if a changed node passes the cheap test of `may_have_room`. It leaves out the
+            // instances that are planned but not yet launched, because the key of the entry does not cover them.
             let fits_changed_node = nodes.peek().is_some()
                 && lane
                     .shape_without_planned_tasks(role)
@@ -103,9 +110,9 @@ impl NoFitCache {
         let key = key(lane, role);
         // Two things affect the fit but are not part of the key: tasks that are planned but not launched,
         // and a predecessor, the instance to be replaced.
-        let is_cacheable = !lane.has_planned_tasks
-            && lane.current_demand.is_some()
-            && lane.predecessor().is_none();
+        let key_determines_fit = !lane.has_planned_tasks && lane.predecessor().is_none();
+        let has_task_to_place = lane.current_demand.is_some();
+        let is_cacheable = key_determines_fit && has_task_to_place;
         if !is_cacheable {
             return;
         }
@@ -134,7 +141,8 @@ fn key(lane: &LaneState<'_>, role: &str) -> ShapeKey {
     (lane.shape_digest, index.unwrap_or_default())
 }
 
-/// Whether one task fits on any of `nodes`. Claimed room counts as free, and quotas are ignored.
+/// Whether one task fits on any of `nodes`, ignoring quotas. Room that other work has claimed counts as free:
+/// `room_with_claims` is the unclaimed room plus the claimed room.
 fn fits_any(
     cluster: &Cluster<'_>,
     mut nodes: impl Iterator<Item = NodeIndex>,
@@ -143,7 +151,8 @@ fn fits_any(
 ) -> bool {
     nodes.any(|node_index| {
         let node = &cluster.nodes[node_index];
-        node.is_in_use && cluster.task_fits(node_index, shape, &node.room_with_claims(horizon))
+        let accepts_tasks = node.is_in_use;
+        accepts_tasks && cluster.task_fits(node_index, shape, &node.room_with_claims(horizon))
     })
 }
 

@@ -1,8 +1,14 @@
-//! Waiting for room that is on offer to *outside* frameworks, those that are not built in.
+//! The step of the planner in which an app or run waits for resources that are on offer to other frameworks.
 //!
-//! In a pass of the planner, apps and runs take turns. Each turn serves the first *demand* of a *lane*, a queue of apps
-//! or runs with equal tasks. If the demand would fit once those offers have returned, the room is set aside for the
-//! rest of the pass. Unlike a *claim*, which keeps room across passes, this is not stored.
+//! For example, an app needs 2 cpus, and the only unused cpus are on offer to an *outside* framework, one that is not
+//! built in. That framework may soon decline them. So instead of preempting a job, the planner marks the offer as
+//! awaited, and keeps this *room* (the resources that the app needs) from all other work.
+//!
+//! That lasts for one *pass*, in which the planner goes over all waiting work. The wait is not stored in the replicated
+//! state, so the next pass decides again.
+//!
+//! In the code, a *demand* is the tasks that one app or run lacks. Demands with equal tasks queue in a *lane*, and the
+//! lanes take turns. A *node* is the planner's model of an agent, and a *pool* is a top-level role with its quota.
 
 use super::Pass;
 use super::decisions::ExhaustedQuota;
@@ -14,7 +20,8 @@ use crate::remaining_quota::{RemainingQuota, Shortage};
 use crate::shape::quantities;
 
 impl<'a> Pass<'_, 'a> {
-    /// The first role in which a demand fits once offers have returned and agents have attached.
+    /// Returns the first of `roles` in which the lane's demand would fit once the offers have returned, and where it
+    /// would fit. Agents that have yet to connect to this leader count too, since their room is also worth waiting for.
     pub(super) fn place_for_offer_wait(
         &self,
         lane_index: LaneIndex,
@@ -39,29 +46,40 @@ impl<'a> Pass<'_, 'a> {
     ) {
         let lane = &self.queue.lanes[lane_index];
         let consumer = lane.consumer(role);
-        // Offers count against quotas, so even those on other nodes can be in the way. `placement` assumes that they have
-        // returned; `for_launch` shows the quota as it is while they are out.
-        let rules_of_placement = self.room_rules(lane_index).for_waiting();
-        let rules_now = rules_of_placement.for_launch();
-        let quota_now = RemainingQuota::new(&self.cluster, consumer.pool, rules_now);
+
+        // First, wait for the offers that use up the quota. An offer counts against quotas, so it can block the launch
+        // even if it is on another node.
+        //
+        // `placement` was found under these rules, which assume that all offers have returned.
+        let placement_rules = self.room_rules(lane_index).for_waiting();
+        // `for_launch` keeps the same agents in view, but looks at the present, in which the offers still count. If the
+        // quota is too small under these rules, offers may be in the way.
+        let immediate_launch_rules = placement_rules.for_launch();
+        let quota_now = RemainingQuota::new(&self.cluster, consumer.pool, immediate_launch_rules);
         if let Err(shortage) = quota_now.check(&quantities(lane.amounts)) {
             let quota = match shortage {
                 Shortage::Limit(_) => ExhaustedQuota::LimitOf(consumer.pool),
+                // The pool is within its limit, but the free resources are kept for the guarantees of other pools.
                 _ => ExhaustedQuota::Guarantees,
             };
             self.wait_for_offers_that_exhaust(quota);
         }
-        // An instance that replaces another need not wait for the room that the old one will free.
+
+        // Second, wait for the offers on the chosen nodes, and set their room aside. An instance that replaces another
+        // need not wait for the room that the old one will free.
         let room = self.room_needed_beyond_predecessor(lane_index, placement);
         self.keep_overlapping_waiting_claim(lane_index, consumer.pool, &room);
         for (node_index, resources) in room {
             self.wait_for_offers_on(node_index);
+            // Keep the room from the apps and runs that have later turns.
             self.cluster.set_aside(consumer, node_index, &resources);
+            // The allocator has its own accounts. Keep it from offering the room to outside frameworks.
             let agent = &self.cluster.nodes[node_index].agent.id;
             self.allocator.withhold_from_offers(role, agent, &resources);
         }
     }
 
+    /// Waits for the offers on every node that has an outside offer which counts against `quota`.
     fn wait_for_offers_that_exhaust(&mut self, quota: ExhaustedQuota<'a>) {
         let is_first_in_pass = self.decisions.awaited_quotas.insert(quota);
         if !is_first_in_pass {
@@ -79,9 +97,14 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// Keeps the pool's claim on room that running jobs will free, if the claim's owner now awaits offers on the same
-    /// nodes. Otherwise a demand with an earlier turn would await that room in the next pass, and the claim would have
-    /// to be made again.
+    /// Keeps the pool's waiting claim if it belongs to the lane's demand and shares a node with `awaited_room`.
+    ///
+    /// A *waiting claim* is a stored record that keeps room for a demand while running jobs end. Each pool has at most
+    /// one. It is dropped at the end of a pass unless the pass has confirmed that its owner is still first in the
+    /// pool's queue.
+    ///
+    /// A wait for offers cannot replace the claim, because it protects the room only from later turns of this pass.
+    /// Without the claim, a demand that is served earlier in the next pass could set the same room aside for itself.
     fn keep_overlapping_waiting_claim(
         &mut self,
         lane_index: LaneIndex,
@@ -93,14 +116,15 @@ impl<'a> Pass<'_, 'a> {
             && claim.owner == demand.owner
             && claim.parts.keys().any(|it| awaited_room.contains_key(it))
         {
-            // A pool has only one such claim. With these flags it outlasts the pass, and no later turn takes it.
+            // Confirm that the owner is still first in its pool's queue.
             claim.is_first_in_pool = true;
+            // This prevents a demand with a later turn from replacing the claim with its own.
             self.pools.entry(pool).or_default().is_waiting_claim_decided = true;
         }
     }
 
-    /// Marks the outside offers on a node as awaited. Such offers expire if their framework holds
-    /// them.
+    /// Marks the outside offers on a node as awaited, and keeps track of how long each has been awaited. The leader
+    /// expires the offers on such a node if their framework leaves them unanswered for too long.
     pub(super) fn wait_for_offers_on(&mut self, node_index: NodeIndex) {
         for offer in self.cluster.outside_offers(node_index) {
             continue_timer(

@@ -1,10 +1,12 @@
-//! The steps of one pass of the planner, in their order.
+//! The steps of one pass of the planner, in which the leader decides which waiting tasks get resources.
 //!
-//! An *engine* is the built-in framework of apps or of jobs. It reports its waiting work in *lanes*:
-//! queues of apps or runs whose tasks have equal needs.
+//! An *engine* is the built-in framework of apps (services) or of jobs. It reports its waiting work in *lanes*: queues
+//! of apps or job runs whose tasks have equal needs. The pass works on a *model* of the agents and their free
+//! resources, `Cluster`. A *pool* is a top-level role with a guarantee and limits.
 //!
-//! A pass first books what earlier passes have offered, and preempts tasks where quotas require it. Then the roles take
-//! turns, and each turn launches a task of one lane, or *claims* room that becomes free later.
+//! A pass first adds existing offers and work to the model. It then preempts tasks of jobs, the *victims*, where a
+//! limit or a guarantee requires it. Finally the roles take turns. Each turn launches a task of one lane, or *claims*
+//! resources for it, which means that they are kept for that task when they become free.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,8 +72,10 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
     let mut pass = Pass {
         now: cycle.now,
         seed: cycle.seed,
-        // Claims are supported from the same feature level as pools.
+        // Claims can be stored from the same feature level as pools. That is all that an app needs to keep the
+        // resources of an instance that restarts.
         supports_claims: state.feature_level() >= FEATURE_LEVEL_POOLS,
+        // Other waiting work claims and preempts only in a cluster that uses pools, once all runs are known.
         may_claim: input.uses_pools && are_runs_known,
         cluster,
         allocator: Turns::new(view, input.options, &cycle),
@@ -84,20 +88,31 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
         decisions: Decisions::default(),
     };
 
+    // Step 1: account for the offers that earlier passes made and that are still unanswered.
     let backlogs = pass.add_engine_offers(input.assignments);
+    // An offer to another framework is overdue if work has waited too long for its resources. A claim of a pool that
+    // ranks at least as high as the offer's pool may then rescind it.
     pass.mark_overdue_offers();
     let overloaded = OverloadedEngines {
         services: backlogs.services >= BACKLOG_MAX && !app_lanes.is_empty(),
         jobs: backlogs.jobs >= BACKLOG_MAX && !run_lanes.is_empty(),
     };
 
+    // Step 2: load the work of the engines. The lanes of apps are added now, because step 3 serves some of them, but
+    // they do not compete for turns until step 4.
     pass.add_lanes(app_lanes, SERVICES);
+    // The resources of an instance that is being killed will soon be free. They count as such only once the service
+    // engine has seen the kill; otherwise the engine might still request them for a replacement.
     let state_seen_by_services = apps.as_ref().and_then(|it| it.state_seen_by_engine);
     pass.count_killed_instances_as_ending(state_seen_by_services);
+    // This adds only what job runs already hold: their running tasks and their claims. Their lanes follow in step 4.
     pass.add_runs(runs.as_mut(), input.uses_pools);
 
-    // Limits come first, because `serve_apps_before_turns` books the room that apps keep for their restarts. An
-    // instance that still runs in such room counts twice, so its pool could seem to be above its limit.
+    // Step 3: preempt for limits and guarantees, and serve the apps that need no turn, such as those that restart an
+    // instance.
+    //
+    // Serving a restart charges the pool for the replacement while the old instance may still be charged too. So the
+    // limits are checked first. Otherwise that double charge could make a pool seem to be above its limit.
     let mut kills = pass.cluster.preempt_above_limits();
     pass.serve_apps_before_turns(apps.as_ref());
     kills.extend(pass.cluster.preempt_for_frameworks());
@@ -109,6 +124,7 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
     pass.decisions
         .add_preemptions(&pass.cluster, kills, no_claimant);
 
+    // Step 4: add the lanes of runs to those of apps, and let all of them compete for turns.
     pass.enqueue_lanes(run_lanes, overloaded);
     let is_complete = are_all_kills_planned && pass.take_turns() == EndOfTurns::AllServed;
     pass.finish(PassCoverage {

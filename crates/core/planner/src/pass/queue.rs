@@ -1,10 +1,15 @@
 //! The order in which the waiting work of a pool is served: apps first, then runs by bid, by
 //! priority, by whose submitter has least running, and by the time of submission. Runs bid only
-//! in pools that have a price. A pool may have several roles.
+//! in pools that have a price. So that a low bid does not starve, a run that has waited long enough is *aged*, and goes
+//! before all bids. A pool is a top-level role, and includes the roles below it.
 //!
 //! A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal
 //! tasks. Each role has a heap of lanes. A lane's rank falls as it is served, so the top of a heap
 //! is ranked again before it gets a turn.
+//!
+//! A *pass* is one run of the planner over all waiting work. Earlier passes may have *promised* room to a demand,
+//! either as offers or as a *claim*, which keeps resources on agents for it. A lane's *open roles* are the roles in
+//! which it still competes in this pass.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -80,8 +85,8 @@ impl<'a> LaneQueue<'a> {
             let queue = self.pools.entry(pool).or_default().entry(role).or_default();
             queue.push((rank, Reverse(lane_index)));
             if roles.len() == 1 && is_priced(role) {
-                let rate = self.highest_single_pool_bids.entry(pool).or_default();
-                *rate = rank.urgency.bid.max(*rate);
+                let highest_bid = self.highest_single_pool_bids.entry(pool).or_default();
+                *highest_bid = rank.urgency.bid.max(*highest_bid);
             }
         }
     }
@@ -174,18 +179,21 @@ impl<'a> LaneQueue<'a> {
         }
     }
 
-    /// Passes on to the next demand of a lane that lacks more than it was promised. If there is no such
-    /// demand, the lane is left without a current demand.
+    /// Makes the lane's next demand its current one, after subtracting the tasks for which room is already promised.
+    /// A run that then lacks nothing is skipped. If no demand remains, the lane is left without a current demand.
     pub(super) fn advance_to_next_demand(&mut self, lane_index: LaneIndex) {
         let lane = &mut self.lanes[lane_index];
-        let previous_failed_on = lane
+        // `failed_on` is the agent on which an app or run has just failed, and which it therefore tries to avoid.
+        let previously_avoided_agent = lane
             .current_demand
             .take()
             .and_then(|demand| demand.failed_on);
         lane.has_read_first_demand = true;
         let is_app = lane.is_app();
+        // `amounts` lists the cpus, memory, disk and GPUs that one task needs.
         let [cpus_per_task, ..] = lane.amounts;
         for mut demand in lane.further_demands.by_ref() {
+            // First subtract the tasks for which earlier passes have found room.
             let promised = self
                 .promised_by_owner
                 .remove(&demand.owner)
@@ -196,12 +204,16 @@ impl<'a> LaneQueue<'a> {
                 *self.n_running.entry(lane.submitter).or_default() += promised.offered.len();
             }
             demand.count = demand.count.saturating_sub(n_promised);
+            // An app also counts all instances that it lacks, including those that cannot be launched yet, in order
+            // to keep room for them. The promised room reduces that number too.
             demand.restart.n_lacking = demand.restart.n_lacking.saturating_sub(n_promised);
-            // An app with nothing to launch may still have room to keep or an instance to stop.
+
+            // Then make the demand current, unless it needs nothing more. An app is never skipped: even with nothing to
+            // launch, it may have room to keep or an instance to stop.
             if demand.count > 0 || is_app {
-                if demand.failed_on != previous_failed_on {
-                    // The ranking of nodes depends on the agent where the current demand has just failed, so it
-                    // is built again.
+                if demand.failed_on != previously_avoided_agent {
+                    // Each open role caches its nodes (agents) in the order of preference. That order depends on the
+                    // agent to avoid, so it must be built again.
                     for open_role in &mut lane.open_roles {
                         open_role.ranked_nodes = None;
                     }

@@ -1,9 +1,16 @@
-//! The main loop of a pass. The allocator gives turns to roles, and each turn serves one demand.
+//! The main loop of a *pass*, one round in which the leader places the tasks that apps and job runs are waiting for.
 //!
-//! A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal
-//! tasks. A demand launches a task if it can. Otherwise a search looks for room that comes later,
-//! and reserves it with a claim: an *assured* claim if only pending kills and offers are in the way,
-//! or the pool's one *waiting* claim if running jobs must end first.
+//! A *demand* is the tasks that one app or run lacks, and a *lane* is a queue of demands with equal tasks. A lane
+//! competes for resources in one or more roles, its *open* roles, and each role belongs to a pool. *Closing* a role
+//! takes the lane out of that role's competition for the rest of the pass.
+//!
+//! The allocator gives turns to roles, and each turn serves one demand. The demand launches a task if it can. Otherwise
+//! a *search* looks for room that becomes free later, and reserves it with a *claim*. The claim is *assured* if only
+//! pending kills and offers are in the way. If running jobs must end first, it is a *waiting* claim, of which each pool
+//! has at most one. Searches are expensive, so each pool may make only a limited number that fail.
+//!
+//! A search may also *preempt* (kill) the tasks of jobs to make room. In a pool that charges a *price* for its
+//! resources, runs make bids, and the bid of a run that has to wait can raise the price.
 
 use regency_allocator::{Stage, Turn};
 
@@ -36,20 +43,6 @@ enum SearchOutcome {
     WaitsForOffers,
     Preempted,
     NoRoom,
-}
-
-impl PoolProgress<'_> {
-    /// Whether the pool has used up its searches, and its remaining lanes can be passed over. One more lane must get a
-    /// turn first, which sets `has_skipped_search`. Otherwise the pass would assume that it has seen all of the pool's
-    /// work, and drop the waiting claim of a demand that it never reached.
-    fn is_skipping_searches(&self, failed_searches_max: usize) -> bool {
-        self.has_skipped_search && self.n_failed_searches >= failed_searches_max
-    }
-
-    /// Whether the pool's waiting claim is decided, and it is recorded that more work waits behind it.
-    fn is_waiting_settled(&self) -> bool {
-        self.is_waiting_claim_decided && self.unserved.is_some()
-    }
 }
 
 impl<'a> Pass<'_, 'a> {
@@ -101,22 +94,26 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// The lane that gets the turn of a role, and the role in which it runs. That may be another
-    /// role of the same pool.
+    /// Returns the lane that gets the turn of `role`, and the role in which that lane runs. The two roles differ if
+    /// another role of the same pool has a more urgent lane.
+    ///
+    /// *Hopeless* lanes are passed over. A lane is hopeless if it is known not to fit now, and its turn could not gain
+    /// it the waiting claim, preempt jobs, or raise the pool's price.
     fn select_lane(&mut self, role: &str) -> Option<(LaneIndex, &'a str)> {
-        // A lane is passed over if its turn could change nothing.
         let is_hopeless = |lane: &LaneState<'a>, role: &'a str| {
             let pool = PoolName::from_role(role);
+            // The horizon is how far into the future the tasks of the lane are known to fit on no agent.
             let Some(no_fit_horizon) = lane.no_fit_horizon(role) else {
                 // It may fit now.
                 return false;
             };
             let fits_not_even_after_jobs = no_fit_horizon == Horizon::AfterJobs;
+            // Only a claim or a preemption could help the lane now. `may_claim` is false, and forbids both, if neither
+            // operators nor jobs use any feature of pools, or if a new leader has yet to read some waiting runs.
             if fits_not_even_after_jobs || !self.may_claim {
                 return true;
             }
-            // The lane may fit once jobs have ended. Its turn can still get it the waiting claim, preempt
-            // those jobs, or raise the pool's price with its bid.
+            // The lane may fit once jobs have ended, so the answer depends on what its pool has done in this pass.
             let Some(progress) = self.pools.get(&pool) else {
                 // No lane of this pool has searched yet.
                 return false;
@@ -143,9 +140,11 @@ impl<'a> Pass<'_, 'a> {
 
     /// Searches room for a demand that cannot launch now, if its pool has searches left.
     fn serve_blocked_demand(&mut self, lane_index: LaneIndex, role: &'a str) {
-        let has_assured_claim = !self.queue.lanes[lane_index].promised.claimed_cpus.is_zero();
-        if has_assured_claim {
-            // A run has one claim at a time.
+        // A run has one claim at a time, so it gets no search while it keeps an assured claim from an earlier pass.
+        // `claimed_cpus` is the size of that claim, and is always zero for an app.
+        let is_run_with_assured_claim =
+            !self.queue.lanes[lane_index].promised.claimed_cpus.is_zero();
+        if is_run_with_assured_claim {
             self.queue.advance_to_next_demand(lane_index);
             return;
         }
@@ -158,6 +157,7 @@ impl<'a> Pass<'_, 'a> {
             lane.close_roles(&[role]);
             return;
         }
+        // The search needs the lane's shapes, which describe what its next task requires in each open role.
         lane.build_shapes(&self.cluster);
 
         // During the search, the room of the instance that the demand replaces counts as free.
@@ -170,8 +170,8 @@ impl<'a> Pass<'_, 'a> {
             self.cluster.count_as_running(task);
         }
 
-        // A search counts against the pool's limit unless it has claimed free room. Even that counts once the one log
-        // entry for the claims of this pass is full, because further claims are dropped.
+        // A search counts as failed unless it has claimed free room. All claims of a pass are stored in one log entry.
+        // Once that entry is full, further claims must wait for the next pass, so every search counts as failed.
         let has_succeeded =
             outcome == SearchOutcome::ClaimedFreeRoom && !self.decisions.is_log_entry_full();
         if !has_succeeded {
@@ -184,7 +184,8 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// `role`, and the lane's other roles in which it would get the next turn.
+    /// Returns the roles among which a search may choose: `role`, and the lane's other roles in which it would get the
+    /// next turn. In any other role, the lane would overtake the lanes that are ahead of it.
     fn roles_where_first(&mut self, lane_index: LaneIndex, role: &'a str) -> Vec<&'a str> {
         let mut roles = self.queue.lanes[lane_index].open_role_names();
         roles
@@ -214,11 +215,31 @@ impl<'a> Pass<'_, 'a> {
         SearchOutcome::NoRoom
     }
 
+    /// Remembers for later passes the roles in which the lane fits on no agent, even after offers have returned and
+    /// pending kills have taken effect.
     fn cache_if_fits_nowhere_soon(&mut self, lane_index: LaneIndex, roles: &[&'a str]) {
         let lane = &mut self.queue.lanes[lane_index];
         let cache = &mut self.memory.no_fit_cache;
         for role in roles {
             cache.insert_if_fits_nowhere(lane, role, &self.cluster, Horizon::Soon);
         }
+    }
+}
+
+impl PoolProgress<'_> {
+    /// Whether the pool has used up its searches, so that its remaining lanes can be passed over.
+    ///
+    /// Reaching the limit is not enough: `serve_blocked_demand` must also have denied a search to one demand, which it
+    /// records in `has_skipped_search`. Otherwise the pass would assume that it has seen all of the pool's work, and
+    /// drop the waiting claim of a demand that it never reached.
+    fn is_skipping_searches(&self, failed_searches_max: usize) -> bool {
+        self.has_skipped_search && self.n_failed_searches >= failed_searches_max
+    }
+
+    /// Whether further waiting demands would add nothing to the pool's records. That requires two things: the pass has
+    /// decided which demand gets the waiting claim, and it has recorded in `unserved` that other work waits without a
+    /// claim. Pools of lower rank read `unserved`, so that they do not claim the agents which this work could use.
+    fn is_waiting_settled(&self) -> bool {
+        self.is_waiting_claim_decided && self.unserved.is_some()
     }
 }

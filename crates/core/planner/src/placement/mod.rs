@@ -1,8 +1,9 @@
 //! The placement of tasks on the planner's model of the cluster. Launching, preempting and explaining
 //! a wait all use it, so nothing is killed unless the work then fits, and a reported cause is the real one.
 //!
-//! Tasks are placed one at a time, each on the best node that has room within the pool's quota. A
-//! *shape* is what one task needs of a node.
+//! Tasks are placed one at a time, each on the best *node* (agent) that has *room* (unused resources), within the quota
+//! of their *pool* (top-level role). A *shape* is what one task needs of a node, and a *gang* is a set of tasks that
+//! must start together.
 
 mod gang_port;
 mod progress;
@@ -68,19 +69,26 @@ impl<'r, 'a> PlacementRequest<'r, 'a> {
 
 impl<'a> Cluster<'a> {
     /// Places as many tasks as fit, up to those that are wanted. The model stays as it is.
+    ///
+    /// The quota decides which nodes are searched: all of them if it allows at least one task, and otherwise only the
+    /// nodes with reservations.
     pub(crate) fn place(
         &self,
         request: PlacementRequest<'_, 'a>,
         rules: RoomRules<'_>,
     ) -> Result<Placement, Shortage> {
         let remaining_quota = RemainingQuota::new(self, request.pool(), rules);
-        let check = |amounts| remaining_quota.check(&quantities(amounts));
-        let Err(shortage) = check(request.shape.needs.amounts()) else {
+        let check_quota = |amounts| remaining_quota.check(&quantities(amounts));
+        let quota_for_one_task = check_quota(request.shape.needs.amounts());
+        let Err(shortage) = quota_for_one_task else {
+            // There is no shortage, which is the usual case.
             return self.place_on(0..self.nodes.len(), request, rules);
         };
-        // Larger amounts can pass where smaller ones failed: a pool that preempts to get its guarantee back may place
-        // only tasks that use a guaranteed resource. If that is disk, a task may qualify only by its new volumes.
-        if check(request.shape.amounts_with_new_volumes()).is_ok() {
+        // The check above left out the disk of new volumes, which matters in one special case. A pool that preempts
+        // others to get its guaranteed resources back may place only tasks that use such a resource. Suppose it is
+        // guaranteed only disk, and the task needs disk only for a new volume. The task then passes only if that volume
+        // is counted.
+        if check_quota(request.shape.amounts_with_new_volumes()).is_ok() {
             return self.place_on(0..self.nodes.len(), request, rules);
         }
         // The quota denies even one task, but using reserved resources costs no quota.
@@ -110,17 +118,19 @@ impl<'a> Cluster<'a> {
         let candidates: Vec<NodeIndex> =
             self.candidate_nodes(nodes, request.shape, rules).collect();
         let mut progress = PlacementProgress::new(self, request, rules);
-        // The cause to report if too few tasks fit, unless `fit_next_task` finds that the quota is the obstacle.
+        // The cause to report if too few tasks fit. `fit_next_task` overwrites it whenever a quota denies a task.
         let mut shortage = Shortage::Agents;
+        // The candidates, best first. The queue discards nodes on which a task does not fit, so that later tasks do not
+        // try them again. `None` means that the next iteration builds it from all candidates.
         let mut queue = None;
         while progress.tasks.len() < request.wanted {
             let rank =
                 |node_index: NodeIndex| order(node_index, progress.rank_for_next_task(node_index));
             let try_node =
                 |node_index: NodeIndex| progress.fit_next_task(node_index, &mut shortage);
-            let best = queue
-                .get_or_insert_with(|| NodeQueue::new(candidates.iter().copied(), rank))
-                .find_best(&progress.next_shape, rank, try_node);
+            let ranked_nodes =
+                queue.get_or_insert_with(|| NodeQueue::new(candidates.iter().copied(), rank));
+            let best = ranked_nodes.find_best(&progress.next_shape, rank, try_node);
             let Some((node_index, task)) = best else {
                 break;
             };
@@ -150,11 +160,11 @@ impl<'a> Cluster<'a> {
             let node = &self.nodes[*node_index];
             let is_available =
                 node.is_in_use && (node.is_attached || rules.includes_detached_agents);
-            // An app that runs on every agent may be unable to start an instance on this one yet. That does not matter
-            // when room is planned for later.
-            let is_too_early =
-                || rules.horizon == Horizon::Now && !shape.has_free_slot(&node.agent.id);
-            is_available && node.may_have_room(&amounts, rules.horizon) && !is_too_early()
+            // An app that runs on every agent has one slot on each, which is occupied until its previous instance there
+            // has ended. All other work always has a free slot. Slots matter only for tasks that are to start now.
+            let is_planned_for_later = rules.horizon != Horizon::Now;
+            let has_slot_in_time = || is_planned_for_later || shape.has_free_slot(&node.agent.id);
+            is_available && node.may_have_room(&amounts, rules.horizon) && has_slot_in_time()
         })
     }
 

@@ -1,5 +1,10 @@
-//! A placement in progress. Its tasks are not booked in the model of the cluster, so their effect on
-//! room, quota and constraints is tracked here.
+//! The planner's working state while it builds a *placement*: a choice of a node (an agent) and of resources for each
+//! task of one request.
+//!
+//! Tasks are placed one at a time. The caller orders the nodes with `rank_for_next_task`, tries them with
+//! `fit_next_task`, and passes the best result to `add`. The placement may still be abandoned, so the planner's model
+//! of the cluster is not changed. The effect of the placed tasks on free resources (*room*), quota and constraints is
+//! tracked here instead.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +21,7 @@ use crate::shape::Shape;
 pub(super) struct PlacementProgress<'r, 'a> {
     cluster: &'r Cluster<'a>,
     request: PlacementRequest<'r, 'a>,
+    /// Which resources count as room, for example only those that are free now, and which quotas apply.
     rules: RoomRules<'r>,
     remaining_quota: RemainingQuota,
     /// What the next task needs, given the earlier tasks.
@@ -68,7 +74,10 @@ impl<'r, 'a> PlacementProgress<'r, 'a> {
         NodeRank::with_unbooked_tasks(node, &self.next_shape, self.request.failed_on, n_unbooked)
     }
 
-    /// Fits the next task on a node. If a quota denies the task, `shortage` is set to that quota.
+    /// Chooses the resources of the next task on a node, or returns why the task does not fit there.
+    ///
+    /// The caller passes the same `shortage` for all nodes, and reports it if the whole placement fails. It is
+    /// overwritten only if a quota denies the task.
     pub(super) fn fit_next_task(
         &self,
         node_index: NodeIndex,

@@ -1,7 +1,13 @@
-//! Preemption that enforces a quota, and serves no particular app or run.
+//! Preemption by which the planner enforces a quota, without serving a particular app or run.
 //!
-//! *Victims* (tasks of jobs, or whole gangs) are killed if their pool is above its limit, or if an
-//! *outside* framework, one that is not built in, wants offers in a pool whose guaranteed resources other pools use.
+//! A *pool* is a top-level role, whose quota has a guarantee and limits. A *victim* is a task of a job that may be
+//! preempted, or a gang of such tasks that run only together. The planner kills victims in two cases:
+//!
+//! - Their pool is above its limits.
+//! - An *outside* framework, one that is not built in, wants offers in a pool whose guaranteed resources other pools
+//!   use. The resources that must then be freed are called *scarce*.
+//!
+//! Each victim is returned with a text that explains its kill.
 
 use std::collections::BTreeSet;
 
@@ -20,15 +26,20 @@ impl Cluster<'_> {
         let mut kills = Kills::new();
         for pool in pools {
             let is_own = |victim: VictimIndex| self.attempts.victims[victim].pool == pool;
-            // These kills serve no guarantee, so no resource needs to be compared with one.
+            // `victims_in_order` uses the scarce resources only to protect the guarantees of other pools. All of these
+            // victims are in `pool` itself, so it needs none.
             let no_scarce_resources = &[];
             let candidates = self.victims_in_order(pool, no_scarce_resources, is_own);
             let limits = self.account(pool).quota.limits_text();
-            let rule = format!("because pool '{pool}' is above its limit {limits}");
+            let explanation = format!("because pool '{pool}' is above its limit {limits}");
             let excess_over_limits = |cluster: &Self| cluster.account(pool).excess_over_limits();
             let any_victim = |_: &Self, _: VictimIndex| true;
             let victims = self.preempt_until_freed(&candidates, any_victim, excess_over_limits);
-            kills.extend(victims.into_iter().map(|victim| (victim, rule.clone())));
+            kills.extend(
+                victims
+                    .into_iter()
+                    .map(|victim| (victim, explanation.clone())),
+            );
         }
         kills
     }
@@ -57,7 +68,8 @@ impl Cluster<'_> {
         else {
             return Kills::new();
         };
-        let rule = format!("for the guarantee of pool '{pool}', in which a framework wants offers");
+        let explanation =
+            format!("for the guarantee of pool '{pool}', in which a framework wants offers");
         let is_other = |victim: VictimIndex| self.attempts.victims[victim].pool != pool;
         let candidates = self.victims_in_order(pool, &scarce, is_other);
         // A pool with a guarantee loses victims only while it is above that guarantee.
@@ -65,7 +77,7 @@ impl Cluster<'_> {
         let victims = self.preempt_until_freed(&candidates, may_kill, missing);
         victims
             .into_iter()
-            .map(|victim| (victim, rule.clone()))
+            .map(|victim| (victim, explanation.clone()))
             .collect()
     }
 
@@ -84,6 +96,7 @@ impl Cluster<'_> {
                 owed_in_total.add_all(&account.unused_guarantee());
             }
         }
+        // For each resource, `less` subtracts without going below zero, and `least` takes the smaller amount.
         let missing_in_total = owed_in_total.less(&self.headroom(Horizon::Soon));
         owed_to_frameworks.least(&missing_in_total)
     }

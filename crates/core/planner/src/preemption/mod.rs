@@ -1,7 +1,9 @@
 //! The choice of the tasks of jobs to preempt for a waiting app or run.
 //!
 //! A *victim* is one task, or a whole gang (tasks that only run together), that may be killed.
-//! Guarantees are compared only in the *scarce* resources: those that the waiting work lacks.
+//! A *pool* is a top-level role, and its *guarantee* is the resources that it is promised. The use of a pool is
+//! compared with its guarantee only in the *scarce* resources: those that the waiting work lacks.
+//! Nothing is killed here: victims are only counted as killed in the *model*, the planner's `Cluster`.
 //!
 //! | module | job |
 //! |---|---|
@@ -87,10 +89,11 @@ impl<'a> Cluster<'a> {
         } else {
             None
         };
-        // Victims in the request's own pool may have been chosen only to bring that pool back within its
-        // guarantee. Preemption by priority has no such condition, and may then need fewer.
-        let tries_priority = by_guarantee.as_ref().is_none_or(|option| {
-            let mut victims = option.victims.iter();
+        // Preemption by priority is tried if the guarantee yields no set of victims, or a set with victims in the
+        // request's own pool. Those may have been chosen only to bring that pool back within its guarantee. Preemption
+        // by priority does not require that, so it may need fewer victims.
+        let tries_priority = by_guarantee.as_ref().is_none_or(|set| {
+            let mut victims = set.victims.iter();
             victims.any(|victim| self.attempts.victims[*victim].pool == pool)
         });
         let by_priority = if tries_priority {
@@ -104,11 +107,11 @@ impl<'a> Cluster<'a> {
         } else {
             None
         };
-        // The option that places the most tasks wins, and then the one with the fewest victims.
+        // The set that places the most tasks wins, and then the one with the fewest victims.
         let best = by_guarantee
             .into_iter()
             .chain(by_priority)
-            .min_by_key(|option| (Reverse(option.placement.len()), option.victims.len()))?;
+            .min_by_key(|set| (Reverse(set.placement.len()), set.victims.len()))?;
         self.count_as_killed(&best.victims);
         let mut kills = Kills::with_capacity(best.victims.len());
         for victim in best.victims {
@@ -128,6 +131,8 @@ impl<'a> Cluster<'a> {
         justification: Justification,
     ) -> Option<VictimSet> {
         let pool = request.pool();
+        // A candidate must rank below the request, and no guarantee may protect it. The latter holds if it is in the
+        // request's own pool, or in a pool that has no guarantee or uses more than its guarantee.
         let candidates = self.victims_in_order(pool, scarce, |victim| {
             self.is_outranked_by(victim, pool, run_priority, justification)
                 && self.is_unprotected(victim, pool, scarce)

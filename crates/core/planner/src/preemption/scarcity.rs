@@ -1,7 +1,12 @@
-//! The resources that waiting tasks lack. Only these count when preemption asks whether a pool is above
-//! its guarantee, and so may lose tasks.
+//! The search for the *scarce* resources, those that waiting tasks lack. The planner determines them before it chooses
+//! running tasks to kill in favour of the waiting ones.
 //!
-//! A *victim* is a task of a job, or a whole gang, that may be killed.
+//! A *pool* is a top-level role, and its *guarantee* is the amount of each resource that is promised to it. A pool can
+//! lose tasks to another pool when it uses more than its guarantee. Where possible, only the scarce resources are
+//! compared. Otherwise a pool that exceeds its guarantee of plentiful memory could lose the cpus that it was promised.
+//!
+//! A *victim* is a task of a job that may be killed, or a set of such tasks that can only run together. A *node* is an
+//! agent in the planner's model, and its *room* is its unused resources.
 
 use std::collections::BTreeSet;
 
@@ -50,6 +55,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn nodes_of_all_victims(&self) -> BTreeSet<NodeIndex> {
+        // `attempts` summarizes the running tasks of all jobs.
         let victims = self.attempts.victims.iter();
         victims
             .flat_map(|victim| &victim.tasks)

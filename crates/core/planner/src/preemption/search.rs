@@ -12,10 +12,13 @@ use crate::placement::{Placement, PlacementRequest};
 use crate::room_rules::RoomRules;
 
 impl<'a> Cluster<'a> {
-    /// Like `choose_victims`, but another pool loses a victim only while that pool is above its guarantee of
-    /// the `scarce` resources, those that the request lacks. The first try ignores guarantees: cutting the
-    /// candidates down to what each pool can lose might leave only victims on agents where the request does not
-    /// fit.
+    /// Chooses victims that make room for `request`, and counts them as killed in the model. Another pool (top-level
+    /// role) loses a victim only while it is above its guarantee of the `scarce` resources, which are those that the
+    /// request lacks.
+    ///
+    /// There are up to two searches. The first considers all candidates, and its result is used if it respects the
+    /// guarantees. Only the second is restricted to what each pool can lose, because that restriction might leave only
+    /// victims on agents where the request does not fit.
     pub(super) fn choose_sparing_guarantees(
         &mut self,
         candidates: &[VictimIndex],

@@ -3,6 +3,9 @@
 //!
 //! A *node* is an agent, or a machine that could have one. It is *in use* if it counts as part of
 //! the cluster. Changes are logged, so that they can be rolled back.
+//!
+//! A *shape* is what one task needs of an agent. A *gang* is a set of tasks that must start together.
+//! A *pool* is a top-level role, which may have guaranteed resources and a limit.
 
 mod placement;
 mod preview;
@@ -113,8 +116,10 @@ impl<'a> Trial<'a> {
         self.undo_log.push(TrialChange::Vacated(task));
     }
 
-    /// The number of tasks or gangs that would be preempted, given the nodes in use, to free the
-    /// guarantees of the pools in which frameworks that are not built in want offers.
+    /// Counts the tasks or gangs that would be preempted on behalf of frameworks that are not built in.
+    ///
+    /// When such a framework wants offers, the planner preempts jobs until the resources guaranteed to its pool are
+    /// free. The scaler compares this count with and without an agent before it removes that agent.
     pub fn n_victims_of_frameworks(&mut self) -> usize {
         let kills = self.cluster.preempt_for_frameworks();
         let victims: Vec<VictimIndex> = kills.into_iter().map(|(victim, _)| victim).collect();

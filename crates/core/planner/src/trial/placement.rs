@@ -1,7 +1,12 @@
-//! The placement of tasks in a what-if copy of the cluster, which takes further machines into use
-//! where the tasks need them.
+//! The placement of tasks in a *trial*: a what-if copy of the cluster, which shows which machines the tasks need.
 //!
-//! A *shape* is what one task needs of a node. The work is bounded by a budget of *visits* of a node.
+//! The *nodes* of a trial are the agents and the machines that could be added. A node is *in use* if the trial counts
+//! it as part of the cluster. Active agents and booting machines start out in use. Agents that the scaler is removing
+//! (*leaving*) and machines that could be requested (*new*) are taken into use only when tasks need them.
+//!
+//! A *shape* is what one task needs of a node, and a *gang* is a set of tasks that must start together. A *pool* is a
+//! top-level role, whose quota has limits and guarantees. To bound its running time, a trial has a budget of
+//! *visits*, where one visit is the cost of a quick look at one node.
 
 use regency_resources::Resources;
 use regency_state::quota_amounts;
@@ -56,13 +61,15 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Marks the claims whose room `tasks` must leave alone. A claim keeps room for an app, or a run of a job, that
-    /// waits for it.
+    /// Marks the waiting claims whose resources `tasks` must leave alone in their own pool, by setting
+    /// `is_first_in_pool`. A *waiting claim* keeps resources for an app, or a run of a job, that cannot start yet.
+    ///
+    /// Tasks may use the claim of their own app or job, and an app may also use that of a run.
     fn mark_claims_to_respect(&mut self, tasks: &PendingTasks<'a>) {
         self.cluster.mark_claims_ahead_of(&tasks.owner);
         for claim in self.cluster.waiting_claims.values_mut() {
-            // The pending tasks of a job are those of all its runs, so they may use what any of these runs has claimed.
-            // Within a pool, only a claim that is marked as first is respected.
+            // The call above recognizes the tasks' own claim only if the owners are equal. That misses jobs: in a trial
+            // their tasks are owned by the job, whereas the claim is owned by one of its runs.
             if claim.owner.app_or_job() == tasks.owner {
                 claim.is_first_in_pool = false;
             }
@@ -78,9 +85,11 @@ impl<'a> Trial<'a> {
         is_usable: &dyn Fn(&Node<'_>) -> bool,
     ) -> PlacementOutcome {
         let mut n_placed = 0;
-        // Each role may meet another obstacle. The greatest is reported: `PoolLimit` < `NoRoom` < `Budget`.
-        let mut obstacle = Obstacle::PoolLimit;
+        // Each role may meet a different obstacle, and the greatest is reported: `PoolLimit` < `NoRoom` < `Budget`. So
+        // the result is `PoolLimit` only if every role is at its limit, and `Budget` if any search was cut short.
+        let mut greatest_obstacle = Obstacle::PoolLimit;
         for shape in shapes {
+            // Building the queue below looks at every node, which costs one visit each.
             let nodes = &self.cluster.nodes;
             let Some(visits_left) = self.visits_left.checked_sub(nodes.len()) else {
                 return PlacementOutcome {
@@ -89,24 +98,30 @@ impl<'a> Trial<'a> {
                 };
             };
             self.visits_left = visits_left;
-            let candidates: Vec<NodeIndex> = (0..nodes.len())
+
+            // Only nodes that may have room for a task are queued. The other usable nodes still matter, because taking
+            // them into use can cover the guarantees of other pools.
+            let usable_nodes: Vec<NodeIndex> = (0..nodes.len())
                 .filter(|node_index| is_usable(&nodes[*node_index]))
                 .collect();
             let amounts = shape.needs.amounts();
             let may_have_room = |node_index: &NodeIndex| {
                 nodes[*node_index].may_have_room(&amounts, room_rules(tasks).horizon)
             };
-            let large_enough = candidates.iter().copied().filter(may_have_room);
+            let large_enough = usable_nodes.iter().copied().filter(may_have_room);
             let mut queue = NodeQueue::new(large_enough, |node_index| {
                 trial_rank(&nodes[node_index], shape)
             });
+
+            // Place one gang after another until one does not fit. An independent task is a gang of one.
             while n_placed + tasks.gang_size <= tasks.count {
                 let gang = self.all_or_none(|trial| {
                     let mut members = 0..tasks.gang_size;
-                    members.try_for_each(|_| trial.place_one(tasks, shape, &mut queue, &candidates))
+                    members
+                        .try_for_each(|_| trial.place_one(tasks, shape, &mut queue, &usable_nodes))
                 });
                 if let Err(reason) = gang {
-                    obstacle = obstacle.max(reason);
+                    greatest_obstacle = greatest_obstacle.max(reason);
                     break;
                 }
                 n_placed += tasks.gang_size;
@@ -115,19 +130,19 @@ impl<'a> Trial<'a> {
         let result = if n_placed == tasks.count {
             Ok(())
         } else {
-            Err(obstacle)
+            Err(greatest_obstacle)
         };
         PlacementOutcome { n_placed, result }
     }
 
     /// Places one task on the best node of `queue`, and takes that node into use if necessary.
-    /// `candidates` are all usable nodes, including those that are too small for the task.
+    /// `usable_nodes` includes the nodes that are too small for the task.
     fn place_one(
         &mut self,
         tasks: &PendingTasks<'a>,
         shape: &mut Shape<'a>,
         queue: &mut NodeQueue<TrialRank>,
-        candidates: &[NodeIndex],
+        usable_nodes: &[NodeIndex],
     ) -> Result<(), Obstacle> {
         let rules = room_rules(tasks);
         // No task that a trial places is expected to end, so even that of a job is booked like an instance of an app.
@@ -135,7 +150,7 @@ impl<'a> Trial<'a> {
         self.cluster.load_account(consumer.pool);
         let (node_index, resources) = self.search_node(shape, queue, rules)?;
         self.set_in_use(node_index, true);
-        self.add_machines_for_guarantees(consumer.pool, rules, &resources, candidates)?;
+        self.add_machines_for_guarantees(consumer.pool, rules, &resources, usable_nodes)?;
         let node = &mut self.cluster.nodes[node_index];
         node.n_placed += 1;
         shape.record_placed_task(node.agent, node.host, &resources);
@@ -161,11 +176,16 @@ impl<'a> Trial<'a> {
             ..rules
         };
         let limits = RemainingQuota::new(cluster, pool, within_limits);
+        // The limits are checked twice. This first check assumes that the whole task counts against them. It cheaply
+        // excludes nodes, and determines the obstacle to report.
         let is_at_limit = limits
             .check(&quantities(shape.amounts_with_new_volumes()))
             .is_err();
+
+        // Try the nodes, best first, while the budget lasts.
         let mut n_nodes_tried = 0;
         let visits_per_node = fit_visits(shape);
+        // The seed only chooses among the free ports. A trial launches nothing, so any choice will do.
         let port_seed = 0;
         let try_node = |node_index: NodeIndex| {
             // A pool at its limit can still use reserved resources.
@@ -182,6 +202,7 @@ impl<'a> Trial<'a> {
                 &cluster.usable_room(node_index, pool, rules),
                 port_seed,
             )?;
+            // The second check is exact, since it is now known which resources the task would get.
             limits
                 .check(&quota_amounts(&resources))
                 .map_err(|_| NodeRejection::Quota)?;
@@ -192,6 +213,9 @@ impl<'a> Trial<'a> {
             |node_index| trial_rank(&cluster.nodes[node_index], shape),
             try_node,
         );
+
+        // Charge the search to the budget. Besides the nodes tried, each task has a cost that grows with the number of
+        // pools, because the check of guarantees reads the account of each pool.
         let setup_visits = FIT_VISITS + cluster.accounts.len();
         self.spend_visits(setup_visits + n_nodes_tried * visits_per_node)?;
         let obstacle = if is_at_limit {
@@ -202,14 +226,14 @@ impl<'a> Trial<'a> {
         best.ok_or(obstacle)
     }
 
-    /// Takes `candidates` into use until a task with these resources no longer cuts into the
+    /// Takes `usable_nodes` into use until a task with these resources no longer cuts into the
     /// guarantees of other pools.
     fn add_machines_for_guarantees(
         &mut self,
         pool: PoolName<'a>,
         rules: RoomRules<'_>,
         resources: &Resources,
-        candidates: &[NodeIndex],
+        usable_nodes: &[NodeIndex],
     ) -> Result<(), Obstacle> {
         while let Err(Shortage::Guarantees(name)) =
             RemainingQuota::new(&self.cluster, pool, rules).check(&quota_amounts(resources))
@@ -219,7 +243,7 @@ impl<'a> Trial<'a> {
                 let node = &nodes[*node_index];
                 !node.is_in_use && !node.agent.total.scalar(&name).is_zero()
             };
-            let next = candidates
+            let next = usable_nodes
                 .iter()
                 .copied()
                 .filter(adds_resource)
@@ -237,6 +261,8 @@ pub(super) fn fit_visits(shape: &Shape<'_>) -> usize {
     FIT_VISITS + shape.ports.len() + constraints.len() + n_backtracking * BACKTRACKING_VISITS
 }
 
+/// The rules that say which resources the tasks may count on. A trial launches nothing, so it also counts the
+/// resources that a task would have to wait for, such as those of agents that have yet to connect to the leader.
 pub(super) fn room_rules(tasks: &PendingTasks<'_>) -> RoomRules<'static> {
     RoomRules {
         may_borrow_guarantees: tasks.may_borrow_guarantees,

@@ -1,4 +1,6 @@
 //! The answer of the `plan` command: how many tasks would fit, and why the others would not.
+//!
+//! The tasks are placed in a `Trial`, a what-if copy of the cluster, so nothing is launched.
 
 use super::placement::{PlacementOutcome, fit_visits, room_rules};
 use super::{Obstacle, PendingTasks, Trial};
@@ -20,13 +22,17 @@ impl<'a> Trial<'a> {
             gang_size: 1,
             ..tasks.clone()
         };
+        // A shape is what one task needs of an agent, and there is one for each role in which the tasks may run.
+        // Placing a task also records it in its shape, so the shapes are copied.
         let mut shapes = tasks.shapes.clone();
         let PlacementOutcome { n_placed, result } =
             self.place_shapes(&without_gangs, &mut shapes, &|it| it.is_in_use);
         let mut obstacle = result.err()?;
+        // The cause is reported only for the role that was tried first.
+        let preferred_shape = shapes.first()?;
         // A trial has a budget of work, counted in visits of agents. Finding the cause checks one more task against
         // every agent, so it is skipped if the budget does not cover that.
-        let diagnosis_visits = self.cluster.nodes.len() * fit_visits(shapes.first()?);
+        let diagnosis_visits = self.cluster.nodes.len() * fit_visits(preferred_shape);
         if let Err(over_budget) = self.spend_visits(diagnosis_visits) {
             obstacle = over_budget;
         }
@@ -35,7 +41,7 @@ impl<'a> Trial<'a> {
                 "the others were not tried, because the request is too large".to_owned()
             }
             Obstacle::PoolLimit | Obstacle::NoRoom => {
-                let request = PlacementRequest::up_to(1, shapes.first()?);
+                let request = PlacementRequest::up_to(1, preferred_shape);
                 let diagnosis =
                     self.cluster
                         .diagnose_request(request, &tasks.owner, room_rules(tasks));
@@ -51,9 +57,10 @@ impl<'a> Trial<'a> {
         tasks: &PendingTasks<'a>,
         may_see: &dyn Fn(Rival<'_>) -> bool,
     ) -> Option<String> {
-        // The preview is returned as an error, because that makes `all_or_none` roll back.
-        self.all_or_none(|trial| Err(trial.preview(tasks, may_see)))
-            .err()
-            .flatten()
+        // `all_or_none` undoes the changes of a closure that fails. So this closure always fails, with the preview as
+        // its error, and the preview is then taken out of that error.
+        let preview_as_error: Result<(), Option<String>> =
+            self.all_or_none(|trial| Err(trial.preview(tasks, may_see)));
+        preview_as_error.err().flatten()
     }
 }

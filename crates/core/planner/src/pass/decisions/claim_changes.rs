@@ -1,10 +1,15 @@
-//! The difference between the stored claims and the claims that a pass has decided on.
+//! The last step of a pass of the planner, which compares the claims that it has decided on with the stored ones, and
+//! lists the claims to release, to store (`Put`) and to offer to their owners.
 //!
-//! An *assured* claim keeps room that is about to be free, and is offered once it is. A *waiting*
-//! claim keeps room that tasks of jobs still use. A claim's *parts* are its resources on each agent.
+//! A *claim* keeps resources (*room*) for its *owner*, an app or a run of a job, so that they are offered to no one
+//! else. Its *parts* are its resources on each agent. Claims expire unless they are renewed. There are three kinds:
 //!
-//! `self` has the decisions of the pass, and `cluster.state` the stored claims. `cluster.waiting_claims` is the
-//! pass's working copy of the waiting claims, to which it has added some and from which it has dropped others.
+//! - The *assured* claim of a run keeps room that is about to be free, and is offered once it is.
+//! - The assured claim of an app, its *kept room*, keeps the room of ending instances for their successors.
+//! - A *waiting* claim keeps room that tasks of jobs still use.
+//!
+//! A pass can also leave a stored claim *untouched*, neither renewed nor released, for example because it is not known
+//! yet whether the owner still waits.
 
 use std::collections::BTreeSet;
 
@@ -35,25 +40,33 @@ impl Decisions<'_> {
             .iter()
             .map(|(owner, room)| room.assured_claim(cluster, owner))
             .partition(|request| is_up_to_date(state, request, now));
+        // The changes are applied in order, so releases come first: an app's changed claim is released here, and stored
+        // again below.
         let mut changes = self.releases(cluster, &unchanged_app_claims);
 
-        // `offered` sums up the claimed room that is in offers, so that `offers_of_run_claims` offers none of it twice.
-        let mut offered = self.offered_untouched_claims(state);
-        changes.extend(self.offers_for_successors(cluster, &mut offered));
+        // The following steps add up all claimed room that is in offers. The last step needs that sum.
+        let mut offered_room = self.offered_untouched_claims(state);
+
+        // Store the claims of apps, and offer the parts in which instances can start.
+        changes.extend(self.offers_for_successors(cluster, &mut offered_room));
         changes.extend(changed_app_claims.into_iter().map(ClaimChange::Put));
 
-        let unoffered = self.put_run_claims(cluster, now, &mut changes, &mut offered);
+        // Store the assured claims of runs, and then the waiting claims.
+        let run_claims_to_offer =
+            self.put_run_claims(cluster, now, &mut changes, &mut offered_room);
         changes.extend(self.waiting_claim_changes(cluster, now));
-        changes.extend(self.offers_of_run_claims(cluster, &unoffered, offered));
+
+        // Runs get their offers last, and only if their claims fit beside all the room that is offered already.
+        changes.extend(self.offers_of_run_claims(cluster, &run_claims_to_offer, offered_room));
         changes
     }
 
-    /// Offers apps the part of their kept room in which a successor can start now, and adds it to `offered`. That part
-    /// becomes a second claim, under the app's `starting_key`, so that the rest stays kept without an offer.
+    /// Offers apps the part of their kept room in which a successor can start now, and adds it to `offered_room`. That
+    /// part becomes a second claim, under the app's `starting_key`, so that the rest stays kept without an offer.
     fn offers_for_successors(
         &self,
         cluster: &Cluster<'_>,
-        offered: &mut OfferedClaims,
+        offered_room: &mut OfferedClaims,
     ) -> Vec<ClaimChange> {
         let mut changes = Vec::new();
         for (owner, room) in &self.restarts {
@@ -61,7 +74,7 @@ impl Decisions<'_> {
                 owner: owner.starting_key(),
                 ..room.assured_claim(cluster, owner)
             };
-            offered.add(&request.role, &request.resources);
+            offered_room.add(&request.role, &request.resources);
             changes.push(ClaimChange::Put(request));
             changes.push(ClaimChange::Offer(owner.starting_key()));
         }
@@ -70,16 +83,16 @@ impl Decisions<'_> {
 
     /// Sums up the stored claims that have an offer, and that this pass neither renews nor releases.
     fn offered_untouched_claims(&self, state: &State) -> OfferedClaims {
-        let mut offered = OfferedClaims::default();
+        let mut offered_room = OfferedClaims::default();
         for claim in state
             .claims()
             .filter(|claim| self.untouched_claims.contains(claim.owner.as_str()))
         {
             if claim.offers().next().is_some() {
-                offered.add(&claim.role, &to_request(claim).resources);
+                offered_room.add(&claim.role, &to_request(claim).resources);
             }
         }
-        offered
+        offered_room
     }
 
     /// Releases the stored claims that do not stay as they are.
@@ -89,8 +102,9 @@ impl Decisions<'_> {
         unchanged_app_claims: &[ClaimRequest],
     ) -> Vec<ClaimChange> {
         let mut staying: BTreeSet<&str> = self.untouched_claims.clone();
-        // If the pass dropped a stored waiting claim and made a new one for the same owner, the new one has
-        // `is_stored` unset, and the old one is released.
+        // `cluster` is the planner's model, and has the waiting claims that hold at the end of the pass. If the pass
+        // dropped a stored one and made a new one for the same owner, the new one has `is_stored` unset, and the old
+        // one is released.
         let continued = cluster
             .waiting_claims
             .values()
@@ -114,14 +128,18 @@ impl Decisions<'_> {
             .collect()
     }
 
-    /// Adds the new and the expiring assured claims of runs to `changes`, and the parts that have an
-    /// offer to `offered`. Returns the claims, reduced to the parts that still need an offer.
+    /// Stores the assured claims of runs, both those retained from earlier passes and the new ones. It has three
+    /// results:
+    ///
+    /// - `changes` gets a `Put` for each claim that is new or must be renewed.
+    /// - `offered_room` gets the parts that already have an offer.
+    /// - The returned requests have the remaining parts, which still need an offer.
     fn put_run_claims(
         &self,
         cluster: &Cluster<'_>,
         now: ClusterTime,
         changes: &mut Vec<ClaimChange>,
-        offered: &mut OfferedClaims,
+        offered_room: &mut OfferedClaims,
     ) -> Vec<ClaimRequest> {
         let state = cluster.state;
         let mut unoffered = Vec::new();
@@ -133,10 +151,11 @@ impl Decisions<'_> {
             } else {
                 let needs_offer =
                     |agent: &AgentId| state.unoffered_parts(claim).any(|(id, _)| id == agent);
+                // The parts that need an offer stay in `request`, and the others move to `offered_room`.
                 let offered_parts = request
                     .resources
                     .extract_if(.., |agent, _| !needs_offer(agent));
-                offered.add(&claim.role, &offered_parts.collect());
+                offered_room.add(&claim.role, &offered_parts.collect());
             }
             if !request.resources.is_empty() {
                 unoffered.push(request);
@@ -153,7 +172,9 @@ impl Decisions<'_> {
     /// Stores the waiting claims that are new, have moved or are about to expire.
     fn waiting_claim_changes(&self, cluster: &Cluster<'_>, now: ClusterTime) -> Vec<ClaimChange> {
         let state = cluster.state;
-        let waiting_owners: BTreeSet<&str> = cluster
+        // `self.waiting_claims` lists the waiting claims that the pass confirmed or made at any point. Only those that
+        // are still in the model, `cluster.waiting_claims`, hold at its end.
+        let owners_at_end_of_pass: BTreeSet<&str> = cluster
             .waiting_claims
             .values()
             .map(|claim| claim.owner.as_str())
@@ -161,7 +182,7 @@ impl Decisions<'_> {
         let mut changes = Vec::new();
         let mut additions = Vec::new();
         for (owner, room) in &self.waiting_claims {
-            let was_dropped_later_in_pass = !waiting_owners.contains(owner.as_str());
+            let was_dropped_later_in_pass = !owners_at_end_of_pass.contains(owner.as_str());
             if was_dropped_later_in_pass {
                 continue;
             }
@@ -175,9 +196,12 @@ impl Decisions<'_> {
                 additions.push(ClaimChange::Put(request));
             }
         }
+        // The state has a limit on waiting claims. Only additions count against it; the others replace a stored claim.
         let n_stored = state.claims().filter(|claim| !claim.is_assured).count();
         additions.truncate(WAITING_CLAIMS_MAX.saturating_sub(n_stored));
         changes.extend(additions);
+        // The size of the log entry is limited too, and there a renewal costs as much as a new claim. Additions are at
+        // the end of the list, so they are the first to be left to a later pass.
         changes.truncate(NEW_CLAIMS_MAX);
         changes
     }

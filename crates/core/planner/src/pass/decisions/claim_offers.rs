@@ -1,6 +1,10 @@
-//! The choice of the claims of runs that can be offered now, because all their room has become free.
+//! The planner's choice of the claims of job runs that can be turned into offers.
 //!
-//! A *claim* keeps resources for a run of a job while the tasks that use them end or are preempted.
+//! A *claim* keeps resources for a run of a job while the tasks that use them end or are preempted. Once all these
+//! resources are free, the planner offers them to the claim's framework, which can then launch the run.
+//!
+//! The offer must also stay within the quota limits of the claim's *pool*, its top-level role. And all agents of the
+//! claim must be *attached*, that is, connected to the leading master.
 
 use std::collections::BTreeMap;
 
@@ -20,12 +24,13 @@ impl Decisions<'_> {
         mut offered: OfferedClaims,
     ) -> Vec<ClaimChange> {
         let state = cluster.state;
-        // Room that is kept for restarting app instances counts as if it were offered. Otherwise a run whose preempted
-        // tasks are still ending would start in that room, and the app would have to wait for those tasks instead.
+        // Runs must not get the resources that are kept for restarting app instances. Otherwise a run whose preempted
+        // tasks are still ending would take those resources, and the app would have to wait for those tasks instead.
         let kept_for_restarts = self.kept_rooms.values().flat_map(|room| &room.parts);
-        // The same holds for app instances that ended so recently that their restart is not requested yet.
-        let not_requested_yet = &self.unseen_ends;
-        for (node_index, resources) in kept_for_restarts.chain(not_requested_yet) {
+        // The same holds for the resources of app instances that ended so recently that the service engine has not seen
+        // their end, and so has not requested their restart yet.
+        let freed_by_recent_ends = &self.unseen_ends;
+        for (node_index, resources) in kept_for_restarts.chain(freed_by_recent_ends) {
             let agent = cluster.nodes[*node_index].agent.id.clone();
             *offered.by_agent.entry(agent).or_default() += resources;
         }
@@ -57,6 +62,7 @@ fn is_framework_subscribed_to_role(state: &State, claim: &ClaimRequest) -> bool 
 /// The sums of the claims that are offered, or will be by this transaction.
 #[derive(Default)]
 pub(super) struct OfferedClaims {
+    /// The resources that further claims cannot use: those of the offered claims, and those kept for restarting apps.
     by_agent: BTreeMap<AgentId, Resources>,
     by_pool: BTreeMap<String, Quantities>,
 }

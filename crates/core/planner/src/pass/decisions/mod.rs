@@ -1,10 +1,14 @@
-//! The launches, claims and preemptions that one pass of the planner has decided for each app and job
-//! run (each *owner*), within the limits of one log entry.
+//! The launches, claims and preemptions that one pass of the planner has decided. The steps of the pass record them
+//! here, and at its end they become a plan. The plan must fit into one log entry, so this module also tracks its size.
 //!
-//! A *claim* reserves resources (*room*) for an owner, in one *part* per agent. An *assured* claim has
-//! room that is about to be free, such as the *kept room* in which an app restarts a crashed instance.
-//! A *waiting* claim has room that tasks of jobs still use. A stored claim is released unless the pass
-//! records it here again.
+//! An *owner* is an app or a run of a job. The planner *launches* an owner's tasks by offering it resources (*room*).
+//!
+//! A *claim* reserves room for an owner, in one *part* per agent. An *assured* claim has room that is about to be free.
+//! The assured claim of an app is called its *kept room*; a crashed instance restarts there, for example. A *waiting*
+//! claim has room that tasks of jobs still use. A claim in the replicated state is released unless the pass keeps it.
+//!
+//! In a pool (a top-level role) that has a price, runs *bid* for room. The price that a run wins and any preemption of
+//! its tasks are written to the run's stored *record*, which adds to the size of the log entry.
 
 mod claim_changes;
 mod claim_offers;
@@ -32,59 +36,75 @@ use crate::preemption::{Kills, Preemption};
 const NEW_CLAIMS_MAX: usize = 64;
 const KILLS_MAX: usize = 500;
 const NEW_PARTS_MAX: usize = 500;
-/// Most bytes of the records of prices and preemptions that a pass causes.
+/// Limit on the total size of the records of runs that one pass changes.
 const RECORD_BYTES_MAX: usize = 256 * 1024;
-/// Limits on the apps that have kept room, with up to two claims each, and on their instances.
-/// Further instances restart in their ordinary turn.
+/// Limit on the apps that have kept room. Each may need a second claim for the instances that it is restarting, so
+/// together they take up to a quarter of the claims that the state allows.
 const KEPT_ROOMS_MAX: usize = bounds::CLAIMS_MAX / 8;
+/// Limit on the instances that have kept room. Further instances compete for room like new ones.
 const KEPT_INSTANCES_MAX: usize = 1_000;
-/// Most assured claims of runs.
+/// Limit on the assured claims of runs. With a quarter for kept room and a quarter for waiting claims, the total stays
+/// below the state's limit.
 const RUN_CLAIMS_MAX: usize = bounds::CLAIMS_MAX * 3 / 8;
 
-/// Everything that a pass has decided so far.
+/// Everything that a pass has decided so far. The first four groups of fields are the decisions. The last group only
+/// measures them, so that the pass can stop before its plan becomes too large.
 #[derive(Default)]
 pub(super) struct Decisions<'a> {
-    pub(super) n_launches: usize,
-    /// The agents on which a demand waits for other frameworks to give their offers back.
-    pub(super) awaited_agents: BTreeSet<AgentId>,
-    /// The quotas that outstanding offers use up, and for which a demand already waits.
-    pub(super) awaited_quotas: BTreeSet<ExhaustedQuota<'a>>,
-    /// The launches of each owner and role, in the order of their first turn.
+    // Launches and stops.
+    /// The room to offer for launches, merged into one entry for each owner and role, in the order of their first
+    /// launch.
     launches: Vec<(Owner, OwnedRoom<'a>)>,
     /// The index in `launches` for each owner and role.
     launch_indexes: BTreeMap<(Owner, &'a str), usize>,
+    /// The number of calls of `add_offer`, which is limited in each pass. Several calls can share an entry of
+    /// `launches`.
+    pub(super) n_launches: usize,
     /// The launches in kept room.
     restarts: BTreeMap<Owner, OwnedRoom<'a>>,
-    /// The room that stays claimed for each app.
-    kept_rooms: BTreeMap<Owner, OwnedRoom<'a>>,
-    /// How often room was kept for an app, counted against `KEPT_ROOMS_MAX`.
-    n_kept_rooms: usize,
-    /// The instances that this room is for, counted against `KEPT_INSTANCES_MAX`.
-    n_kept_instances: usize,
     /// The instances that may stop, because their successors have room.
     stops: BTreeMap<Owner, StopPermission>,
+
+    // Claims and other reserved room.
+    /// The room that stays claimed for each app.
+    kept_rooms: BTreeMap<Owner, OwnedRoom<'a>>,
+    new_run_claims: Vec<NewRunClaim<'a>>,
     /// The stored assured claims of runs that stay.
     retained_run_claims: Vec<&'a Claim>,
+    /// The waiting claims that this pass has confirmed or made.
+    waiting_claims: Vec<(Owner, OwnedRoom<'a>)>,
     /// The owners of stored claims that are neither renewed nor released.
     untouched_claims: BTreeSet<&'a str>,
     /// Whether a claim of an app stays only until its offers are answered.
     has_offered_claims: bool,
-    new_run_claims: Vec<NewRunClaim<'a>>,
+    /// The room of instances that ended so recently that their apps have not requested replacements yet. It is withheld
+    /// briefly, because other work would otherwise take it first.
+    pub(super) unseen_ends: RoomByNode,
+
+    // Waits for outstanding offers.
+    /// The agents on which an owner waits for other frameworks to give their offers back.
+    pub(super) awaited_agents: BTreeSet<AgentId>,
+    /// The quotas that outstanding offers use up, and for which an owner already waits.
+    pub(super) awaited_quotas: BTreeSet<ExhaustedQuota<'a>>,
+
+    // Preemptions and bids.
+    preemptions: Vec<Preemption>,
+    /// The bids of the runs that got no room. They set the price in their pools.
+    losing_bids: BTreeMap<Owner, BTreeMap<PoolName<'a>, Milli>>,
+
+    // Counters for the limits above.
+    /// How often room was kept for an app, counted against `KEPT_ROOMS_MAX`.
+    n_kept_rooms: usize,
+    /// The instances that this room is for, counted against `KEPT_INSTANCES_MAX`.
+    n_kept_instances: usize,
     /// The assured claims that `add_assured_claim` has added, for both runs and apps.
     n_new_claims: usize,
     /// The parts of those claims.
     n_new_parts: usize,
-    /// The waiting claims that this pass has confirmed or made.
-    waiting_claims: Vec<(Owner, OwnedRoom<'a>)>,
-    /// The room of instances that have just ended, withheld until the service engine asks for successors.
-    pub(super) unseen_ends: RoomByNode,
-    preemptions: Vec<Preemption>,
     /// The size of the record of each preempted run, by the run's index among the active runs.
-    preempted_bytes: BTreeMap<usize, usize>,
+    preempted_record_bytes: BTreeMap<usize, usize>,
     /// The size of the records of the runs whose bids have won room in a pool with a price.
-    awarded_bytes: usize,
-    /// The bids of the runs that got no room. They set the price in their pools.
-    losing_bids: BTreeMap<Owner, BTreeMap<PoolName<'a>, Milli>>,
+    winning_record_bytes: usize,
 }
 
 /// An assured claim of a run that this pass has decided.
@@ -170,7 +190,7 @@ impl<'a> Decisions<'a> {
         self.n_kept_rooms >= KEPT_ROOMS_MAX || self.n_kept_instances >= KEPT_INSTANCES_MAX
     }
 
-    /// Whether an app has an assured claim. It then cannot have a waiting one, because the state
+    /// Whether an app will have kept room after this pass. It then cannot have a waiting claim too, because the state
     /// stores one claim per owner.
     pub(super) fn has_kept_room(&self, owner: &Owner) -> bool {
         let has_claim_for_successor = self.stops.contains_key(owner);
@@ -198,7 +218,8 @@ impl<'a> Decisions<'a> {
         self.has_offered_claims = true;
     }
 
-    /// Whether further claims and kills must wait for the next pass.
+    /// Whether further claims and kills must wait for a later pass. That is so when the log entry is full, and also
+    /// when runs have all the assured claims that they may have in the state (`RUN_CLAIMS_MAX`).
     pub(super) fn is_log_entry_full(&self) -> bool {
         let n_run_claims = self.retained_run_claims.len() + self.new_run_claims.len();
         let n_kills: usize = self
@@ -206,7 +227,8 @@ impl<'a> Decisions<'a> {
             .iter()
             .map(|preemption| preemption.tasks.len())
             .sum();
-        let record_bytes = self.awarded_bytes + self.preempted_bytes.values().sum::<usize>();
+        let record_bytes =
+            self.winning_record_bytes + self.preempted_record_bytes.values().sum::<usize>();
         self.n_new_claims >= NEW_CLAIMS_MAX
             || self.n_new_parts >= NEW_PARTS_MAX
             || n_run_claims >= RUN_CLAIMS_MAX
@@ -215,16 +237,18 @@ impl<'a> Decisions<'a> {
     }
 
     /// Records preemptions. `claimant` gets their room; it is `None` if they enforce a limit or the
-    /// guarantee of an outside framework.
+    /// guarantee of a framework that is not built in.
     pub(super) fn add_preemptions(
         &mut self,
         cluster: &Cluster<'_>,
         kills: Kills,
         claimant: Option<&Owner>,
     ) {
-        for (victim, rule) in kills {
-            let victim = &cluster.attempts.victims[victim];
-            self.preempted_bytes.insert(victim.run, victim.record_bytes);
+        for (victim_index, rule) in kills {
+            // A victim is a task of a run, or several that can only be killed together.
+            let victim = &cluster.attempts.victims[victim_index];
+            self.preempted_record_bytes
+                .insert(victim.run, victim.record_bytes);
             self.preemptions.push(Preemption {
                 tasks: victim.tasks.iter().map(|it| it.key.task.clone()).collect(),
                 claimant: claimant.cloned(),
@@ -254,12 +278,13 @@ impl<'a> Decisions<'a> {
         self.n_new_claims += 1;
         self.n_new_parts += parts.len();
         if is_app {
+            // `parts` has only the sum of the room on each agent, so each agent counts as one instance.
             self.count_kept_room(parts.len());
             self.add_kept_room(&demand.owner, role, parts);
             return;
         }
         if bid.is_some() {
-            self.awarded_bytes += demand.record_bytes;
+            self.winning_record_bytes += demand.record_bytes;
         }
         self.new_run_claims.push(NewRunClaim {
             owner: demand.owner.clone(),

@@ -1,7 +1,11 @@
 //! The plan that a pass of the planner returns: offers, changes of claims, kills and prices.
 //!
 //! The *engines* are the built-in frameworks of apps and jobs; all others are *outside* frameworks. A *claim* keeps
-//! resources for one app or job run, its *owner*.
+//! resources for one app or job run, its *owner*. An owner's *room* is the resources that the pass has chosen for it on
+//! particular agents.
+//!
+//! A *restart* is the launch of an app's instance in resources that the app has kept with a claim. The offer for a
+//! restart is not listed in the plan, because the replicated state makes it when it applies the changes of claims.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +60,8 @@ pub struct Award {
 #[derive(Debug, Default)]
 pub(crate) struct PassResult {
     pub(crate) plan: Plan,
-    /// The offers to engines that committing the plan will make, each with its owner.
+    /// Every offer to an engine that will result from `plan.offers` or from a restart, with its owner. The planner
+    /// keeps this list to find the owner of each offer once it appears in the replicated state.
     pub(crate) planned_offers: Vec<(OfferPlan, Assignment)>,
     /// The instances that may stop, because their successors have room.
     pub(crate) stops: BTreeMap<Owner, StopPermission>,
@@ -80,8 +85,7 @@ impl Decisions<'_> {
         now: ClusterTime,
         outside_offers: Vec<OfferPlan>,
     ) -> PassResult {
-        // A restart launches an instance in resources that its app has claimed. The state makes that offer when it applies
-        // `plan.claims`, so it is in `planned_offers` but not in `plan.offers`.
+        // The offers for restarts go only into `planned_offers`. Those for other launches also go into `plan.offers`.
         let restarts = self.restarts.iter();
         let mut planned_offers: Vec<_> = restarts
             .flat_map(|(owner, room)| room.offers(cluster, owner))
@@ -108,7 +112,8 @@ impl Decisions<'_> {
             }
         }
         plan.offers.extend(outside_offers);
-        // The claim of an app that has been offered must be released by a later pass, once the offers are answered.
+        // When the resources of a claim have been offered to its app, the claim stays until the offers are answered.
+        // Another pass must then follow to release it.
         if self.has_offered_claims || plan.claims.iter().any(needs_follow_up) {
             plan.shorten_pause(FOLLOW_UP_PAUSE);
         }

@@ -1,4 +1,11 @@
-//! The right of a restarting app to the nodes and the quota that it had before.
+//! The *entitlement* of a restarting app: its right to the nodes (agents) and the quota that it had before. The planner
+//! places the app's replacement tasks by it, so that queued work does not take its resources during a restart.
+//!
+//! *Room* means resources on particular nodes. A *claim* keeps room for one app or job run. An *assured* claim has room
+//! that is free or is being freed, whereas a *waiting* claim still waits for running jobs to end.
+//!
+//! A *pool* is a top-level role. Its quota has *limits* on what it may use, and a *guarantee*, an amount that other
+//! pools must normally leave available for it.
 
 use std::collections::BTreeSet;
 
@@ -32,8 +39,8 @@ impl Entitlement {
         }
     }
 
-    /// Adds the room of a replaced task. If the task ran outside `pool`, only its node counts: it may
-    /// have used its old pool's guarantee.
+    /// Adds the room of a replaced task. If the app has moved to `pool` from another pool, only the task's node counts.
+    /// Otherwise the app could take resources that are guaranteed to its old pool along into the new one.
     pub(super) fn add_task(&mut self, node_index: NodeIndex, task: &Task, pool: PoolName<'_>) {
         self.nodes.insert(node_index);
         if PoolName::from_role(&task.role) == pool {
@@ -44,8 +51,8 @@ impl Entitlement {
 }
 
 impl<'a> Pass<'_, 'a> {
-    /// Places up to `wanted` tasks on the nodes of an entitlement. They may take room that another app or
-    /// run has claimed while jobs still use it, but not that of an assured claim, which is about to be free.
+    /// Places up to `wanted` tasks on the nodes of an entitlement. They go before the waiting claims of other apps and
+    /// runs, but leave the room of assured claims alone.
     pub(super) fn place_entitled(
         &self,
         entitlement: &Entitlement,

@@ -1,7 +1,16 @@
-//! The amount and the place of the room that an app keeps for its restarting instances.
+//! The decision of how much *room* (unused resources) an app keeps for its restarting instances, and on which nodes.
 //!
-//! That room comes from the app's stored claim, and from its *vacated* tasks: those that are ending
-//! or have ended, and have no successor yet. The app's *lane* is its entry in the queue of the pass.
+//! When an instance of an app ends, the planner keeps its resources for its successor. Otherwise queued jobs could take
+//! them first. The planner decides this again at the start of each *pass* (one run of the planner), from two sources:
+//!
+//! * The app's *stored claim*: the room that an earlier pass kept for it and recorded in the replicated state.
+//! * Its *vacated* tasks: those that are ending or have ended, and have no successor yet.
+//!
+//! Room is kept until the planner *offers* it to the app, which then launches the successor on it. A task is still
+//! listed as vacated while that offer is outstanding, so its room must not be kept a second time.
+//!
+//! The app's *demand* lists the vacated tasks and says how many instances are lacking. The result is written to the
+//! app's *lane*, which is its entry in the queue of the pass.
 
 use regency_state::bounds;
 use regency_types::DurationMs;
@@ -19,6 +28,9 @@ const BACKOFF_MAX: DurationMs = DurationMs::from_secs(60);
 
 impl<'a> Pass<'_, 'a> {
     /// Sets aside room for as many instances as the stored claim and the vacated tasks account for.
+    ///
+    /// It first counts those instances and collects their nodes. Then it either reuses the claim, whose room is
+    /// `stored_room`, or places the instances on those nodes again.
     pub(super) fn set_aside_kept_room(
         &mut self,
         lane_index: LaneIndex,
@@ -40,7 +52,9 @@ impl<'a> Pass<'_, 'a> {
         let n_max = restart.n_lacking.min(bounds::CLAIM_AGENTS_MAX);
         let claimed_tasks = self.split_into_tasks(stored_room, request, n_max);
 
-        // `counts` decides for how many instances room is kept, and `entitlement` on which nodes.
+        // `counts` decides for how many instances room is kept. `entitlement` collects the nodes and the amount of
+        // quota that the app had, and may therefore take again. Both start from the stored claim, and the loop below
+        // adds the vacated tasks to them.
         let mut counts = RestartCounts {
             claimed: claimed_tasks.len(),
             vacated: 0,
@@ -49,6 +63,8 @@ impl<'a> Pass<'_, 'a> {
         };
         let mut entitlement = Entitlement::default();
         entitlement.add_claimed_room(stored_room);
+        // A task is newly vacated if the previous pass did not count it. The set of counted tasks is stored with the
+        // timers because it has the same lifetime: each pass fills a new set, which only the next pass reads.
         let counted_before = &self.previous_timers.counted_vacated_tasks;
         let counted_now = &mut self.memory.timers.counted_vacated_tasks;
         for task in &restart.vacated {
@@ -63,6 +79,8 @@ impl<'a> Pass<'_, 'a> {
         }
         let n_kept = counts.n_entitled().min(n_max);
 
+        // The claim is reused if it has the right size and still fits the quota limits of the app's pool (its top-level
+        // role). The pool's account, which has those limits, is read from the state on demand.
         let consumer = lane.consumer(role);
         self.cluster.load_account(consumer.pool);
         let account = self.cluster.account(consumer.pool);
@@ -71,7 +89,8 @@ impl<'a> Pass<'_, 'a> {
         let placement = if can_reuse_claim {
             Some(claimed_tasks)
         } else {
-            // Kept room may stay on an agent that has not attached to a new leader yet.
+            // Nothing is launched here, so the placement may also use room that cannot be offered until a later pass:
+            // room on agents that have not yet connected to a new leader, and room that other pools have just released.
             let rules = RoomRules::default().for_waiting();
             self.place_entitled(&entitlement, request, n_kept, rules)
         };
@@ -83,13 +102,16 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// Divides the parts of a claim into the room of single tasks.
+    /// Divides the room of a claim into the room of at most `n_max` single tasks. This is needed because a claim stores
+    /// only the sum of its resources on each node, its `parts`.
     fn split_into_tasks(
         &self,
         parts: &RoomByNode,
         request: PlacementRequest<'_, 'a>,
         n_max: usize,
     ) -> Placement {
+        // The shape describes what one task needs. It also tracks where the app's tasks are, since constraints depend
+        // on that, so each task that is split off is recorded in this copy.
         let mut shape = request.shape.clone();
         let mut tasks = Placement::new();
         let mut remainders = parts.clone();
@@ -122,22 +144,26 @@ struct RestartCounts {
     claimed: usize,
     /// The instances that have vacated room on a node that still takes tasks.
     vacated: usize,
-    /// The instances that have vacated room which the last pass did not count.
+    /// The instances that have vacated room which the last pass did not count, on any node.
     newly_vacated: usize,
     /// The instances that the app has outstanding offers for.
     offered: usize,
 }
 
 impl RestartCounts {
-    /// The instances that the app may keep room for.
+    /// The number of instances that the app may keep room for. It is the larger of two counts:
     ///
-    /// A demand lists a vacated task for several passes. After the first of them, the claim or an
-    /// offer already includes its room, so only new ones add to the claim. For example, with a
-    /// claim for 2, and 3 vacated tasks of which 1 is new, the result is 3 and not 5.
+    /// * The stored claim plus the newly vacated tasks. Tasks that an earlier pass counted are not added, because their
+    ///   room is already in the claim or in an offer. Offers need not be subtracted here, because room leaves the claim
+    ///   when it is offered.
+    /// * All vacated tasks, less those whose room has been offered. This count applies even if there is no claim.
+    ///
+    /// For example, with a claim for 2, and 3 vacated tasks of which 1 is new, the result is 3 and not 5.
     fn n_entitled(&self) -> usize {
-        // Unlike `vacated`, `newly_vacated` includes tasks on nodes that are out of use.
-        let claimed_or_new = self.claimed + self.newly_vacated.min(self.vacated);
-        // Even without a claim, the app has a right to vacated room that it was not offered yet.
+        // `newly_vacated` includes tasks on nodes that no longer take tasks, where no room can be kept. So the claim
+        // grows by at most the number of vacated tasks on usable nodes.
+        let n_added = self.newly_vacated.min(self.vacated);
+        let claimed_or_new = self.claimed + n_added;
         let vacated_without_offer = self.vacated.saturating_sub(self.offered);
         claimed_or_new.max(vacated_without_offer)
     }

@@ -1,5 +1,8 @@
-//! Kept room: when an instance of an app restarts, its successor gets its resources before any
-//! other work has a turn. Each app has its own *lane*, an entry in the queue of the pass.
+//! The first part of a planning pass, which serves restarting instances of apps before any other work has a turn.
+//!
+//! When an instance ends, the planner keeps its resources for the *successor*, the instance that replaces it. These
+//! resources are the app's *kept room*. A *claim* is the record in the replicated state that keeps room from one pass
+//! to the next. The *service engine* is the built-in framework that runs apps and reports what they lack.
 //!
 //! For example, an instance of `web` crashes in a full cluster where jobs are queued. Its resources
 //! are kept from the jobs in three stages:
@@ -8,6 +11,12 @@
 //! 2. The engine then lists the task as *vacated*, and the pass sets its room aside for `web`.
 //! 3. If the successor cannot launch in that pass, as during a back-off, the room is stored as a
 //!    claim of `web`.
+//!
+//! Two other kinds of work are served in this part of the pass, both tied to particular agents: persistent volumes
+//! that the engine wants to destroy, and apps that run one instance on every agent.
+//!
+//! Each app that lacks instances has a *lane*, its entry in the queue of the pass. The lane's *open roles* are the
+//! roles in which it still competes for resources. A lane without an open role gets nothing in this pass.
 
 mod ending_instances;
 mod entitlement;
@@ -44,15 +53,21 @@ impl<'a> Pass<'_, 'a> {
     /// Serves restarting instances, volumes to destroy, and apps that run on every agent. `apps` is `None`
     /// while the service engine's demands are unknown.
     pub(super) fn serve_apps_before_turns(&mut self, apps: Option<&AppDemands<'a>>) {
-        let mut lanes = self.add_app_claims(apps.is_some());
+        // Step 1: account for what earlier passes have left. This is needed even while the demands are unknown, since
+        // the apps would otherwise lose their stored claims.
+        let mut lanes = self.book_claims_and_find_restarting_lanes(apps.is_some());
         self.refresh_waiting_preemptors();
-        // Apps with a newly vacated task go first. An app whose older room is gone must not take
-        // what another app has just vacated.
+        // Order the lanes for step 2. Apps with a newly vacated task go first. Otherwise an app whose older room is
+        // gone could take what another app has just vacated.
         lanes.sort_by_cached_key(|lane_index| !self.has_newly_vacated_task(*lane_index));
         let Some(apps) = apps else { return };
+
+        // Step 2: keep resources from all other work: those of unseen ends, the volumes to destroy, and the room of
+        // each restarting app.
         for task in apps.unseen_ends(self.cluster.state) {
             self.withhold_unseen_end(task);
         }
+        // The engine can destroy a volume only if it has an offer of that volume.
         for volumes in &apps.volumes {
             self.offer_volumes(volumes);
         }
@@ -60,17 +75,22 @@ impl<'a> Pass<'_, 'a> {
         for lane_index in lanes {
             restarting_apps.extend(self.prepare_restart(lane_index));
         }
-        // Launches begin only after all room is set aside, so that no successor takes another app's
-        // room. Apps on every agent go first, because their instances can go nowhere else.
+
+        // Step 3: serve the apps that run on every agent. They go first, because their instances can go nowhere else.
+        // Launches begin only now that all room is set aside, so that no successor takes another app's room.
         let (on_every_agent, movable): (Vec<_>, Vec<_>) = restarting_apps
             .into_iter()
             .partition(|app| self.is_for_every_agent(app.lane_index));
-        self.use_kept_rooms(on_every_agent);
+        self.launch_successors_and_record_room(on_every_agent);
+        // An agent may be so new that the engine has not requested its instances of those apps yet. Their room is
+        // withheld, because other work could otherwise fill the agent first.
         for demand in &apps.new_agents {
             self.withhold_on_new_agent(demand);
         }
         self.launch_on_every_agent();
-        self.use_kept_rooms(movable);
+
+        // Step 4: launch the successors of all other apps.
+        self.launch_successors_and_record_room(movable);
         self.forget_old_preemptors();
     }
 
@@ -93,15 +113,19 @@ impl<'a> Pass<'_, 'a> {
             .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
     }
 
-    /// Books the stored claims of apps in `self.cluster`. Returns the lanes of the apps that have a
-    /// claim, or a right to one.
-    fn add_app_claims(&mut self, are_apps_known: bool) -> Vec<LaneIndex> {
+    /// Books the stored claims of apps in `self.cluster`. Returns the lanes of the apps that may keep room: those
+    /// that have a claim, are about to replace a running instance, or have vacated tasks.
+    fn book_claims_and_find_restarting_lanes(&mut self, are_apps_known: bool) -> Vec<LaneIndex> {
         let state = self.cluster.state;
         let claims = state.claims().map(AsRef::as_ref);
         let claims: Vec<&Claim> = claims
             .filter(|it| SERVICES.has_id(it.framework.as_str()))
             .collect();
+
+        // Compare each waiting app with its stored claim. This shows both whether the app may keep room, and whether
+        // the claim is still needed.
         let mut lanes = Vec::new();
+        // The owners of the claims that are still needed, because the app still waits in the pool of its claim.
         let mut wanted_claims = BTreeSet::new();
         for (lane_index, lane) in self.queue.lanes.iter().enumerate() {
             let (Some(demand), Some(open_role)) = (&lane.current_demand, lane.open_roles.first())
@@ -121,15 +145,28 @@ impl<'a> Pass<'_, 'a> {
                 lanes.push(lane_index);
             }
         }
+
+        // All claims of apps are visited, including those whose app no longer waits.
         for claim in claims {
             let is_wanted = wanted_claims.contains(claim.owner.as_str());
-            self.add_app_claim(claim, are_apps_known, is_wanted);
+            self.review_stored_app_claim(claim, are_apps_known, is_wanted);
         }
         lanes
     }
 
-    /// Adds one stored claim of an app. The claim is released unless this pass keeps it, here or later.
-    fn add_app_claim(&mut self, claim: &'a Claim, are_apps_known: bool, is_wanted: bool) {
+    /// Decides what becomes of one stored claim of an app. To *book* it is to mark its room as taken in `self.cluster`.
+    ///
+    /// | situation | booked | outcome |
+    /// |---|---|---|
+    /// | offered, and all of it is in outstanding offers | no | stays until the offers are answered |
+    /// | offered, but a part has no outstanding offer | no | lapses |
+    /// | the demands of apps are unknown | yes | stays as it is |
+    /// | the app still waits in the claim's pool (`is_wanted`) | yes | is decided by later steps |
+    /// | otherwise | no | lapses |
+    ///
+    /// Letting a claim lapse takes no action here. At its end, the pass releases every stored claim for which no step
+    /// has recorded anything in `self.decisions`.
+    fn review_stored_app_claim(&mut self, claim: &'a Claim, are_apps_known: bool, is_wanted: bool) {
         let was_offered = claim.offers().next().is_some();
         if was_offered {
             // The room went into offers to the service engine, so it is not booked a second time.
@@ -170,9 +207,11 @@ impl<'a> Pass<'_, 'a> {
         let demand = lane.current_demand.as_ref()?;
         let role = lane.open_roles.first()?.role;
         let stored_room = self.cluster.remove_assured_claim(&demand.owner);
+        // Keeping room needs a feature level that has claims, and one pass may keep only a limited amount of it.
         if self.supports_claims && !self.decisions.has_too_much_kept_room() {
             self.set_aside_kept_room(lane_index, role, &stored_room);
         }
+        // The predecessor is a running instance that the app wants to replace. It may stop if its successor has room.
         self.decide_on_predecessor(lane_index, role, &stored_room);
         Some(RestartingApp {
             lane_index,
@@ -181,7 +220,7 @@ impl<'a> Pass<'_, 'a> {
         })
     }
 
-    fn use_kept_rooms(&mut self, apps: Vec<RestartingApp<'a>>) {
+    fn launch_successors_and_record_room(&mut self, apps: Vec<RestartingApp<'a>>) {
         for app in apps {
             self.launch_successors(app.lane_index, app.role);
             self.record_kept_room(app.lane_index, app.role, &app.stored_room);

@@ -1,8 +1,11 @@
-//! The permission to stop a *predecessor*: an instance that still serves, and must end before its
-//! successor starts. It may stop only when the successor is sure to have room.
+//! The planner's decision whether an app may stop a *predecessor*: an instance that still serves, and must end before
+//! its successor starts. The stop is allowed only when the successor is sure to have *room*, that is, resources on an
+//! agent.
 //!
-//! The app's *lane* is its entry in the queue of the planner's pass. A *claim* is stored in the
-//! state, and keeps room on agents for the app from one pass to the next.
+//! The planner works in *passes* over a queue of waiting work. An app's entry in that queue is its *lane*, and the
+//! lane's *demand* describes the instances that the app wants to launch. A *claim* is a record in the replicated
+//! state that keeps room for the app from one pass to the next. `supports_claims` is false while the cluster's feature
+//! level is too low to store claims.
 
 use regency_state::model::Task;
 
@@ -39,6 +42,8 @@ impl<'a> Pass<'_, 'a> {
             return;
         };
         let has_waiting_instances = demand.count > 0;
+        // The successor is queued so that it can claim room before the stop, which requires support for claims. It must
+        // also be alone in the demand, because other instances would otherwise count on the predecessor's room too.
         let queues_successor = decision == StopDecision::SuccessorLacksRoom
             && !has_waiting_instances
             && self.supports_claims;
@@ -52,7 +57,7 @@ impl<'a> Pass<'_, 'a> {
     }
 
     /// If the successor fits in place of the predecessor `task` or in the app's claim, allows the stop and sets the
-    /// successor's room aside.
+    /// successor's room aside. Otherwise nothing is changed.
     fn try_allow_stop(
         &mut self,
         lane_index: LaneIndex,
@@ -61,17 +66,21 @@ impl<'a> Pass<'_, 'a> {
         stored_room: &RoomByNode,
     ) -> StopDecision {
         let lane = &self.queue.lanes[lane_index];
+        // An earlier successor has yet to launch if this pass has reserved room for it (`kept_room` has one entry for
+        // each restarting instance), or if an earlier pass has made the app an offer that is still outstanding.
         let has_restarting_instance = !lane.kept_room.is_empty();
         let has_outstanding_offer = !lane.promised.offered.is_empty();
         if has_restarting_instance || has_outstanding_offer {
             return StopDecision::Deferred;
         }
+        // There is no request if the app cannot use this role now, and then the successor cannot be placed either.
         let (Some(request), Some(demand)) = (lane.placement_request(role), &lane.current_demand)
         else {
             return StopDecision::SuccessorLacksRoom;
         };
         let owner = &demand.owner;
-        // The successor need not queue for the nodes and the quota that its app already has.
+        // The entitlement is the nodes and the quota that the successor may use without waiting for its turn in the
+        // queue: those of the predecessor, and those of the app's stored claim.
         let mut entitlement = Entitlement::default();
         if let Some(node_index) = self.cluster.usable_node_index_of(&task.agent) {
             entitlement.add_task(node_index, task, request.pool());
@@ -89,6 +98,8 @@ impl<'a> Pass<'_, 'a> {
             return StopDecision::SuccessorLacksRoom;
         };
 
+        // The successor fits. The permission to stop carries a claim on its room, which is committed together with the
+        // kill. The claim is "assured", meaning that the room is free or will be freed by a kill.
         let claim =
             OwnedRoom::new(role, sum_by_node(&placement)).assured_claim(&self.cluster, owner);
         let stop = StopPermission {
@@ -97,13 +108,17 @@ impl<'a> Pass<'_, 'a> {
             claim: self.supports_claims.then_some(claim),
         };
         self.decisions.allow_instance_stop(owner, stop);
+        // Until the kill is committed, the app's existing claim must remain. `add_kept_room` keeps its room claimed
+        // after this pass.
         self.decisions
             .add_kept_room(owner, role, stored_room.clone());
 
-        // The successor may need more than its predecessor frees. Neither other work in this pass nor
-        // the allocator's offers to frameworks may take that room.
+        // The successor may need more than its predecessor frees. Prevent other apps and jobs from taking that extra
+        // room in this pass.
         let extra_room = self.room_needed_beyond_predecessor(lane_index, &placement);
         self.cluster.set_aside_all(lane.consumer(role), &extra_room);
+        // Also prevent the allocator from offering it to frameworks. The allocator already respects the stored claim,
+        // so only the part beyond `stored_room` is reported to it.
         self.withhold_unstored_room(role, &extra_room, stored_room);
         StopDecision::Allowed
     }

@@ -1,9 +1,14 @@
-//! The use of the room that an app has kept for restarting instances.
+//! The step of a planner pass that gives restarting instances the resources that were kept for them.
 //!
-//! When an instance ends, its resources are kept for the *successor* that replaces it. Successors that are due launch
-//! now. The rest of the room is stored in the replicated state as a *claim*, so that nothing else is offered it.
+//! When an instance of an app ends, its resources become *kept room* for the *successor* that replaces it. Before this
+//! step, the pass has *set aside* that room in `self.cluster`, its model in which each agent is a *node*.
 //!
-//! The app's *lane* is its entry in the queue of the pass.
+//! A successor is *due* if the service engine would launch it now, rather than after a back-off, for example. The pass
+//! first launches the due successors. It then stores the remaining kept room in the replicated state as a *claim*, so
+//! that the room is not offered to other work.
+//!
+//! The app's *lane* is its entry in the queue of the pass. The lane holds the kept room and the app's *demand*, which
+//! is the instances that the app lacks.
 
 use regency_resources::Resources;
 
@@ -17,14 +22,19 @@ use crate::room_rules::RoomRules;
 impl<'a> Pass<'_, 'a> {
     /// Launches each due successor in its kept room, or on a better agent.
     ///
-    /// The room is released for one successor at a time, and set aside again if none launches. Otherwise a launch could
-    /// overlap the room that stays claimed, and the state would rescind its offer.
+    /// The planner launches a successor by making the service engine an offer for it. If that offer overlapped the room
+    /// that stays claimed for the other successors, storing the claim would rescind the offer. So the room is released
+    /// for only one successor at a time, and is set aside again if that successor does not launch.
     pub(super) fn launch_successors(&mut self, lane_index: LaneIndex, role: &'a str) {
-        let consumer = self.queue.lanes[lane_index].consumer(role);
+        // Room that is set aside counts against a quota, and this identifies whose quota that is.
+        let quota_consumer = self.queue.lanes[lane_index].consumer(role);
         for (node_index, room) in std::mem::take(&mut self.queue.lanes[lane_index].kept_room) {
-            self.cluster.undo_set_aside(consumer, node_index, &room);
+            self.cluster
+                .undo_set_aside(quota_consumer, node_index, &room);
+            // The entitlement is the successor's right to the node and to the amount of quota that the app had before.
             let mut entitlement = Entitlement::default();
             entitlement.add_room(node_index, &room);
+            // `demand.count` is the number of instances that are due.
             if let Some(demand) = &self.queue.lanes[lane_index].current_demand
                 && demand.count > 0
                 && let Some((best_node, resources)) =
@@ -34,7 +44,7 @@ impl<'a> Pass<'_, 'a> {
                     .add_restart(&demand.owner, role, best_node, &resources);
                 self.count_launch(lane_index, role, best_node, &resources);
             } else {
-                self.cluster.set_aside(consumer, node_index, &room);
+                self.cluster.set_aside(quota_consumer, node_index, &room);
                 self.queue.lanes[lane_index]
                     .kept_room
                     .push((node_index, room));
@@ -42,28 +52,36 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// The best node on which one successor can launch now, and the resources that it takes there.
-    /// `entitlement` is its kept room. If the app runs on every agent, the successor must stay on that node.
+    /// Returns the best node on which one successor can launch now, and the resources that it takes there.
+    ///
+    /// Two searches are needed, because their rules differ. On the node of its `entitlement`, the successor takes
+    /// precedence over the guarantees of other roles, and over claims that still wait for jobs to end. The search of
+    /// the whole cluster grants no such precedence, but may find a better node.
     fn best_node_for_successor(
         &self,
         lane_index: LaneIndex,
         role: &str,
         entitlement: &Entitlement,
     ) -> Option<(NodeIndex, Resources)> {
+        // A request may cover several instances. `only_required` reduces it to the minimum, which for an app is one.
         let request = self.queue.lanes[lane_index]
             .placement_request(role)?
             .only_required();
-        let free_now = RoomRules::default().for_launch();
+        // These rules admit only resources that can be offered immediately.
+        let launch_rules = RoomRules::default().for_launch();
+        // `place_entitled` takes the number of tasks as an argument, which overrides the number in the request.
         let n_tasks = 1;
-        let in_place = self.place_entitled(entitlement, request, n_tasks, free_now);
+        let on_kept_node = self.place_entitled(entitlement, request, n_tasks, launch_rules);
+        // Only an app that runs one instance on every agent has `slots`. Its successor must stay on the same node.
         let is_for_every_agent = request.shape.slots.is_some();
         let anywhere = if is_for_every_agent {
             None
         } else {
-            self.cluster.place(request, free_now).ok()
+            self.cluster.place(request, launch_rules).ok()
         };
-        let options = in_place.into_iter().chain(anywhere).flatten();
-        options.min_by_key(|(node_index, _)| {
+        // Each search that succeeded has returned a list with one entry: a node and the resources to take there.
+        let candidates = on_kept_node.into_iter().chain(anywhere).flatten();
+        candidates.min_by_key(|(node_index, _)| {
             NodeRank::new(
                 &self.cluster.nodes[*node_index],
                 request.shape,

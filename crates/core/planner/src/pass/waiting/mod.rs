@@ -1,13 +1,16 @@
-//! The last step of a turn: an app or run that has found no room waits for tasks of jobs to end. The
-//! first to wait in each pool gets a *waiting claim*, which keeps resources as they become free.
+//! The planner's last resort for an app or run that has found no free resources (*room*): it waits for tasks of jobs to
+//! end. The first to wait in each pool (a top-level role) gets a *waiting claim*, which keeps resources as they become
+//! free.
 //!
 //! A waiting claim keeps small tasks from starving a large one. Suppose a run needs 4 cpus, and all
 //! agents are full of tasks of 1 cpu, with more queued. Without a claim, each cpu that becomes free
 //! goes to the next small task. With a claim on one agent, its cpus stay idle until four are free.
 //! Idle room is costly, so a pool has one such claim at most.
 //!
-//! The turn serves the current demand of a *lane*, a queue of apps or runs with equal tasks. A claim is *stored*
-//! once it is in the replicated state.
+//! A *demand* is the tasks that one app or run (its *owner*) lacks, and a *lane* is a queue of demands with equal
+//! tasks. A pass of the planner consists of *turns*, each of which serves the current demand of one lane. A claim is
+//! *stored* once it is in the replicated state. Work that waits without a claim is recorded as *unserved*, so that
+//! pools of lower rank do not claim the agents that it could use.
 
 mod other_pools;
 mod readiness;
@@ -47,33 +50,40 @@ impl<'a> Pass<'_, 'a> {
         if !self.may_claim {
             return;
         }
-        // A demand that would not fit even if all jobs ended has nothing to wait for.
+
+        // Step 1: check that waiting can help. A demand that would not fit even if all jobs ended has nothing to wait
+        // for.
         let Ok(required_tasks) = self
             .cluster
             .place(request.only_required(), rules.after_jobs())
         else {
+            // Remember the failure, so that the search need not be repeated.
             let cache = &mut self.memory.no_fit_cache;
             cache.insert_if_fits_nowhere(lane, role, &self.cluster, Horizon::AfterJobs);
             return;
         };
-        // A waiting claim covers only the fewest tasks with which the demand can start.
+        // A waiting claim covers only the fewest tasks with which the demand can start, but the lane may want more.
         let wants_more = request.wanted > request.required || lane.has_further_demands();
-        // In a pool with a price, the bid of a demand that has to wait can raise that price.
+
+        // Step 2: in a pool where runs bid for room, record that this bid has lost. It can raise the pool's price.
         if let BidStatus::Priced(bid) = lane.bid_in(role)
             && let Some(demand) = &lane.current_demand
         {
             self.decisions.record_losing_bid(pool, &demand.owner, bid);
         }
+
+        // Step 3: add up the resources that the demand needs to start, and try to claim them.
         let mut required_amounts = Quantities::new();
         for (_, resources) in &required_tasks {
             required_amounts.add_resources(resources);
         }
-        let is_at_limit = self.would_exceed_pool_limit(pool, rules, &required_amounts);
-
+        let is_within_limit = !self.would_exceed_pool_limit(pool, rules, &required_amounts);
         let outcome = self.take_waiting_claim(lane_index, role, &required_amounts);
+
+        // Step 4: record the work that no claim covers as unserved. Work that would exceed its pool's limit is left
+        // out: it could not start even on a free agent, so other pools need not leave agents to it.
         let has_unclaimed_work = wants_more || outcome == ClaimOutcome::NoClaim;
-        // Lower pools leave nodes free for unserved work. That is useless if its own pool's limit holds it back.
-        if has_unclaimed_work && !is_at_limit {
+        if has_unclaimed_work && is_within_limit {
             self.record_unserved(lane_index, role, required_amounts);
         }
     }
@@ -109,22 +119,37 @@ impl<'a> Pass<'_, 'a> {
         let owner = demand.owner.clone();
         self.pools.entry(pool).or_default().is_waiting_claim_decided = true;
 
-        // The pool's claim so far may be that of another owner, which then loses it.
-        let pool_claim = self.cluster.waiting_claims.remove(&pool);
-        let own_claim = pool_claim.clone().filter(|claim| claim.owner == owner);
-        let stored_room = room_or_empty(own_claim.as_ref());
-        let selected =
-            self.select_waiting_claim(lane_index, role, &owner, required_amounts, own_claim);
-        if let Some(replaced) = pool_claim {
-            let retained_room = room_or_empty(selected.as_ref());
+        // Take the pool's claim out of the model. A pass decides that claim only once, so any claim found here was
+        // stored by an earlier pass. It may belong to another owner, which then loses it.
+        let stored_claim_of_pool = self.cluster.waiting_claims.remove(&pool);
+        let stored_claim_of_owner = stored_claim_of_pool
+            .clone()
+            .filter(|claim| claim.owner == owner);
+        let stored_room = room_or_empty(stored_claim_of_owner.as_ref());
+
+        // Choose between the owner's stored claim and a new one on agents that will have room sooner.
+        let selected_claim = self.select_waiting_claim(
+            lane_index,
+            role,
+            &owner,
+            required_amounts,
+            stored_claim_of_owner,
+        );
+        if let Some(stored_claim_of_pool) = stored_claim_of_pool {
+            // Only the room that the selected claim does not cover is released.
+            let selected_room = room_or_empty(selected_claim.as_ref());
             self.cluster
-                .release_waiting_claim(pool, replaced, &retained_room);
+                .release_waiting_claim(pool, stored_claim_of_pool, &selected_room);
         }
-        let Some(mut claim) = selected else {
+        let Some(mut claim) = selected_claim else {
             return ClaimOutcome::NoClaim;
         };
+
+        // Put the selected claim into effect. This flag makes all other work of the pool respect it.
         claim.is_first_in_pool = true;
         claim.is_stored = !stored_room.is_empty();
+        // The allocator, which offers free resources to frameworks, knows only of stored claims. It would otherwise
+        // offer the newly claimed room.
         self.withhold_unstored_room(role, &claim.parts, &stored_room);
         self.store_or_postpone(role, &claim, &stored_room);
         self.cluster.waiting_claims.insert(pool, claim);
@@ -146,6 +171,7 @@ impl<'a> Pass<'_, 'a> {
     fn store_or_postpone(&mut self, role: &'a str, claim: &WaitingClaim, stored_room: &RoomByNode) {
         let has_changed = claim.parts != *stored_room;
         if has_changed && self.would_rescind_launches(PoolName::from_role(role), claim) {
+            // The timer runs from the first of the consecutive passes that have postponed this claim.
             let postponed_for = continue_timer(
                 &self.previous_timers.postponed_claims,
                 &mut self.memory.timers.postponed_claims,
@@ -173,13 +199,15 @@ impl<'a> Pass<'_, 'a> {
     /// avoid the nodes that it could use.
     fn record_unserved(&mut self, lane_index: LaneIndex, role: &'a str, amounts: Quantities) {
         let progress = self.pools.entry(PoolName::from_role(role)).or_default();
-        // Only the first lane sets `amounts`. If an outside framework waits in the pool, nothing is
-        // added, since it counts as able to use every node.
-        let first = UnservedDemand::Tasks {
+        // A pool has one record of unserved work, so there are three cases:
+        // - It has none yet. This lane creates it, with its `amounts` and its shape (what one task needs of an agent).
+        // - An earlier lane has created it. This lane only adds its shape.
+        // - It is for a framework that is not built in, which counts as able to use every agent. Nothing is added.
+        let unserved = progress.unserved.get_or_insert(UnservedDemand::Tasks {
             shapes: Vec::new(),
             amounts,
-        };
-        if let UnservedDemand::Tasks { shapes, .. } = progress.unserved.get_or_insert(first) {
+        });
+        if let UnservedDemand::Tasks { shapes, .. } = unserved {
             let request = self.queue.lanes[lane_index].placement_request(role);
             shapes.extend(request.map(|it| it.shape.clone()));
         }

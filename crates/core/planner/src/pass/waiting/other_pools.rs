@@ -1,7 +1,11 @@
 //! The room that a waiting claim must leave to other pools.
 //!
-//! A *waiting claim* keeps resources idle for one app or run until enough tasks of jobs have ended.
-//! *Outside* frameworks are those that are not built in.
+//! A *waiting claim* keeps resources idle for one app or run until enough tasks of jobs have ended. Before the planner
+//! makes such a claim, it checks two things here: that the claim leaves enough for the guarantees of other pools, and
+//! which nodes it must avoid because pools of a higher rank could use them.
+//!
+//! A *node* is the planner's model of an agent. *Outside* frameworks are those that are not built in. Room at
+//! `Horizon::Soon` is what will be free once outstanding offers have returned and pending kills have taken effect.
 
 use std::cmp::Reverse;
 
@@ -18,7 +22,8 @@ impl<'a> Pass<'_, 'a> {
     pub(super) fn spares_guarantees(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
         let cluster = &self.cluster;
         // A claim within the guarantee of its own pool need not spare those of others.
-        if cluster.precedence_of_claim(pool, claim).is_below_guarantee {
+        let fits_own_guarantee = cluster.precedence_of_claim(pool, claim).is_below_guarantee;
+        if fits_own_guarantee {
             return true;
         }
         let mut owed = Quantities::new();
@@ -28,8 +33,10 @@ impl<'a> Pass<'_, 'a> {
         for other in wanted.filter(|other| *other != pool) {
             owed.add_all(&cluster.account(other).unused_guarantee());
         }
+        // The headroom is the free room of all nodes together.
         let mut free = cluster.headroom(Horizon::Soon);
-        // A claim keeps room from other work only once its owner is known to be first in its pool's queue.
+        // Subtract what other waiting claims keep idle. Only those that this pass has confirmed count: it sets
+        // `is_first_in_pool` when it finds that the claim's owner still goes before the other work of its pool.
         for other_claim in cluster
             .waiting_claims
             .values()
@@ -37,10 +44,11 @@ impl<'a> Pass<'_, 'a> {
         {
             free = free.less(&self.idle_amounts(other_claim));
         }
-        // If the guarantees already exceed what is free, the claim only must not make that worse.
-        let owed_and_free = owed.least(&free);
+        // For each resource, the smaller of the owed and the free amount must stay free. For example, with 10 cpus free
+        // and 6 owed, the claim may keep 4 idle. With 12 owed, it may keep none.
+        let must_stay_free = owed.least(&free);
         let free_beside_claim = free.less(&self.idle_amounts(claim));
-        free_beside_claim.contains(&owed_and_free)
+        free_beside_claim.contains(&must_stay_free)
     }
 
     /// The amounts that a claim keeps idle while it waits.
@@ -65,6 +73,7 @@ impl<'a> Pass<'_, 'a> {
         amounts: &Quantities,
         is_starving: bool,
     ) -> Vec<&UnservedDemand<'a>> {
+        // A rank wraps the share in `Reverse` for sorting. The plain shares are compared here, so the smaller is ahead.
         let (precedence, Reverse(share)) = self.cluster.pool_rank(pool);
         let mut rivals = Vec::new();
         for (rival_pool, progress) in &self.pools {

@@ -1,7 +1,12 @@
-//! The placement of a waiting claim by how soon nodes will have room.
+//! The choice of the nodes on which an app or a run of a job waits for *room* (unused resources).
 //!
-//! A *waiting claim* keeps resources as tasks of jobs (*attempts*) free them. Only the timeouts of
-//! those attempts say when that will be.
+//! When an app or run fits nowhere, the planner may give it a *waiting claim* on some nodes. Resources that become free
+//! there are then saved up for it. Otherwise smaller tasks could keep taking them, and a large task would never start.
+//! The resources that are claimed on one node are a *part* of the claim.
+//!
+//! The claim waits for *attempts*, the running tasks of jobs, to end. The planner knows only their timeouts, so it
+//! computes each node's *ready time*: the time by which enough attempts will have timed out. It prefers the nodes that
+//! are ready first. A whole claim is ready when its last node is.
 
 use std::cmp::Reverse;
 
@@ -38,7 +43,11 @@ struct Readiness {
 }
 
 impl<'a> Pass<'_, 'a> {
-    /// Places the required tasks of a waiting app or run as if all attempts had ended.
+    /// Returns the parts of a new waiting claim, by placing tasks as if all attempts had ended. `None` if the tasks do
+    /// not fit even then, or nothing needs to be claimed.
+    ///
+    /// `lane_index` identifies the entry of the app or run in the planner's queue. The claim covers only its *required*
+    /// tasks: the fewest with which it can start.
     pub(super) fn place_after_jobs(
         &self,
         lane_index: LaneIndex,
@@ -50,6 +59,8 @@ impl<'a> Pass<'_, 'a> {
         let request = self.queue.lanes[lane_index]
             .placement_request(role)?
             .only_required();
+        // `rules` count only the room that is available while the attempts keep running, and serve to rank the nodes.
+        // `rules_after_jobs` also count the resources of the attempts, and decide where the tasks fit.
         let rules = self.room_rules(lane_index);
         let rules_after_jobs = rules.for_waiting_claim();
         let nodes =

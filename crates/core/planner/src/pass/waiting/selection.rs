@@ -1,7 +1,13 @@
-//! The choice between the old waiting claim of an app or run, a new one, and none.
+//! The planner's choice of a waiting claim for an app, or a run of a job, that cannot be placed yet.
 //!
-//! A *waiting claim* keeps resources as tasks of jobs free them; its *parts* are the resources on
-//! each node. The app or run is the current demand of a *lane*, an entry in the queue of the pass.
+//! *Room* is the resources that no task uses. A *waiting claim* collects room as tasks of jobs end, so that later
+//! work cannot keep taking it. Its *owner* is the app or run, and its *parts* are the resources that it claims on
+//! each node (agent). It is *ready* at the time by which the timeouts of the running tasks will have freed all its
+//! parts.
+//!
+//! A *pool* is a top-level role with a quota, and a *demand* is the tasks that an app or run lacks. Demands wait in
+//! queues called *lanes*, and the first demand of each pool may have a waiting claim. In each *pass*, one execution
+//! of the planner, that demand keeps its old claim, gets a new one, or is left without one.
 
 use regency_resources::{Quantities, Resources};
 use regency_state::quota_amounts;
@@ -15,12 +21,15 @@ use crate::pass::memory::continue_timer;
 use crate::pass::queue::LaneIndex;
 use crate::room_rules::RoomRules;
 
-/// After this time as the first of its pool, a demand is starving. It may then claim room that
-/// smaller runs could use, even if their pools have lower shares.
+/// A demand is *starving* once it has been the first in line in its pool for this long. It may then claim room that
+/// smaller runs could use, even if their pools have a lower share of the cluster and would otherwise go first.
 const STARVATION: DurationMs = DurationMs::from_secs(300);
 
 impl<'a> Pass<'_, 'a> {
-    /// The old claim, or a new claim that is ready sooner. Also runs the owner's starvation timer.
+    /// Returns the best of the old claim and the possible new ones, or `None` if the owner needs no claim or can have
+    /// none. A claim within the pool's quota limit is preferred, and then the claim that is ready soonest.
+    ///
+    /// It also starts or continues the timer that decides when the owner is starving.
     pub(super) fn select_waiting_claim(
         &mut self,
         lane_index: LaneIndex,
@@ -29,10 +38,10 @@ impl<'a> Pass<'_, 'a> {
         required_amounts: &Quantities,
         old_claim: Option<WaitingClaim>,
     ) -> Option<WaitingClaim> {
-        // A claim collects the room of several ending tasks. That is needless if even the smallest
-        // running task of a job frees enough.
-        if let Some(freed) = &self.cluster.attempts.least_freed_by_one
-            && freed.contains(required_amounts)
+        // A claim collects the room of several ending tasks. That is needless if the end of any one running task of a
+        // job (an *attempt*) frees enough.
+        if let Some(freed_by_any_attempt) = &self.cluster.attempts.least_freed_by_one
+            && freed_by_any_attempt.contains(required_amounts)
         {
             return None;
         }
@@ -40,6 +49,9 @@ impl<'a> Pass<'_, 'a> {
         if self.decisions.has_kept_room(owner) {
             return None;
         }
+
+        // Measure how long the owner has been first in its pool. Each pass copies the timers that still apply from the
+        // previous pass into its own memory.
         let wait_time = continue_timer(
             &self.previous_timers.first_in_pool,
             &mut self.memory.timers.first_in_pool,
@@ -47,6 +59,8 @@ impl<'a> Pass<'_, 'a> {
             self.now,
         );
         let is_starving = wait_time >= STARVATION;
+
+        // Propose new claims, on the nodes that this owner may take.
         let pool = PoolName::from_role(role);
         let work_ahead = self.unserved_work_ahead_of(pool, required_amounts, is_starving);
         // Pools that rank before this one keep the nodes that their waiting work could use.
@@ -61,6 +75,7 @@ impl<'a> Pass<'_, 'a> {
         };
         let new_claims = self.propose_claims(lane_index, role, owner, &may_claim_node);
 
+        // Compare the new claims with the old one. `rules` defines which room this demand may count on.
         let rules = self.room_rules(lane_index);
         let valid_old_claim = old_claim.filter(|claim| {
             self.may_claim_stay(pool, claim, rules)
@@ -75,11 +90,12 @@ impl<'a> Pass<'_, 'a> {
         })
     }
 
-    /// Proposes a claim on the nodes that are ready soonest.
+    /// Proposes up to two new claims, by placing the demand as if all tasks of jobs had ended.
     ///
-    /// Much of that room may be free already, and stays idle while the claim waits. If that breaks the pool's limit
-    /// or another pool's guarantee, the nodes that are ready last are tried too. A claim that breaks a guarantee is
-    /// dropped; one that only breaks the limit is returned as a last resort.
+    /// The first try uses the nodes that are ready soonest. Much of their room may be free already, and would stay
+    /// idle while the claim waits. If that breaks the pool's limit or another pool's guarantee, a second try uses the
+    /// nodes that are ready last: they tend to be busier, so less room stays idle there. A claim that breaks a
+    /// guarantee is dropped; one that only breaks the limit is returned as a last resort.
     fn propose_claims(
         &self,
         lane_index: LaneIndex,
@@ -148,6 +164,7 @@ impl<'a> Pass<'_, 'a> {
             // The app can claim nothing in this role now, so there is nothing to compare the claim with.
             return true;
         };
+        // Each part must be large enough for an instance of the app as it is now, and no larger.
         claim.parts.iter().all(|(node_index, part)| {
             // If the new instance replaces one on this node, the claim covers only the difference.
             let mut freed_by_predecessor = Resources::new();
@@ -164,7 +181,6 @@ impl<'a> Pass<'_, 'a> {
                 return false;
             };
             let needed = task_resources.saturating_sub(&freed_by_predecessor);
-            // The part must be no larger than the task needs.
             quota_amounts(&needed).contains(&quota_amounts(part))
         })
     }
