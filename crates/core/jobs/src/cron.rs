@@ -15,7 +15,12 @@ use serde::{Deserialize, Serialize};
 const BYTES_MAX: usize = 1024;
 /// Whether the search for the next occurrence may return the time that it starts from.
 const INCLUDES_START: bool = false;
-const FORMS: &str = "the fields are minute, hour, day of month, month, day of week and optionally year; \
+/// Only this many characters of an unknown zone's name are compared with the known names.
+const COMPARED_CHARS_MAX: usize = 64;
+/// The shortest misspelled name for which a zone is suggested.
+const MISSPELLED_BYTES_MIN: usize = 6;
+/// The advice that ends the error message for a malformed expression.
+const SYNTAX_HELP: &str = "the fields are minute, hour, day of month, month, day of week and optionally year; \
                      names have three letters, as in MON or JAN; \
                      for seconds write seven fields, as in '*/10 * * * * * *'";
 
@@ -66,7 +71,7 @@ pub enum CronError {
     #[error("has {0} characters; the limit is {BYTES_MAX}")]
     TooLong(usize),
     /// The expression has too few or too many fields.
-    #[error("'{expression}' has {count} fields; {FORMS}")]
+    #[error("'{expression}' has {count} fields; {SYNTAX_HELP}")]
     FieldCount {
         /// The expression.
         expression: String,
@@ -74,7 +79,7 @@ pub enum CronError {
         count: usize,
     },
     /// A field cannot be parsed.
-    #[error("'{expression}' is not valid: {reason}; {FORMS}")]
+    #[error("'{expression}' is not valid: {reason}; {SYNTAX_HELP}")]
     Syntax {
         /// The expression.
         expression: String,
@@ -109,7 +114,7 @@ fn similar_zone(name: &str) -> Option<String> {
         .to_lowercase()
         .replace(' ', "_")
         .chars()
-        .take(64)
+        .take(COMPARED_CHARS_MAX)
         .collect();
     let distance = |zone_name: &String| {
         let zone_name = zone_name.to_lowercase();
@@ -118,7 +123,7 @@ fn similar_zone(name: &str) -> Option<String> {
     };
     let names = jiff::tz::db().available().map(|it| it.as_str().to_owned());
     let nearest = names.min_by_key(distance)?;
-    let is_similar = normalized.len() > 5 && distance(&nearest) <= 2;
+    let is_similar = normalized.len() >= MISSPELLED_BYTES_MIN && distance(&nearest) <= 2;
     is_similar.then_some(nearest)
 }
 
@@ -233,6 +238,7 @@ impl Timetable {
         // Cron, too, requires both if either day begins with `*`, as `*/2` does.
         let must_match_both_days =
             dialect == Dialect::Metronome || ambiguous_days(expression).is_none();
+        // `sloppy_ranges` accepts a step without a full range, such as `0/10` or `/10`.
         let parser = CronParser::builder()
             .sloppy_ranges(true)
             .dom_and_dow(must_match_both_days);
@@ -282,6 +288,8 @@ impl Timetable {
         let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });
         let earlier = ambiguous.earlier().ok()?;
         if is_skipped {
+            // `earlier` lies before the gap, and `following` lists the zone's clock changes after it. The first of
+            // them is the instant at which the clock jumps to the end of the gap.
             Some(self.zone.following(earlier).next()?.timestamp())
         } else {
             Some(earlier)

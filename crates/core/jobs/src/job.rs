@@ -1,8 +1,8 @@
 //! A job: its versions, the record of its schedules and totals, and the index of its runs.
 //!
-//! Versions and runs are numbered by one *write counter*, which each write of job documents raises.
-//! A removal is stored as a version too, so the runs with lower numbers are those of the removed
-//! job.
+//! Each write of job documents raises one *write counter*. The *sequence* number of a version or run is the value of
+//! that counter at its creation. The removal of a job is stored as a version too, so the runs with lower sequence
+//! numbers are those of the removed job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -98,7 +98,8 @@ impl Definition {
             stable_ports: self.upstreams.values().map(|it| it.port).collect(),
             count: run.n_indexes() as usize,
         };
-        Ok(Requirements::new(demand, std::iter::empty(), region))
+        let hosts_of_placed_tasks = std::iter::empty();
+        Ok(Requirements::new(demand, hosts_of_placed_tasks, region))
     }
 }
 
@@ -224,8 +225,7 @@ impl Job {
         self.versions.get_max()?.1.definition()
     }
 
-    /// The write counter at its last removal, or 0. Runs that were created before belong to the
-    /// removed job.
+    /// The sequence number of the job's last removal, or 0 if it was never removed.
     pub(crate) fn last_removal_sequence(&self) -> u64 {
         let mut newest_first = self.versions.iter().rev();
         newest_first

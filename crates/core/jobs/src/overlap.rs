@@ -1,8 +1,16 @@
 //! The runs and tasks that a run must not overlap with.
 //!
-//! An *exclusive* run waits for all earlier runs of its *workflow*, the jobs that dependencies
-//! join. After a restore from a backup that order is not enough: later runs may have tasks, and so
-//! may runs that the backup lacks. Live tasks that the backup does not know are *orphans*.
+//! A *workflow* is a set of jobs that dependencies join. When a user starts it, or one of its schedules is due, each
+//! started job gets a run, and all these runs share one id. A *backfill* creates runs for past times of a schedule.
+//!
+//! Normally the schedule's concurrency policy prevents overlaps in one of two ways. FORBID creates no runs while
+//! earlier ones are active. QUEUE and REPLACE create *exclusive* runs, which wait for all earlier runs of their
+//! workflow (`earlier_run`). Under FORBID, only the runs of a backfill and those queued behind it are exclusive.
+//!
+//! After a restore from a backup that is not enough, so the engine makes two more checks before a run launches a task:
+//!
+//! - `overlapping_orphan` looks for *orphans*: live tasks that the backup does not know.
+//! - `rival_with_tasks` looks for known runs that already have tasks, even if they were created later.
 
 use crate::run::Run;
 use crate::spec::ConcurrencyPolicy;
@@ -15,8 +23,9 @@ pub(crate) fn earlier_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {
     if !run.origin.is_exclusive {
         return None;
     }
-    catalog.workflow_runs(&run.key.id).find_map(|step| {
-        let job = &step.key.job;
+    // The siblings are the runs that were started together with `run`, including itself.
+    catalog.workflow_runs(&run.key.id).find_map(|sibling| {
+        let job = &sibling.key.job;
         let (sequence, id) = catalog.jobs.get(job)?.unfinished.get_min()?;
         let is_earlier = (*sequence, id) < run.creation_order();
         is_earlier.then(|| RunKey {
@@ -26,8 +35,8 @@ pub(crate) fn earlier_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {
     })
 }
 
-/// A run whose orphan tasks (launched after the restored backup) must not overlap with `run`. A
-/// run's own orphans always block it: they may work on its indexes, under its next task ids.
+/// A run whose orphans `run` must wait for. That may be `run` itself: its own orphans always block it, because they may
+/// be doing the same work as its next tasks, under the same task ids.
 pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey> {
     if catalog.orphans.is_empty() {
         return None;
@@ -35,10 +44,13 @@ pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey>
     if catalog.has_orphans(&run.key) {
         return Some(run.key.clone());
     }
-    let workflow = JobGraph::from_catalog(catalog).workflow_of_runs(&run.key.id);
-    let jobs = || workflow.iter().copied();
-    // A schedule with FORBID normally skips a due time while a run is active, so its runs need not be exclusive. But a
-    // run that it has already created, or any retry in its workflow, must still wait for orphans.
+    // These are all jobs of the workflow, including those that were not started together with `run`.
+    let workflow_jobs = JobGraph::from_catalog(catalog).workflow_of_runs(&run.key.id);
+    let jobs = || workflow_jobs.iter().copied();
+    // FORBID creates no scheduled run while the workflow has an orphan. But an orphan is unknown until its agent
+    // reports it, and by then the run may exist. So a scheduled run waits here even if it is not exclusive. A run that
+    // a user started is exempt for its first launch, but waits before later ones, such as a retry. That run has no
+    // schedule of its own, so the policies of all schedules of the workflow are consulted.
     let has_forbid_policy = jobs()
         .filter_map(|job| catalog.definition(job))
         .flat_map(|it| &it.job.schedules)
@@ -53,40 +65,43 @@ pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey>
     jobs().find_map(|job| catalog.oldest_run_with_orphans(job))
 }
 
-/// Another run that must not overlap with `run` after a restore, and has or may have tasks.
+/// The *rivals* of `run`: the unfinished runs from other starts of its workflow, provided that both they and `run`
+/// forbid overlaps. Empty in a cluster that was never restored, where the order of runs prevents overlaps.
+pub(crate) fn rivals_after_restore<'a>(
+    catalog: &'a Catalog,
+    run: &'a Run,
+) -> impl Iterator<Item = &'a Run> {
+    // The run of an orphan may be unknown. Here both runs are stored, so each is judged by its own schedule.
+    // For a run of a backfill, `is_exclusive` already reflects the policy at the time of the request.
+    let forbids_overlap = |run: &Run| {
+        run.origin.is_exclusive
+            || (!run.origin.is_backfill && policy(catalog, run) == Some(ConcurrencyPolicy::Forbid))
+    };
+    let may_have_rivals = catalog.is_restored() && forbids_overlap(run);
+    let runs_started_together = may_have_rivals
+        .then(|| catalog.workflow_runs(&run.key.id))
+        .into_iter()
+        .flatten();
+    let unfinished = runs_started_together.flat_map(|it| catalog.unfinished_runs(&it.key.job));
+    unfinished
+        .map(|it| &**it)
+        .filter(move |it| it.key.id != run.key.id && forbids_overlap(it))
+}
+
+/// A rival of `run` that has tasks in this cluster, or may have some in a peer cluster to which it was handed.
 pub(crate) fn rival_with_tasks(catalog: &Catalog, run: &Run) -> Option<RunKey> {
-    // A task is charged unless it has ended or is unreachable.
-    let has_task = |key: &RunKey| {
+    // `Run::may_have_tasks` reads only the run's own record of its tasks and of its handover to a peer. After a
+    // restore, agents may report tasks that this record lacks, so the cluster's tasks are checked too. A task is
+    // *charged* unless it has ended or is unreachable.
+    let has_live_task_in_cluster = |key: &RunKey| {
         catalog
             .tasks
             .get(key)
             .is_some_and(|tasks| tasks.values().any(|it| it.is_charged()))
     };
-    let other =
-        rivals_after_restore(catalog, run).find(|it| it.may_have_tasks() || has_task(&it.key))?;
+    let other = rivals_after_restore(catalog, run)
+        .find(|it| it.may_have_tasks() || has_live_task_in_cluster(&it.key))?;
     Some(other.key.clone())
-}
-
-/// The *rivals* of `run`: the unfinished runs of other due times that must not overlap with it.
-/// Empty in a cluster that was never restored, where the order of runs prevents overlaps.
-pub(crate) fn rivals_after_restore<'a>(
-    catalog: &'a Catalog,
-    run: &'a Run,
-) -> impl Iterator<Item = &'a Run> {
-    let forbids_overlap = |run: &Run| {
-        run.origin.is_exclusive
-            || (!run.origin.is_backfill && policy(catalog, run) == Some(ConcurrencyPolicy::Forbid))
-    };
-    let has_rivals = catalog.is_restored() && forbids_overlap(run);
-    // The runs of one workflow for one due time share their id.
-    let workflow = has_rivals.then(|| catalog.workflow_runs(&run.key.id));
-    let unfinished = workflow
-        .into_iter()
-        .flatten()
-        .flat_map(|it| catalog.unfinished_runs(&it.key.job));
-    unfinished
-        .map(|it| &**it)
-        .filter(move |it| it.key.id != run.key.id && forbids_overlap(it))
 }
 
 /// The concurrency policy of the schedule that started a run.

@@ -94,7 +94,9 @@ fn blocker_among_parents(catalog: &Catalog, run: &Run) -> Option<Blocker> {
         if !run.may_have_tasks() {
             return Some(Blocker::Unsatisfiable(describe_unmet(id, end.outcome)));
         }
-        // Skipping the run would kill its tasks, so it only waits.
+        // The run is under way although its dependency is not met. This can happen after a restore, when the
+        // dependencies of started runs are checked again. Skipping the run would kill its tasks, so it is only kept
+        // from launching more.
         pending_dependency.get_or_insert_with(|| Blocker::Dependency(id.clone()));
     }
     pending_dependency

@@ -50,7 +50,7 @@ pub(crate) struct Rendezvous<'a> {
     pub(crate) port: u16,
 }
 
-/// The placement of one attempt.
+/// All inputs from which the `TaskInfo` of one attempt is built.
 #[derive(Debug)]
 pub(crate) struct TaskLaunch<'a> {
     pub(crate) job: &'a JobSpec,
@@ -62,9 +62,9 @@ pub(crate) struct TaskLaunch<'a> {
     pub(crate) role: &'a str,
     pub(crate) resources: &'a Resources,
     pub(crate) gang: Option<&'a Rendezvous<'a>>,
-    /// The first failure before it in its workflow.
+    /// The first run that failed among those that precede `run` in its workflow.
     pub(crate) failed_run: Option<&'a Run>,
-    /// The outputs of the runs before it.
+    /// The outputs of the runs that precede `run` in its workflow.
     pub(crate) inherited_outputs: &'a Labels,
 }
 
@@ -124,8 +124,9 @@ fn run_variables(job: &JobSpec, run: &Run, failed_run: Option<&Run>) -> Labels {
     variables
 }
 
-/// An output of an earlier step never replaces a secret.
-fn without_secrets(job: &JobSpec, mut outputs: Labels) -> Labels {
+/// Drops the outputs that have the name of one of the job's secret variables. Otherwise an earlier run of the workflow
+/// could replace a secret.
+fn without_overrides_of_secrets(job: &JobSpec, mut outputs: Labels) -> Labels {
     outputs.retain(|name, _| !matches!(job.run.env.0.get(name), Some(EnvValue::Secret(_))));
     outputs
 }
@@ -135,7 +136,10 @@ fn without_secrets(job: &JobSpec, mut outputs: Labels) -> Labels {
 pub(crate) fn variables_for_peer(catalog: &Catalog, job: &JobSpec, run: &Run) -> Labels {
     let mut variables = run_variables(job, run, first_failed_ancestor(catalog, run));
     variables.retain(|name, _| !job.run.env.0.contains_key(name));
-    variables.extend(without_secrets(job, outputs::inherited(catalog, run)));
+    variables.extend(without_overrides_of_secrets(
+        job,
+        outputs::inherited(catalog, run),
+    ));
     // `NAME_HOST` and `NAME_PORT` of an upstream are left to the peer, which binds it itself.
     for (upstream, _) in job.run.upstreams.targets() {
         variables.retain(|name, _| !matches!(name.strip_prefix(upstream), Some("_HOST" | "_PORT")));
@@ -259,7 +263,10 @@ impl TaskLaunch<'_> {
         let run = self.run;
         let mut variables = Environment::from(self.built_in_variables());
         variables.0.extend(job.run.env.0.clone());
-        variables.set_all(without_secrets(job, self.inherited_outputs.clone()));
+        variables.set_all(without_overrides_of_secrets(
+            job,
+            self.inherited_outputs.clone(),
+        ));
         variables.set_all(template::upstream_variables(self.upstreams));
         variables.set_all(run.origin.env.clone());
         if run.limits.output_bytes > 0 {

@@ -1,8 +1,14 @@
-//! Incremental update of the [`Catalog`] from the differences between two states.
+//! Incremental update of the [`Catalog`], the decoded and indexed view of all jobs, runs and their tasks.
 //!
-//! Each changed document is decoded once, and replaces its old value in all indexes. In a cluster
-//! that was restored from a backup, each changed run is also checked for *orphans*: live tasks that
-//! belong to none of its attempts.
+//! Jobs and runs are stored as *documents* in the replicated state. The catalog compares each new state with the last
+//! one that it saw. It decodes each changed document once, replaces the old value in all indexes, and updates the
+//! storage space that is *charged* to the document's owner. It then follows the changes of agents and tasks.
+//!
+//! Each write of job documents raises the *write counter*. The `version` of a job and the `sequence` of a run are the
+//! values that this counter had when they were created.
+//!
+//! In a cluster that was restored from a backup, each changed run is also checked for *orphans*: live tasks that belong
+//! to none of its attempts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +32,7 @@ impl Catalog {
     /// Brings the catalog up to a later state. It costs nothing in a cluster without jobs.
     pub fn advance(&mut self, state: &State) {
         // After a restore there may be tasks without any document.
-        let is_restored = state.ancestors().next().is_some();
+        let is_restored = is_restored_from_backup(state);
         if is_restored || self.has_job_documents() || state.documents(JOBS_PREFIX).next().is_some()
         {
             self.advance_even_without_jobs(state);
@@ -35,10 +41,10 @@ impl Catalog {
 
     /// Like [`Self::advance`], but it also indexes the agents of a cluster without jobs.
     pub(crate) fn advance_even_without_jobs(&mut self, state: &State) {
-        let is_restored = state.ancestors().next().is_some();
+        let is_restored = is_restored_from_backup(state);
         let previous_state = std::mem::replace(&mut self.state, state.clone());
         self.awaits_agents_after_restore = restore::awaits_agents(state);
-        let mut changed_runs = BTreeSet::new();
+        let mut runs_to_check_for_orphans = BTreeSet::new();
         for Difference { before, after } in state.documents_since(&previous_state) {
             if let Some(document) = after.or(before)
                 && let Some(key) = DocumentKey::parse(&document.key)
@@ -53,7 +59,7 @@ impl Catalog {
                 self.store_usage
                     .add(Owner::from_document(after), self.charged_size(&key, after));
                 if is_restored && let DocumentKey::Run(run) = key {
-                    changed_runs.insert(run);
+                    runs_to_check_for_orphans.insert(run);
                 }
             }
         }
@@ -68,10 +74,10 @@ impl Catalog {
         for change in ended.into_iter().chain(present) {
             let run = self.task_changed(change);
             if is_restored {
-                changed_runs.extend(run);
+                runs_to_check_for_orphans.extend(run);
             }
         }
-        for key in changed_runs {
+        for key in runs_to_check_for_orphans {
             self.index_orphans(key);
         }
     }
@@ -134,11 +140,12 @@ impl Catalog {
                 self.write_counter = self.read(document).unwrap_or(self.write_counter)
             }
             DocumentKey::Job(id, version) => {
-                // This recovers the write counter if its own document is unreadable.
+                // The counter is at least as high as every version. This recovers it if its own document is unreadable.
                 self.write_counter = self.write_counter.max(version);
                 let content = document.map(|it| self.read_job_version(it, version));
                 self.version_changed(&id, version, content);
             }
+            // The last due time of each of the job's schedules, and the totals of runs that are no longer kept.
             DocumentKey::Record(id) => {
                 let record = self.read(document).unwrap_or_default();
                 self.edit(&id, |job| job.record = record);
@@ -158,17 +165,19 @@ impl Catalog {
                 let budget = self.read(document);
                 set_or_remove(&mut self.budgets, principal, budget);
             }
+            // The latest sales of resources in a pool in which runs bid for them.
             DocumentKey::Sales(pool) => {
                 let sales = self.read(document);
                 set_or_remove(&mut self.sales, pool, sales);
             }
-            DocumentKey::Outbox(peer) => {
+            // Outboxes and inboxes track the runs that were sent to other clusters and received from them.
+            DocumentKey::Outbox(receiving_cluster) => {
                 let outbox = self.read(document);
-                set_or_remove(&mut self.outboxes, peer, outbox);
+                set_or_remove(&mut self.outboxes, receiving_cluster, outbox);
             }
-            DocumentKey::Inbox(home) => {
+            DocumentKey::Inbox(sending_cluster) => {
                 let inboxes = self.read(document);
-                set_or_remove(&mut self.inboxes, home, inboxes);
+                set_or_remove(&mut self.inboxes, sending_cluster, inboxes);
             }
             DocumentKey::Stderr(key) => {
                 if let Some(stderr) = self.read(document) {
@@ -242,6 +251,7 @@ impl Catalog {
             self.guests.remove(id);
         }
         self.edit(&key.job, |job| {
+            // A job lists its runs in the order of their creation, so each entry begins with the sequence.
             let entry = (run.sequence, key.id.clone());
             job.finished.remove(&entry);
             let was_unfinished = job.unfinished.remove(&entry).is_some();
@@ -299,6 +309,11 @@ impl Catalog {
         }
         Some(key)
     }
+}
+
+/// A restore makes a new cluster, whose state lists the cluster of the backup as an ancestor.
+fn is_restored_from_backup(state: &State) -> bool {
+    state.ancestors().next().is_some()
 }
 
 fn set_or_remove<K: Ord + Clone, V: Clone>(map: &mut OrdMap<K, V>, key: K, value: Option<V>) {

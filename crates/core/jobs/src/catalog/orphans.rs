@@ -1,5 +1,10 @@
 //! Orphans: live tasks that belong to no attempt of a run, because they were launched after the
 //! backup that the cluster was restored from.
+//!
+//! The catalog finds and indexes them here, and builds the transaction that kills them when a user requests it.
+//!
+//! A task is matched to an attempt by its id. That contains the run, the *index* of the task within the run, and the
+//! *launch* number, which rises with each task that the run launches.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +36,7 @@ impl Catalog {
             .flat_map(|run| &run.active)
             .map(|it| (it.index, it.launch))
             .collect();
-        // A job that retries lost attempts accepts that they may still be running.
+        // A job that retries lost attempts accepts that a lost task may still run beside its replacement.
         let accepts_overlap = self
             .definition(&key.job)
             .is_some_and(|definition| definition.job.run.retry_lost_after_seconds.is_some());
@@ -42,9 +47,9 @@ impl Catalog {
             if task.is_terminal() || attempts.contains(&(index, launch)) {
                 return false;
             }
-            // A run that gives up an attempt on an unreachable agent leaves a task whose kill cannot
-            // be delivered. That is no orphan. Launches are numbered upwards, so a number up to
-            // `run.launches` is not from after the backup.
+            // A run that gives up an attempt on an unreachable agent leaves a task whose kill cannot be delivered. Such
+            // an abandoned task is not an orphan if the job accepts that overlap, or if the run knows of its launch: a
+            // number up to `run.launches` is not from after the backup.
             let has_undelivered_kill = task.kill.is_some() && task.state == TaskState::Unreachable;
             let is_known_launch = run.is_some_and(|run| launch <= run.launches);
             let is_abandoned = has_undelivered_kill && (accepts_overlap || is_known_launch);

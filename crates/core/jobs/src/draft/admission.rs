@@ -1,4 +1,7 @@
-//! The checks of whether drafted writes fit into one log entry and into the job store.
+//! The checks of whether a draft fits into one log entry and into the job store.
+//!
+//! A *draft* collects the documents that one request or one round of the job engine is about to write. The *job store*
+//! is the space for such documents in the replicated state. As it fills, the less important kinds are refused first.
 
 use std::collections::BTreeSet;
 
@@ -11,17 +14,18 @@ use super::{Draft, Limits};
 use crate::JobId;
 use crate::run::Run;
 
-/// The fill level of a full store.
+/// The fill level of a full store. Fill levels are counted in 32nds of the store's size.
 const FULL_LEVEL: usize = 32;
 
 /// The kinds of new documents. Each value is the fill level of the store, in 32nds, up to which
 /// that kind is admitted. The rest is kept for removals, so that a full store can be emptied.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Admission {
-    /// Scheduled runs of a job that has many unfinished ones. They are refused before the store is
-    /// so full that other jobs lose their history.
+    /// Scheduled runs of a job that has many unfinished ones. They are refused early, because cleanup makes room in a
+    /// nearly full store by deleting finished runs, including those of other jobs.
     Backlog = 22,
-    /// Dispensable documents, such as the end of a task's stderr, or a history of sales.
+    /// Documents that jobs can run without, such as the end of a task's stderr, or the price history of a resource
+    /// pool.
     Dispensable = 28,
     /// The writes of a user's request.
     Request = 30,
@@ -64,7 +68,7 @@ impl Draft<'_> {
             documents: self.state.n_documents(),
             bytes: self.state.documents_bytes(),
         };
-        // Half of the size up to which requests are admitted.
+        // Requests are admitted up to 30/32 of a store. Doubling the denominator gives the apps half of that.
         let apps_size_max = Store::Services
             .default_size()
             .fraction(Admission::Request as usize, 2 * FULL_LEVEL);
@@ -81,7 +85,8 @@ impl Draft<'_> {
     fn check_store_room(&self, limits: Limits, principal: Option<&str>) -> Result<(), Error> {
         let before = self.catalog.store_usage();
         let grows = self.store_usage.total().exceeds(before.total());
-        if grows && !self.has_room(limits, Admission::Request, principal, StoreSize::default()) {
+        let no_extra_size = StoreSize::default();
+        if grows && !self.has_room(limits, Admission::Request, principal, no_extra_size) {
             let capacity = self.capacity(limits);
             let added_bytes = self
                 .store_usage
@@ -101,7 +106,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Whether the store has room for this draft and for `extra` of a principal.
+    /// Whether the store has room for this draft, plus further documents of the size `extra` that `principal` would
+    /// own.
     pub(crate) fn has_room(
         &self,
         limits: Limits,

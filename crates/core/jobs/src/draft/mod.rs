@@ -5,6 +5,8 @@
 //! document store, where each document is *charged* to the principal that owns it.
 //!
 //! Each entry raises a write counter, so that of two drafts from the same catalog only one commits.
+//!
+//! A *workflow* is a set of jobs that are joined by dependencies. Their runs are created together and share one run id.
 
 mod admission;
 
@@ -53,7 +55,8 @@ struct PendingWrite {
 #[derive(Debug, Clone)]
 pub(crate) struct Draft<'a> {
     pub(crate) catalog: &'a Catalog,
-    /// The newest state; the catalog has none before the first job.
+    /// The newest replicated state. `catalog.state` cannot replace it, because the catalog's copy may stay empty until
+    /// the first job is written.
     state: &'a State,
     writes: BTreeMap<DocumentKey, PendingWrite>,
     /// This map and the next three hold the values of the pending writes, for reads.
@@ -110,6 +113,8 @@ impl<'a> Draft<'a> {
         if self.state.feature_level() >= FEATURE_LEVEL_PIPELINES {
             RunLimits {
                 output_bytes: limits.output_bytes,
+                // This many tasks of a run may wait for a retry without counting against the job's `parallelism`. The
+                // limit is the same as that for running tasks.
                 delayed_indexes: PARALLELISM_MAX,
             }
         } else {
@@ -133,6 +138,7 @@ impl<'a> Draft<'a> {
         self.runs.values()
     }
 
+    /// Whether a run of any job has this id, either in the catalog or in this draft.
     pub(crate) fn has_run_id(&self, id: &RunId) -> bool {
         if self.catalog.workflow_runs(id).next().is_some() {
             return true;
@@ -213,19 +219,21 @@ impl<'a> Draft<'a> {
         self.budgets.insert(principal.to_owned(), budget);
     }
 
-    /// Adds a sale to the history of a pool. If the pool has no history yet and the store is nearly full, the sale
-    /// is not recorded. Its payer pays all the same.
+    /// Records a *sale*, a launch of tasks at a price, in the history of the resource pool in which they run. If the
+    /// pool has no history yet and the store is nearly full, the sale is not recorded, but must still be paid for.
     pub(crate) fn add_sale(&mut self, limits: Limits, pool: &str, sale: Sale) {
         let history = self
             .sales
             .get(pool)
             .or_else(|| self.catalog.sales.get(pool));
         let size = StoreSize::from_document(Some(SALES_BYTES_MAX));
-        if history.is_some() || self.has_room(limits, Admission::Dispensable, None, size) {
+        // The history is not charged to any principal.
+        let owner = None;
+        if history.is_some() || self.has_room(limits, Admission::Dispensable, owner, size) {
             let mut sales = history.cloned().unwrap_or_default();
             sales.push(sale);
             sales.drain(..sales.len().saturating_sub(SALES_MAX));
-            self.put(DocumentKey::Sales(pool.to_owned()), &sales, None);
+            self.put(DocumentKey::Sales(pool.to_owned()), &sales, owner);
             self.sales.insert(pool.to_owned(), sales);
         }
     }
@@ -243,7 +251,9 @@ impl<'a> Draft<'a> {
     /// Removes a document, if it exists.
     pub(crate) fn remove(&mut self, key: DocumentKey) {
         let write = document::remove(self.state, key.to_string());
-        if write.expected_version.is_some() {
+        // The write expects the version of the stored document, so it expects none if there is no such document.
+        let is_stored = write.expected_version.is_some();
+        if is_stored {
             self.add(key, write, 0);
         }
     }

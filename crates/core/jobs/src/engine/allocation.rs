@@ -5,6 +5,10 @@
 //!
 //! A *claim* keeps room for a run on several agents. It is launched only when all of that room is
 //! offered.
+//!
+//! The results are collected in two places. The [`Draft`] gets the changes to the stored documents of runs, and the
+//! [`Round`] gets the scheduler calls. Launches go into `round.atomic_calls`, which are committed in one log entry with
+//! the documents that record them. Each of `round.calls`, such as a decline, is a log entry of its own.
 
 use regency_state::ClaimChange;
 use regency_state::model::Framework;

@@ -1,7 +1,13 @@
 //! The result of an attempt, derived from the state and the status updates of its task.
 //!
-//! An *attempt* is one task of a job's run. The replicated state has the task's newest state, and the
-//! update that is not acknowledged yet, which may be older. Only the terminal update has the exit status.
+//! An *attempt* is one task of a job's run. The job engine calls `AttemptJudge::update_and_judge` for each active
+//! attempt, to learn whether it has ended and with what outcome.
+//!
+//! The masters store two things about a task's progress: its newest `TaskState`, and the status update (a `TaskStatus`)
+//! that awaits acknowledgement, which may be older. So a task can be known to have ended before its *terminal update*
+//! arrives. Only that update has the command's exit status and end time, so the verdict may have to wait for it.
+//!
+//! The methods of `AttemptJudge` that compare a task's duration with the job's timeout are in `timeout.rs`.
 
 use std::sync::Arc;
 
@@ -21,9 +27,9 @@ use crate::run::{ActiveAttempt, DRAINED_MESSAGE, EndedAttempt, Outcome, Run, sho
 use crate::spec::RunSpec;
 
 /// The interval at which an ended task is checked while its terminal update is missing.
-const LAST_UPDATE_POLL: DurationMs = DurationMs::from_secs(5);
+const TERMINAL_UPDATE_POLL: DurationMs = DurationMs::from_secs(5);
 
-/// The state of an attempt, as far as its task shows it.
+/// Whether and how an attempt has ended, as far as its task shows it.
 #[derive(Debug)]
 pub(super) enum Verdict {
     /// The attempt has not ended. It must be judged again at `next_check`, even if nothing changes.
@@ -55,17 +61,17 @@ impl AttemptJudge<'_> {
             .as_ref()
             .map(|update| (update.state, decode_status(&update.status)));
         self.record_start_for_timeout(attempt, task, unacked_update.as_ref());
-        if let Some((state, status)) = &unacked_update
+        if let Some((state, update)) = &unacked_update
             && state.is_terminal()
         {
-            return self.judge_end(attempt, task, Some(status));
+            return self.judge_end(attempt, task, Some(update));
         }
         if !task.is_terminal() {
             return self.judge_running(attempt, task);
         }
-        if self.needs_last_update(task) {
+        if self.should_await_terminal_update(task) {
             return Verdict::Active {
-                next_check: Some(self.inputs.now + LAST_UPDATE_POLL),
+                next_check: Some(self.inputs.now + TERMINAL_UPDATE_POLL),
             };
         }
         self.judge_end(attempt, task, None)
@@ -109,7 +115,7 @@ impl AttemptJudge<'_> {
             .rfind(|task| task.key.task.as_str() == id)
     }
 
-    /// Judges an attempt whose task is no longer among the current tasks of the state.
+    /// Judges an attempt whose task is no longer among the current tasks in the replicated state.
     fn judge_completed(&self, attempt: &ActiveAttempt) -> Verdict {
         match self.completed_task(attempt) {
             Some(task) => self.judge_end(attempt, task, None),
@@ -123,8 +129,9 @@ impl AttemptJudge<'_> {
     }
 
     /// Whether to wait for the terminal update of an ended task, which has its exit status and end time.
-    fn needs_last_update(&self, task: &Task) -> bool {
-        // A success has the status 0, and its end time matters only for the timeout. Its outputs arrive with the state.
+    fn should_await_terminal_update(&self, task: &Task) -> bool {
+        // The update adds nothing for a task that finished within its timeout: the exit status must be 0, and the
+        // task's outputs were reported together with `TaskState::Finished`.
         let is_result_known = task.state == TaskState::Finished && self.is_surely_in_time(task);
         let agent = self.inputs.catalog.state.agent(&task.agent);
         let can_update_arrive =
@@ -166,21 +173,21 @@ impl AttemptJudge<'_> {
         Some(*since + DurationMs::from_secs(seconds.into()))
     }
 
-    /// Judges a task that has ended. `status` is its terminal update, if that is available.
+    /// Judges a task that has ended. `update` is its terminal update, if that is available.
     fn judge_end(
         &self,
         attempt: &ActiveAttempt,
         task: &Task,
-        status: Option<&TaskStatus>,
+        update: Option<&TaskStatus>,
     ) -> Verdict {
         if task.state == TaskState::Dropped {
             return Verdict::NeverRan;
         }
         // A task that finished is checked too: its command may exit with 0 after the timeout.
         let is_timed_out = match task.state {
-            TaskState::Finished => self.finished_too_late(attempt, task, status),
+            TaskState::Finished => self.finished_too_late(attempt, task, update),
             TaskState::Killed => attempt.timed_out,
-            _ => has_reason(status, Reason::MaxCompletionTimeReached),
+            _ => has_reason(update, Reason::MaxCompletionTimeReached),
         };
         let ended = if is_timed_out {
             let seconds = self.spec.timeout_seconds.unwrap_or(0);
@@ -190,9 +197,9 @@ impl AttemptJudge<'_> {
                 ..self.ended_attempt(attempt, Some(task), Outcome::TimedOut, &reason)
             }
         } else if task.state == TaskState::Finished {
-            self.judge_success(attempt, task, status)
+            self.judge_success(attempt, task, update)
         } else {
-            self.judge_failure(attempt, task, status)
+            self.judge_failure(attempt, task, update)
         };
         Verdict::Ended(ended)
     }
@@ -202,10 +209,10 @@ impl AttemptJudge<'_> {
         &self,
         attempt: &ActiveAttempt,
         task: &Task,
-        status: Option<&TaskStatus>,
+        update: Option<&TaskStatus>,
     ) -> EndedAttempt {
-        let message = status
-            .and_then(|status| status.message.as_deref())
+        let message = update
+            .and_then(|update| update.message.as_deref())
             .unwrap_or(task.state.name());
         let ended =
             |outcome, message: &str| self.ended_attempt(attempt, Some(task), outcome, message);
@@ -218,14 +225,14 @@ impl AttemptJudge<'_> {
         if is_preempted && !is_stopping {
             return ended(Outcome::Preempted, "preempted");
         }
-        let is_drained = has_reason(status, Reason::AgentDraining)
+        let is_drained = has_reason(update, Reason::AgentDraining)
             && matches!(task.state, TaskState::Killed | TaskState::GoneByOperator);
         if is_drained && self.repeats_after_drain() {
             return ended(Outcome::Preempted, DRAINED_MESSAGE);
         }
         // Without an exit status the command never ran, so the record gets no start time.
         let has_failed_to_launch = task.state == TaskState::Failed
-            && has_reason(status, Reason::ContainerLaunchFailed)
+            && has_reason(update, Reason::ContainerLaunchFailed)
             && exit_status(message).is_none();
         if has_failed_to_launch {
             return EndedAttempt {
@@ -247,21 +254,21 @@ impl AttemptJudge<'_> {
     }
 
     /// Judges a task that exited with status 0 and is not known to have timed out. It counts as
-    /// lost if its duration is unknown and may exceed the timeout. The checks of that are in `timeout.rs`.
+    /// lost if its duration is unknown and may exceed the timeout.
     fn judge_success(
         &self,
         attempt: &ActiveAttempt,
         task: &Task,
-        status: Option<&TaskStatus>,
+        update: Option<&TaskStatus>,
     ) -> EndedAttempt {
         let ended =
             |outcome, message: &str| self.ended_attempt(attempt, Some(task), outcome, message);
-        match status {
+        match update {
             None if !self.is_surely_in_time(task) => ended(
                 Outcome::Lost,
                 "exited with status 0, but its agent was lost before it reported whether that was within the timeout",
             ),
-            Some(status) if self.may_have_overrun(attempt, task, status) => ended(
+            Some(update) if self.may_have_overrun(attempt, task, update) => ended(
                 Outcome::Lost,
                 "exited with status 0, but the restored backup lacks its start, so it may have passed its timeout",
             ),
@@ -331,6 +338,6 @@ fn exit_status(message: &str) -> Option<u8> {
     }
 }
 
-fn has_reason(status: Option<&TaskStatus>, reason: Reason) -> bool {
-    status.is_some_and(|status| status.reason == Some(reason as i32))
+fn has_reason(update: Option<&TaskStatus>, reason: Reason) -> bool {
+    update.is_some_and(|update| update.reason == Some(reason as i32))
 }

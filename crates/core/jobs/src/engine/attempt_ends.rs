@@ -2,7 +2,11 @@
 //! good.
 //!
 //! A run executes its job once for each *index* of its array. An *attempt* is one task for one
-//! index.
+//! index. A *gang* is a run whose tasks must all run together; the `gang` module records the ends of its attempts.
+//!
+//! A pool (a top-level role) can charge a price for its resources. An attempt in such a pool pays a *deposit* in
+//! advance. This module adds the deposits and the actual costs of the ended attempts to a *settlement*, which shows how
+//! much is to be refunded.
 
 use regency_types::{ClusterTime, DurationMs};
 use regency_workload::Call;
@@ -42,7 +46,7 @@ impl RunUpdate {
         self.run.paid = self.run.paid.plus(self.settlement.cost);
     }
 
-    /// Charges an ended attempt, if it has paid a deposit because its pool has a price.
+    /// Adds the deposit and the cost of an ended attempt to the settlement. An attempt that never ran costs nothing.
     fn settle_deposit(&mut self, attempt: &ActiveAttempt, verdict: &Verdict, now: ClusterTime) {
         let Some(deposit) = attempt.deposit else {
             return;
@@ -55,10 +59,11 @@ impl RunUpdate {
     }
 }
 
-/// Records the end of an attempt that is not a member of a gang, whose tasks all run together.
+/// Records the end of an attempt in a run that is not a gang.
 fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, verdict: Verdict) {
     let now = judge.inputs.now;
     match verdict {
+        // This does not occur: the caller has put active attempts back into the run.
         Verdict::Active { .. } => {}
         Verdict::NeverRan => repeat_without_using_retry(run, attempt, now + RELAUNCH_DELAY),
         // The task's agent has been unreachable for longer than the job waits.
@@ -72,8 +77,9 @@ fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, 
                 repeat_without_using_retry(run, attempt, now);
                 run.add_to_history(ended);
             }
-            // The cluster was restored from a backup in which this task still ran. It may well have
-            // succeeded since then, so its absence counts as no failure.
+            // The cluster was restored from a backup in which this task still ran. It may well have succeeded since
+            // then, so its absence does not count as a failure. No retry time is scheduled, because the run launches
+            // nothing until an operator releases it. The index goes back among those that wait for their first attempt.
             Outcome::Lost if judge.inputs.catalog.is_held_after_restore(judge.run) => {
                 run.pending.insert(ended.index);
                 run.add_to_history(ended);

@@ -110,28 +110,28 @@ fn prune_sales(inputs: Inputs<'_>, draft: &mut Draft<'_>) {
 /// Removes the older versions of a job that no unfinished run uses, and markers that hide nothing
 /// any more. One counter numbers both versions and runs, so their numbers can be compared.
 fn prune_versions(inputs: Inputs<'_>, id: &JobId, job: &Job, draft: &mut Draft<'_>) {
-    let oldest_run = [&job.unfinished, &job.finished]
+    let oldest_run_number = [&job.unfinished, &job.finished]
         .into_iter()
         .filter_map(|it| it.get_min())
         .map(|(sequence, _)| *sequence)
         .min();
-    for (index, (version, revision)) in job.versions.iter().enumerate() {
-        let is_obsolete = match revision {
+    for (index, (version_number, version)) in job.versions.iter().enumerate() {
+        let is_obsolete = match version {
             JobVersion::Defined(_) => {
                 let has_newer_version = index + 1 < job.versions.len();
-                has_newer_version && !job.versions_in_use.contains_key(version)
+                has_newer_version && !job.versions_in_use.contains_key(version_number)
             }
             // Without the marker, older versions and runs would appear again. It also stays for a short time, so that
             // a repeated request to remove the job is recognized.
             JobVersion::Removed { at, .. } => {
                 let is_oldest_version = index == 0;
-                let has_no_older_run = oldest_run.is_none_or(|it| it > *version);
+                let has_no_older_run = oldest_run_number.is_none_or(|it| it > *version_number);
                 is_oldest_version && has_no_older_run && inputs.now.since(*at) >= SHORT_RETENTION
             }
             JobVersion::Unreadable => false,
         };
         if is_obsolete && !draft.is_full() {
-            draft.remove(DocumentKey::Job(id.clone(), *version));
+            draft.remove(DocumentKey::Job(id.clone(), *version_number));
         }
     }
 }

@@ -1,8 +1,11 @@
 //! The attempts of a *gang*: a run whose tasks, its *members*, start together or not at all.
 //!
 //! A member that fails, is lost or does not start in time *aborts* the gang: the other members are
-//! killed, and the next attempt begins when all have ended. An abort normally keeps its first
-//! cause. The cause decides whether the next attempt uses up one of the job's retries.
+//! killed, and the next attempt begins when all have ended. The cause of the abort decides whether
+//! the next attempt uses up one of the job's retries.
+//!
+//! When the job engine updates a gang, it calls `record_member_end` for each member that has ended, and then `advance`.
+//! The parameter `judge` gives access to the job's definition, the members' tasks and the current time.
 
 use regency_types::{ClusterTime, TaskState};
 
@@ -14,15 +17,19 @@ use crate::run::{
 
 /// Records the end of one member. A member that did not succeed aborts the gang, and its index stays in
 /// `run.pending` until all members have ended.
+///
+/// If an abort is already in progress, it normally keeps its cause. It is replaced in two cases, in which this member's
+/// end is the better explanation: the job has given up on an unreachable member, or the member's agent was drained.
 pub(super) fn record_member_end(
     judge: &AttemptJudge<'_>,
     run: &mut Run,
     attempt: &ActiveAttempt,
     verdict: Verdict,
 ) {
-    let abort = match verdict {
+    let new_abort = match verdict {
         Verdict::Active { .. } => return,
         Verdict::Ended(ended) if ended.outcome == Outcome::Succeeded => {
+            // A success during an abort does not count, because all members will run again or fail together.
             if run.gang_abort.is_none() {
                 run.add_to_history(ended);
             }
@@ -34,7 +41,8 @@ pub(super) fn record_member_end(
         },
         Verdict::Abandoned(ended) => {
             // The member's agent has been unreachable for longer than the job waits. Giving up on the member uses no
-            // retry, so this replaces the abort that `advance` began when the agent became unreachable.
+            // retry. So the abort that `advance` began when the agent became unreachable is cleared, and `new_abort`
+            // takes its place below.
             if let Some(abort) = &run.gang_abort
                 && abort.cause.outcome == Outcome::Lost
             {
@@ -62,7 +70,8 @@ pub(super) fn record_member_end(
         }
     };
     run.pending.insert(attempt.index);
-    run.gang_abort.get_or_insert(abort);
+    // An earlier abort stays, unless one of the two cases above has cleared it.
+    run.gang_abort.get_or_insert(new_abort);
 }
 
 /// Begins an abort for a member that is late or unreachable, and concludes the abort when all
@@ -106,6 +115,8 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
     let Some(abort) = run.gang_abort.take() else {
         return;
     };
+    // An abort that uses one of the job's retries counts as a failure, and the job's retry policy decides what follows.
+    // After any other abort, such as a preemption, the gang starts again after a fixed delay.
     let uses_retry = !abort.uses_no_retry;
     let cause = abort.cause;
     let now = judge.inputs.now;

@@ -1,6 +1,7 @@
 //! The launch of one run's tasks on the offers that the planner has made for that run.
 //!
-//! Each task is recorded in the run as an *attempt*. A *gang* launches all its tasks or none.
+//! Each task is recorded in the run as an *attempt*. A *gang* is a run whose tasks, its *members*, must start together.
+//! It launches all of them or none, gives them an address at which to find each other, and is retried as a whole.
 
 use regency_resources::role;
 use regency_workload::offers::MergedOffer;
@@ -25,10 +26,11 @@ pub(super) enum OfferSource {
     Offers,
 }
 
-/// Adds the run's tasks to the ACCEPTs in `offered`, whose offers are all of one role, and records them
-/// in `draft`, the writes of this round. `None` if nothing is launched, because the run no longer
-/// waits, or its job, pool or budget has changed. The caller must then discard `offered`, which may
-/// have part of a gang.
+/// Adds the run's tasks to the ACCEPTs in `offered`, whose offers are all of one role, and records them in `draft`, the
+/// writes of this round.
+///
+/// Returns `Some(())` if tasks were launched. Returns `None` if nothing is launched, because the run no longer waits,
+/// or its job, pool or budget has changed. The caller must then discard `offered`, which may have part of a gang.
 pub(super) fn launch(
     inputs: Inputs<'_>,
     key: &RunKey,
@@ -36,6 +38,7 @@ pub(super) fn launch(
     offered: &mut [MergedOffer<'_>],
     draft: &mut Draft<'_>,
 ) -> Option<()> {
+    // Step 1: check that the run can still launch in the role of these offers.
     let mut run = draft.run(key)?.clone();
     let definition = inputs.catalog.definition_of(&run)?;
     let spec = &definition.job.run;
@@ -44,12 +47,14 @@ pub(super) fn launch(
         .iter()
         .find(|role| offered.iter().all(|it| it.accept.role == **role))?;
     let pool = role::top(role);
-    let earlier_failures = launchable_attempt(inputs.catalog, inputs.now, spec, &run)?.failures;
+    // There is no such attempt if the run has ended, is being stopped, or has to wait.
+    let ready_attempt = launchable_attempt(inputs.catalog, inputs.now, spec, &run)?;
+    let failures_before_requeue = ready_attempt.failures;
     if !may_launch(inputs, definition, &run, source, draft) {
         return None;
     }
 
-    // Each allocation has the resources of one task.
+    // Step 2: divide the offers into allocations, each of which has the resources of one task.
     let mut allocations = divide_offers(inputs, definition, role, offered)?;
     // The variables that earlier runs of the workflow pass on to this one.
     let inherited_outputs = outputs::inherited(inputs.catalog, &run);
@@ -69,9 +74,11 @@ pub(super) fn launch(
         allocations.truncate(tasks_per_entry_max(definition, &variables));
     }
 
-    // In a pool with prices, each task takes a deposit from a budget. Launching stops when that runs out.
+    // Step 3: build a task for each allocation. In a pool with prices, each task takes a deposit from a budget, and
+    // launching stops when that runs out.
     let mut payment = Payment::new(inputs, spec, &run, pool, draft);
-    // If a run that this one depends on has failed, the tasks get its job in `REGENCY_FAILED_JOB`.
+    // If a run that this one depends on has failed, the tasks get its job in `REGENCY_FAILED_JOB`. The search starts
+    // from the catalog's copy of the run, because its result borrows that copy while the loop below changes `run`.
     let stored_run = inputs.catalog.runs.get(key);
     let failed_ancestor = stored_run.and_then(|it| first_failed_ancestor(inputs.catalog, it));
     let mut n_tasks = 0;
@@ -86,7 +93,7 @@ pub(super) fn launch(
         attempt.deposit = payment.deposit_per_task;
         if spec.gang.is_some() {
             // `requeue_gang` has reset the count of failures, so each member gets the count from before.
-            attempt.failures = earlier_failures;
+            attempt.failures = failures_before_requeue;
         }
         let offer = &mut offered[allocation.offer_index];
         let launch = TaskLaunch {
@@ -106,6 +113,8 @@ pub(super) fn launch(
         run.record_launch(attempt, inputs.wall);
         n_tasks += 1;
     }
+
+    // Step 4: record the launch, provided that it has the whole gang, or at least one task of any other run.
     let n_required = spec.gang.unwrap_or(1);
     if n_tasks < n_required {
         return None;

@@ -1,8 +1,8 @@
-//! The part of an engine round that advances runs, and queues those that are ready to launch a
-//! task.
+//! The step in which the job engine advances runs, and queues those that are ready to launch a task.
 //!
-//! A run is *due* if a change or a timer affects it. The *draft* collects the writes of the round's
-//! log entry.
+//! The engine is the scheduler of jobs, and works in *rounds*. A round examines the runs that are *due*, which means
+//! that a change or a timer affects them. It collects its document writes in a *draft*, and its scheduler calls to the
+//! master, such as kills and acknowledgements, in `atomic_calls`. Both are committed together in one log entry.
 
 use std::sync::Arc;
 
@@ -100,6 +100,7 @@ impl Engine {
         let catalog = inputs.catalog;
         let key = &run.key;
         let mut update = progress::advance(inputs, &definition.job, run);
+        // The run fails if the master refused an earlier round because a task of this run was invalid.
         if let Some(reason) = self.invalid_task_reasons.get(key) {
             update.run.request_stop(Outcome::Failed, reason);
         }

@@ -1,4 +1,5 @@
-//! The firing of schedules.
+//! The firing of schedules. In each round, the leader's job engine starts the runs whose time has come, and records
+//! the times that were missed. It collects these changes in a *draft*, which becomes one log entry.
 //!
 //! Each schedule has a stored *cursor*: the last due time that was handled. One log entry both
 //! moves the cursor and creates the runs, so a due time starts at most once, even across a
@@ -32,6 +33,7 @@ impl Engine {
             match self.scheduled_definition(inputs.catalog, &id) {
                 None => self.schedules.remove(&id),
                 Some(definition) if inputs.is_wall_agreed => {
+                    // If the next call panics, `Engine::recover` reads this to learn which job to skip from then on.
                     self.current_job = Some(id.clone());
                     let next = handle_due_times(inputs, definition, inputs.wall, draft);
                     // The job's record holds the state of its schedules. If it is unchanged, nothing fired, and the
@@ -64,8 +66,8 @@ impl Engine {
     }
 }
 
-/// Handles the due times of a job's schedules up to `now`, of which at most one starts runs. Returns the first due time
-/// that is not handled.
+/// Handles the due times of a job's schedules up to `now`, the wall clock time of this round. At most one of those
+/// times starts runs. Returns the first due time that is not handled.
 fn handle_due_times(
     inputs: Inputs<'_>,
     definition: &Definition,

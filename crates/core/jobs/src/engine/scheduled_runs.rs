@@ -2,6 +2,9 @@
 //!
 //! A due time starts a *workflow*: one run of the job and of each job that dependencies join with
 //! it. A *backfill* is a user's request to run past due times.
+//!
+//! The job engine adds the new runs to a *draft*, which collects the changes of one log entry. Runs are kept in the
+//! *store*, a part of the replicated state with a limited size, so a due time is missed if they do not fit.
 
 use std::collections::BTreeSet;
 
@@ -101,6 +104,11 @@ pub(super) fn start_workflow(
     StartResult::Started
 }
 
+/// Whether the store accepts new runs of this `size`.
+///
+/// An `Admission` is a level up to which the store may be filled. Scheduled runs may normally fill it almost completely
+/// (`Schedule`). A workflow whose unfinished runs have piled up to over a quarter of the store is refused at a lower
+/// level (`Backlog`). Otherwise it would fill the store until other jobs lose their history.
 fn has_store_room(
     draft: &Draft<'_>,
     run_factory: &RunFactory<'_>,
@@ -110,11 +118,12 @@ fn has_store_room(
 ) -> bool {
     let limits = run_factory.limits;
     let has_room_for = |admission| draft.has_room(limits, admission, run_factory.submitter, size);
-    // A workflow whose unfinished runs pile up is refused at the lower threshold `Backlog`, before the store is so full
-    // that other jobs lose their history.
+    // With `Replace`, the new runs stop the earlier ones.
     let can_pile_up = policy != ConcurrencyPolicy::Replace;
     let is_store_filling_up = || !has_room_for(Admission::Backlog);
-    let has_piled_up = || draft.has_large_backlog(limits, workflow, StoreSize::default());
+    // Only the runs that already exist count as piled up, not the new ones.
+    let no_extra_size = StoreSize::default();
+    let has_piled_up = || draft.has_large_backlog(limits, workflow, no_extra_size);
     if can_pile_up && is_store_filling_up() && has_piled_up() {
         return false;
     }

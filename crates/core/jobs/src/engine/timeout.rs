@@ -4,6 +4,17 @@
 //! from a backup may lose the recorded start. A success therefore counts only if the leader's clock
 //! or the agent's timestamps show that it came in time.
 //!
+//! When a task has exited with status 0, the job engine (in `attempt.rs`) uses three tests:
+//!
+//! - `finished_too_late` looks for evidence that the task was late. The attempt has then timed out.
+//! - `is_surely_in_time` is needed if the task's terminal update, which has its end time, is missing. Unless this test
+//!   passes, the attempt counts as lost.
+//! - `may_have_overrun` covers a task whose start time was lost in a restore. If it may have been late, the attempt
+//!   counts as lost too.
+//!
+//! An attempt's start is recorded on two clocks. *Cluster time* determines when the leader kills the task. It pauses
+//! while there is no leader, so the duration of a finished task is measured on the agent's wall clock instead.
+//!
 //! A task is *adopted* if an agent reported it after a restore, and the backup lacks it.
 
 use regency_state::model::Task;
@@ -46,13 +57,16 @@ impl AttemptJudge<'_> {
         unacked_update: Option<&(TaskState, TaskStatus)>,
     ) -> Option<WallTime> {
         let catalog = self.inputs.catalog;
+        // This is true for a run that was unfinished in the backup, until an operator releases it.
         let is_run_from_backup = catalog.is_held_after_restore(self.run);
         match unacked_update {
+            // The task may have started long before this update, so its start has to be estimated.
             Some((TaskState::Running, status)) if is_run_from_backup => {
                 start_after_restore(task, status)
             }
             Some((TaskState::Running, status)) => Some(agent_wall(status)),
-            // The update may have been acknowledged before the restore, and then never comes again.
+            // The update may have been acknowledged before the restore, and then never comes again. That remains so
+            // after the run is released, so this arm tests whether the cluster was ever restored.
             None if task.state == TaskState::Running && catalog.is_restored() => {
                 start_after_restore(task, &decode_status(&task.status))
             }
@@ -62,6 +76,8 @@ impl AttemptJudge<'_> {
 
     /// Whether a task that succeeded had passed its timeout, as when there was no leader to kill it at that time.
     /// `status` is its terminal update, if that is available.
+    ///
+    /// A result of `false` does not prove that the task was in time: the evidence may be missing.
     pub(super) fn finished_too_late(
         &self,
         attempt: &ActiveAttempt,
@@ -115,8 +131,9 @@ impl AttemptJudge<'_> {
     }
 }
 
-/// The earliest known time of a running task. After a restore its status cannot be taken for the
-/// start: it may lack a timestamp, or be a repetition with a later one.
+/// Estimates the start of a running task after a restore, as the earliest time at which the task is known to have
+/// existed. The `running` status alone is not reliable then: it may have no timestamp, or it may be a repeated
+/// `TASK_RUNNING` whose timestamp is later than the start.
 fn start_after_restore(task: &Task, running: &TaskStatus) -> Option<WallTime> {
     let reported = agent_wall(running);
     let has_timestamp = reported.0 > 0;

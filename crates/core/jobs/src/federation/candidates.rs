@@ -2,6 +2,9 @@
 //! peer cluster.
 //!
 //! Runs with equal requirements form a *class*, about which the peer is queried only once.
+//!
+//! A run that prefers its home is not offered while it would fit there. To find that out, the waiting runs take their
+//! resources, in the order of priority, from a copy of the home's free resources: the *trial*.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +47,10 @@ impl RunsByClass {
     }
 }
 
-/// The movable runs that name a peer, by class, without those that prefer their home and fit there.
+/// The runs to offer to `peer`, grouped by class.
+///
+/// Each movable run goes through two steps, in the order of priority. First, a run that prefers its home is tried
+/// there, and is left out if it fits. Then a remaining run is added to its class, provided that it may go to `peer`.
 pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<RunKey>)> {
     let catalog = view.catalog;
     let now = view.reader.now;
@@ -53,7 +59,7 @@ pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<R
         .filter(|run| is_movable(catalog, run))
         .collect();
     movable.sort_by_key(|run| (Reverse(run.priority), run.creation_order()));
-    // A what-if copy of the home's free resources, from which each run that fits takes its part.
+    // The trial is built only when the first run needs it.
     let mut home_trial = None;
     let mut classes_full_at_home = BTreeSet::new();
     let mut classes = RunsByClass::default();
@@ -101,16 +107,22 @@ pub(super) fn is_movable(catalog: &Catalog, run: &Run) -> bool {
             outputs::check_inherited(catalog, &definition.job, run).is_ok()
         })
     };
+    // `Blocker::Peer` only keeps a run from launching at home while it is left to peers, so it does not prevent a
+    // move.
+    let is_unblocked = || matches!(blocker(catalog, run), None | Some(Blocker::Peer));
     let is_unstarted = run.started.is_none() && !run.may_have_tasks();
     let wants_to_start =
         run.stop_request.is_none() && run.end.is_none() && !run.is_queued_for_backfill;
+    // `may_have_tasks` reads only the run's own record. The replicated state may have tasks that this record lacks, for
+    // example after a restore from a backup.
+    let has_tasks_in_state = || catalog.tasks.contains_key(&run.key);
     let names_any_peer = run.peer_route.is_some();
     names_any_peer
         && is_unstarted
         && wants_to_start
-        && !catalog.tasks.contains_key(&run.key)
+        && !has_tasks_in_state()
         && !catalog.is_job_removed(run)
-        && matches!(blocker(catalog, run), None | Some(Blocker::Peer))
+        && is_unblocked()
         && has_valid_inputs()
 }
 
@@ -130,11 +142,13 @@ pub(super) fn class_of(definition: &Definition, run: &Run) -> ClassDigest {
             .into_iter()
             .flat_map(|it| it.keys().cloned())
             .collect();
+        let task_requirements_digest = engine::shape(definition).to_string();
+        let parallel_tasks_max = spec.slots();
         xxh3_64(
             json!([
-                engine::shape(definition).to_string(),
+                task_requirements_digest,
                 spec.clusters,
-                spec.slots(),
+                parallel_tasks_max,
                 fields
             ])
             .to_string()

@@ -23,8 +23,9 @@ const NUMBER_MAX: u64 = 1 << 53;
 
 /// The leader's memory of its peers. No guarantee depends on it.
 ///
-/// For each peer by itself: [`Self::prepare`] a request, send it, [`Self::receive`] the result, and
-/// commit the [`Self::writes`].
+/// The leader repeats these steps for each peer independently: it calls [`Self::prepare`] for a request, sends the
+/// request, passes the result to [`Self::receive`], and commits the changes that [`Self::writes`] returns. That last
+/// method is defined in the module `placement`.
 #[derive(Debug, Clone, Default)]
 pub struct Dispatcher {
     peers: BTreeMap<String, PeerMemory>,
@@ -61,7 +62,11 @@ pub enum ExchangeError {
 }
 
 impl Dispatcher {
-    /// The next request for a peer, if there is anything to ask. The view must be of a committed state.
+    /// Returns the next request for a peer, or `None` if no request is due. The view must be of a committed state.
+    ///
+    /// A request is due if runs are placed at the peer, if the peer or its outbox is out of date, if waiting runs could
+    /// be sent to the peer, or if the peer has just refused a run. This method also drops the probe results that are no
+    /// longer needed, and notes when the wait for a response begins.
     pub fn prepare(&mut self, view: &View<'_>, home: &str, peer: &str) -> Option<Exchange> {
         let memory = self.peers.entry(peer.to_owned()).or_default();
         let last_probe_time = |class: ClassDigest| Some(memory.probes.get(&class)?.at);
@@ -72,6 +77,8 @@ impl Dispatcher {
             .iter()
             .filter_map(|(class, _)| memory.probes.remove_entry(class))
             .collect();
+
+        // The request is built. The rest of this method decides whether there is a reason to send it.
         let has_placements = view.catalog.placed_runs(peer).next().is_some();
         if has_placements {
             memory.knows_all_placements_ended = false;
@@ -82,15 +89,15 @@ impl Dispatcher {
         let needs_sync = outbox.is_some_and(|outbox| {
             !memory.knows_all_placements_ended || outbox.request_error.is_some()
         });
-        // A run that the peer has just refused may now start at home. That permission is stored by `writes`, which is
-        // called only after an exchange, so one more request is needed.
+        // When the peer refuses a run, the turn may pass to the home. The run starts there only after `writes` has set
+        // its `may_start_at_home`. The leader calls `writes` only after an exchange, so one more request is needed.
         let has_refused_run = || {
             view.catalog
                 .runs_naming_peers()
                 .any(|run| was_just_refused(run, peer, view.reader.now))
         };
-        let is_due =
-            has_placements || needs_sync || !exchange.candidates.is_empty() || has_refused_run();
+        let has_runs_to_send = !exchange.candidates.is_empty();
+        let is_due = has_placements || needs_sync || has_runs_to_send || has_refused_run();
         if !is_due {
             memory.unanswered_since = None;
             return None;

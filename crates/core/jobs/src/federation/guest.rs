@@ -2,6 +2,10 @@
 //!
 //! The home sends the job's definition as a *template*. Each distinct template is stored here as a
 //! job of its own, `peer.HOME.JOB.DIGEST`, which never changes and is removed when it is unused.
+//!
+//! A template names two principals: the *author*, who defined the job, and the *submitter*, who started the run.
+//! `GuestJob::read` checks that both may run the job in this cluster. `GuestJob::start` then adds a run to the *draft*
+//! of a `RequestPlanner`, which collects the writes of one request.
 
 use std::sync::Arc;
 
@@ -71,8 +75,8 @@ impl Rights for GuestJob {
 }
 
 impl GuestJob {
-    /// Checks a template as if its author and its submitter had each sent it here. Their principals
-    /// are those of this cluster.
+    /// Parses a template, and checks it as if its author and its submitter had each sent it to this cluster. The caller
+    /// has already translated both into principals of this cluster. Nothing is stored.
     pub(super) fn read(
         template: JobTemplate,
         home: &str,
@@ -80,6 +84,7 @@ impl GuestJob {
         cx: Context<'_>,
         patterns: &mut PatternBudget,
     ) -> Result<Self, Error> {
+        // Step 1: parse the job, and give it the id and the lifetime of a guest's job.
         let mut job = spec::read(&template.job, cx.defaults)?;
         let has_fields_of_home = !job.schedules.is_empty()
             || !job.dependencies.is_empty()
@@ -94,20 +99,24 @@ impl GuestJob {
         job.id = guest_job_id(&job, home, template.author.as_deref())?;
         job.run.remove_after_seconds = Some(JOB_LIFETIME_SECONDS);
 
+        // Step 2: check the submitter's rights. `authorize` always checks the author of a definition, so it is given a
+        // definition that names the submitter as its author.
         let mut definition = Definition {
             job,
+            author: template.submitter.clone(),
             ..Definition::default()
         };
-        // `authorize` checks whoever is named as the author, so the submitter takes that place for one call.
-        definition.author.clone_from(&template.submitter);
         (view.reader.authorize)(&definition)?;
         definition.author = template.author;
+
+        // Step 3: apply the checks for a job that is defined in this cluster. They are methods of `RequestPlanner`, so
+        // a temporary planner is created, whose writes are discarded. It needs `Rights` that name the author, which
+        // `guest` provides.
         let mut guest = Self {
             definition,
             submitter: template.submitter,
             has_acls: cx.rights.has_acls(),
         };
-        // This planner only validates the job. Its draft is discarded.
         let mut dry_run = RequestPlanner::new(
             view.catalog,
             Context {
@@ -117,16 +126,21 @@ impl GuestJob {
             None,
         );
         dry_run.check_job(&JobGraph::from_catalog(view.catalog), &guest.definition.job)?;
-        // The upstreams, the ports of apps that the job connects to, are resolved now, since only agents that forward
-        // those ports can run the job.
+
+        // Step 4: resolve the upstreams, which are the ports of the apps that the job connects to. They are needed
+        // before the job is stored, since only agents that forward those ports can run it.
         let upstreams = dry_run.bind_upstreams(&guest.definition.job)?;
+        // The planner borrows `guest`, which could otherwise not be changed.
         drop(dry_run);
         guest.definition.upstreams = upstreams;
+
+        // Step 5: check the author's rights, now that the definition is complete.
         guest.check_launch(view)?;
         Ok(guest)
     }
 
-    /// Checks that the author has the rights and secrets that the job needs here, and that a run can be paid for.
+    /// Checks that the author has the rights and secrets that the job needs here. Some pools of resources charge
+    /// credits for their CPUs; in such a pool, the run also needs a budget to pay from.
     fn check_launch(&self, view: &View<'_>) -> Result<(), Error> {
         let run = Run {
             submitter: self.submitter.clone(),
@@ -147,6 +161,9 @@ impl GuestJob {
     ) -> Result<(), Error> {
         let job = &self.definition.job;
         self.check(start)?;
+
+        // Create the run as if it had been submitted here. One planner serves all jobs in the home's request, so it
+        // first has to be switched to this job's author.
         planner.cx.rights = self;
         let submission = Submission {
             priority: Some(start.priority),
@@ -154,18 +171,24 @@ impl GuestJob {
         };
         let mut run_factory =
             planner.run_factory(vec![&self.definition], &submission, id.number)?;
+        // The factory would otherwise record the planner's principal, the author, as the submitter.
         run_factory.submitter = self.submitter.as_deref();
         run_factory.origin.env.clone_from(&start.env);
+        // The factory creates one run for each job, and was given one job.
         let mut run = run_factory.create_runs(&planner.draft).remove(0);
-        // A new run has all indexes of the job's array pending, but the home may ask for only some of them.
+
+        // Adjust the run to the home's order. A job's tasks are numbered by indexes. A new run has all of them pending,
+        // but the home may request only some.
         let omits_indexes = start.indexes != run.pending;
         run.selection = omits_indexes.then(|| start.indexes.clone());
         run.pending = start.indexes.clone();
         run.has_children = start.has_children;
         run.guest_placement = Some(id);
+        // This updates `reserved_bytes`, the space in the job store to which the adjusted run may grow before it ends.
         run.set_definition_and_reserve(&self.definition, run.limits);
 
-        // An estimate for three documents: the run, its job and the job's record.
+        // The job store must have room before anything is added to the draft. Up to three documents are written: the
+        // run, its job and the job's record. As an estimate, each counts as large as the job's JSON.
         let n_documents = 3;
         let size = StoreSize::new(
             n_documents,

@@ -1,5 +1,8 @@
-//! The progress report on a *guest*: a run that another cluster, its *home*, has placed in this
-//! one.
+//! The progress report on a *guest*: a run that another cluster, its *home*, has placed in this one. This cluster sends
+//! the report to the home.
+//!
+//! Each task of a run has an *index*, and may take several *attempts*. The `launch` of an attempt is its number among
+//! all launches of the run, and so identifies it.
 
 use regency_types::DurationMs;
 use regency_workload::framework::JOBS;
@@ -20,15 +23,14 @@ const STDERR_WAIT: DurationMs = DurationMs::from_secs(2);
 /// attempt is stored and can be sent with the end.
 pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
     let catalog = view.catalog;
+    let now = view.reader.now;
     let failure = run.reported_failure();
     // The stored stderr may still be that of an earlier attempt.
     let stderr = catalog
         .stderr
         .get(&run.key)
         .filter(|it| failure.is_some_and(|attempt| attempt.launch == it.launch));
-    let has_just_ended = run
-        .end
-        .is_some_and(|end| view.reader.now.since(end.at) < STDERR_WAIT);
+    let has_just_ended = run.end.is_some_and(|end| now.since(end.at) < STDERR_WAIT);
     let lacks_stderr = failure.is_some() && stderr.is_none();
     if has_just_ended && lacks_stderr {
         return None;
@@ -43,7 +45,7 @@ pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
             started: task.and_then(|it| command_start_time(it)),
         }
     });
-    let now = view.reader.now;
+    // A run is taken to lack room if none of its attempts is active, although one is ready to start.
     let lacks_room = run.end.is_none()
         && run.is_idle_with_attempt_ready(now)
         && now.since(run.submitted) >= LAUNCH_TIME;

@@ -1,11 +1,14 @@
-//! The receiving side of federation: a cluster's response to a request of a *home* cluster, which
-//! places runs here as *guests*.
+//! The receiving side of federation, in which one cluster lets another execute runs of its jobs.
 //!
-//! A request has job definitions (`templates`), orders for the runs that are placed here, and *probes*, which ask how
-//! many runs of a job would start now.
+//! The cluster that owns a run is its *home*. The home sends a request to this cluster, the *peer*, which executes the
+//! run as a *guest*. Each handover of a run is a *placement*, and the home numbers its placements. A request has job
+//! definitions (`templates`), an *order* for each placement, and *probes*, which ask how many runs of a job would start
+//! now. This file checks such a request and builds the response.
 //!
-//! An *inbox* records which placements of that home have arrived. It is valid for one pair of the
-//! two clusters' epochs, and a restore from a backup changes a cluster's epoch.
+//! The peer records in an *inbox* which placement numbers have arrived, so that a repeated request starts no run twice.
+//! A cluster's *epoch* changes when it is restored from a backup, and placement numbers are unique only while the
+//! epochs of both clusters stay the same. The peer therefore keeps one inbox for each pair of epochs. The home no
+//! longer follows the guests in older inboxes: they are *abandoned*.
 
 use std::collections::BTreeMap;
 
@@ -56,9 +59,11 @@ impl GuestHost<'_> {
         // Probes need the agents indexed, even in a cluster without jobs.
         catalog.advance_even_without_jobs(self.cx.state);
         self.check(&catalog, request)?;
+
+        // Validate the job definitions. Each has its own result, so an invalid one does not fail the whole request.
         let view = View::new(&catalog, self.reader);
         let mut patterns = PatternBudget::default();
-        let read = |template| {
+        let read_job = |template| {
             GuestJob::read(
                 self.with_local_principals(template),
                 self.home,
@@ -67,26 +72,31 @@ impl GuestHost<'_> {
                 &mut patterns,
             )
         };
-        let jobs: Vec<_> = request.templates.iter().map(read).collect();
+        let jobs: Vec<_> = request.templates.iter().map(read_job).collect();
 
-        let pair = ClusterPair {
+        // Take the inbox of the current epochs out of this home's list, which then holds only those of other epochs.
+        let current_epochs = ClusterPair {
             peer_epoch: catalog.restore_epoch(),
             ..request.pair.clone()
         };
         let mut inboxes = catalog.inboxes.get(self.home).cloned().unwrap_or_default();
-        let existing = inboxes.extract_if(.., |it| it.pair == pair).next();
-        // What is left in `inboxes` belongs to other epochs. Their guests count as abandoned by the home once a newer
-        // inbox is stored, so the first request after a restore stores one even if it is empty.
-        let is_first_after_restore = existing.is_none() && !inboxes.is_empty();
-        let stored = existing.unwrap_or(Inbox {
-            pair,
+        let existing_inbox = inboxes
+            .extract_if(.., |it| it.pair == current_epochs)
+            .next();
+        // The first request after a restore stores its inbox even if that is empty. Otherwise the guests of a restored
+        // home would not be reported as abandoned, since they are recognized by the existence of a newer inbox.
+        let is_first_after_restore = existing_inbox.is_none() && !inboxes.is_empty();
+        let inbox_before = existing_inbox.unwrap_or(Inbox {
+            pair: current_epochs,
             ..Inbox::default()
         });
+
+        // Execute the orders and answer the probes.
         let mut session = RequestSession {
             view: View::new(&catalog, self.reader),
             jobs: &jobs,
             planner: RequestPlanner::new(&catalog, self.cx, None),
-            inbox: stored.clone(),
+            inbox: inbox_before.clone(),
             guests_max: self.guests_max,
             n_abandoned: inboxes
                 .iter()
@@ -94,8 +104,9 @@ impl GuestHost<'_> {
                 .sum(),
             accepted: Vec::new(),
         };
-        // A home that has not heard of this cluster's restore learns the new epoch from the response.
-        let home_knows_current_epoch = stored.pair == request.pair;
+        // The two pairs can differ only in this cluster's epoch. If they do, the orders were meant for this cluster as
+        // it was before a restore, so they are ignored. The home learns the new epoch from the response.
+        let home_knows_current_epoch = inbox_before.pair == request.pair;
         let reports = if home_knows_current_epoch {
             session.execute_orders(request)
         } else {
@@ -107,7 +118,9 @@ impl GuestHost<'_> {
             reports,
             probe_answers: session.answer_probes(request),
         };
-        if session.inbox != stored || is_first_after_restore {
+
+        // Put the inbox back as the newest of the list, drop the oldest beyond the limit, and store the list.
+        if session.inbox != inbox_before || is_first_after_restore {
             inboxes.push(session.inbox);
             inboxes.drain(..inboxes.len().saturating_sub(INBOXES_MAX));
             session
@@ -124,10 +137,11 @@ impl GuestHost<'_> {
             FEATURE_LEVEL_CLUSTERS,
             catalog.state.feature_level(),
         )?;
-        let name = self.cx.clusters.home.unwrap_or_default();
-        if request.peer != name || request.pair.home != self.home {
+        // `clusters.home` names this cluster, as the home of its own jobs. `self.home` names the sender.
+        let own_name = self.cx.clusters.home.unwrap_or_default();
+        if request.peer != own_name || request.pair.home != self.home {
             return Err(Error::Conflict(format!(
-                "the request has gone from '{}' to '{name}', and names other clusters; check --peer-clusters",
+                "the request has gone from '{}' to '{own_name}', and names other clusters; check --peer-clusters",
                 self.home
             )));
         }
@@ -156,6 +170,7 @@ impl GuestHost<'_> {
     }
 }
 
+/// The number of guests in an inbox that have not ended.
 fn n_unfinished(catalog: &Catalog, inbox: &Inbox) -> usize {
     let ids = inbox.open.iter().map(|number| PlacementId {
         pair: inbox.pair.clone(),

@@ -1,8 +1,9 @@
-//! The mirroring of a peer cluster's reports into the runs that were placed there.
+//! The mirroring of a peer cluster's reports into the runs that this cluster has handed to that peer.
 //!
-//! A *placement* is the numbered record that this cluster has handed a run to the peer. It keeps
-//! the *revision*, a digest, of the last report. A report that cannot be true marks the placement
-//! as lost. The peer's copy of the run is its *guest*.
+//! A *placement* is the numbered record of such a handover, and the peer's copy of the run is the *guest*. When the
+//! peer responds with reports about its guests, the leader copies their progress, outputs, end and stderr into its own
+//! runs. The placement keeps a digest of the last report, called its *revision*. A report that cannot be true marks the
+//! placement as lost.
 
 use regency_types::ClusterTime;
 use regency_workload::store::StoreSize;
@@ -16,7 +17,8 @@ use crate::engine::STDERR_BYTES;
 use crate::run::{EndedAttempt, Outcome, Run, RunEnd, StopRequest, short_message};
 use crate::{Limits, outputs};
 
-/// Applies the reports of a response. The peer repeats those that do not fit into the draft.
+/// Applies the reports of a response to `draft`, the log entry that is being prepared. Once that entry is full, the
+/// remaining reports are skipped; the peer sends them again.
 pub(super) fn apply_reports(
     draft: &mut Draft<'_>,
     request: &PeerRequest,
@@ -87,7 +89,9 @@ fn copy_progress(
     for attempt in progress.recent_attempts {
         run.add_to_history(shortened(attempt));
     }
-    // The outputs are turned back into the lines of a task's file, to pass the same checks.
+
+    // Outputs are the values that a run passes to the runs that depend on it. A local task writes them as lines to the
+    // file `$REGENCY_OUTPUT`. The peer's outputs are put into the same form, so that they pass the same checks.
     let lines: String = progress
         .outputs
         .iter()
@@ -95,6 +99,7 @@ fn copy_progress(
         .collect();
     let mut end = progress.end;
     if let Err(error) = outputs::record(run, lines.as_bytes()) {
+        // A guest that is still running must be stopped. One that has ended counts as failed, whatever it reported.
         let error = error.to_string();
         run.request_stop(Outcome::Failed, &error);
         end = end.map(|end| GuestEnd {
@@ -103,7 +108,8 @@ fn copy_progress(
             ..end
         });
     } else {
-        // Copied only with valid outputs: a task that is in neither of these sets counts as succeeded.
+        // A task that is neither pending nor failed counts as succeeded. These sets are therefore copied only if the
+        // outputs are valid; otherwise a task would count as succeeded although its outputs were rejected.
         run.pending = progress.unfinished;
         run.failed = progress.failed;
     }
@@ -122,9 +128,11 @@ fn copy_progress(
     }
 }
 
-/// Ends a run whose guest has ended. The outcome is that of its stop request, if either cluster has made one.
+/// Ends a run whose guest has ended.
+///
+/// If the guest was stopped at this cluster's request, the run gets the outcome and reason of that request. Otherwise
+/// the peer's outcome and reason apply, and replace any request that came too late.
 fn finish(run: &mut Run, peer: &str, end: GuestEnd, now: ClusterTime) {
-    // This cluster's reason counts only if its request to stop is what ended the run.
     let is_stopped_from_here = run.stop_request.is_some() && end.outcome == Outcome::Stopped;
     if !is_stopped_from_here {
         run.stop_request = end.stop_reason.map(|reason| StopRequest {

@@ -1,9 +1,16 @@
-//! Runs with `clusters`, which start in at most one cluster under any partition.
+//! The federation of clusters, which lets a run that was submitted to one cluster execute in another that has room. A
+//! job lists the clusters in which it may run in its field `clusters`.
 //!
-//! The *home* of a run commits a numbered *placement* and sends it until the *peer* answers. The peer runs it as a
-//! *guest*, or refuses that number for ever. Only such a refusal, or an operator, lets the run go elsewhere.
+//! The cluster to which a run was submitted is its *home*, and the other clusters are *peers*. To hand a run to a peer,
+//! the home first commits a *placement*, a numbered record of that decision. The peer either executes the run, which is
+//! called a *guest* there, or refuses that number for ever. Only such a refusal, or an operator, lets the home place
+//! the run elsewhere. A run therefore starts in at most one cluster, even if the network between them fails.
 //!
-//! | file | side | job |
+//! The home sends its peers only one kind of request, which it repeats until the peer answers. The request has an
+//! *order* for each run that is placed in that peer, and *probes*, which ask how many further runs would fit there. The
+//! response reports the progress of the guests.
+//!
+//! | file | side | subject |
 //! |---|---|---|
 //! | `message` | both | the one request and its response |
 //! | `record` | both | what is stored |
@@ -48,6 +55,8 @@ pub use self::message::{PeerRequest, PeerResponse};
 pub use self::names::ClusterNames;
 pub use self::orders::Exchange;
 
-/// The warning in the plan of a job that names a peer. Such a plan has no obstacle, and does not say that the job fits.
+/// The warning that is added to a *plan*, the preview of a change to a job, if the job may run in a peer cluster. A
+/// plan normally reports whether the job's tasks would fit. It cannot know that for such a job, because it does not
+/// query the peers.
 pub const ROOM_UNCHECKED_WARNING: &str =
     "its room was not checked: only a run asks the peer clusters";

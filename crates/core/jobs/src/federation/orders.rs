@@ -81,6 +81,7 @@ impl Exchange {
             .iter()
             .filter_map(|(_, keys)| catalog.definition_of(first_run(keys)));
         let template_bytes = definitions.map(|definition| json_bytes(&definition.job));
+        // This is only an estimate, with a margin: the orders count towards `BYTES_MAX` too.
         let may_not_all_fit =
             candidates.len() > PROBES_MAX || template_bytes.sum::<usize>() > BYTES_MAX / 2;
         if may_not_all_fit {
@@ -110,7 +111,9 @@ impl Exchange {
         // Lower numbers must be started first, since the peer refuses any number that was skipped.
         open.sort_by_key(|(_, placement)| placement.id.number);
         for (run, placement) in open {
-            // The start is repeated until the peer reports either progress or the loss of the run.
+            // The start is repeated until the peer reports either progress or the loss of the run. `revision` is the
+            // digest of the peer's last report. Each order returns it, so that the peer does not repeat an unchanged
+            // report.
             let has_peer_reported = placement.revision.is_some() || placement.is_lost;
             let action = if run.stop_request.is_some() {
                 OrderAction::Stop
@@ -139,6 +142,8 @@ impl Exchange {
             template: self.add_template(catalog, run)?,
             priority: run.priority,
             env: task_info::variables_for_peer(catalog, &catalog.definition_of(run)?.job, run),
+            // A run has one task for each index. The tasks of a gang can only start together, so the peer gets all
+            // indexes of a gang, and only the pending ones of any other run.
             indexes: if run.is_gang {
                 IndexSet::below(run.count)
             } else {

@@ -1,9 +1,15 @@
 //! The writes that follow an exchange (a request and its response) with a peer cluster. They are made in the *home*
 //! cluster, to which the runs were submitted.
 //!
+//! Waiting runs with equal requirements form a *class*. A *probe* in the request asks how many runs of one class the
+//! peer could start. If not all of them fit, the answer gives the reason, which is called the *obstacle*.
+//!
 //! Each run that the peer has room for gets a numbered *placement*, which the next request
 //! delivers. The *outbox* is the home's stored record of one peer: the last placement number, and
 //! the reasons why runs wait for that peer.
+//!
+//! A job lists clusters in order of preference. A cluster has its *turn* for a run when no peer before it in that list
+//! would take the run. A run is placed in a peer, or allowed to start at home, only when that cluster has its turn.
 
 use regency_state::DocumentWrite;
 use regency_types::{ClusterTime, DurationMs};
@@ -49,8 +55,9 @@ fn record_response_in_outbox(
 }
 
 impl Dispatcher {
-    /// The writes for what [`Self::receive`] has returned. They are refused if another write of
-    /// jobs is committed after `catalog`.
+    /// Returns the writes that record the outcome of an exchange. `result` is the peer's response, as checked by
+    /// [`Self::receive`], or the reason why there is none. The writes are refused if another write of jobs is committed
+    /// after `catalog`.
     #[must_use]
     pub fn writes(
         &self,
@@ -107,8 +114,9 @@ impl Dispatcher {
         let catalog = draft.catalog;
         let peer = &exchange.request.peer;
         // The request asked about each class of similar runs. Each answer says how many of them fit.
-        for ((_, keys), answer) in exchange.candidates.iter().zip(&response.probe_answers) {
-            let runs = keys.iter().filter_map(|key| catalog.runs.get(key));
+        for ((_class, run_keys), answer) in exchange.candidates.iter().zip(&response.probe_answers)
+        {
+            let runs = run_keys.iter().filter_map(|key| catalog.runs.get(key));
             let ready = runs
                 .filter(|run| is_movable(catalog, run) && self.has_turn(catalog, run, peer, now));
             for stored in ready.take(answer.count) {
@@ -135,8 +143,7 @@ impl Dispatcher {
         }
     }
 
-    /// Lets runs start in the home cluster once it has its turn. A job lists clusters in order of
-    /// preference, and a cluster has its turn when no peer before it would take the run.
+    /// Lets runs start in the home cluster once it has its turn.
     fn allow_starts_at_home(&self, draft: &mut Draft<'_>, now: ClusterTime) {
         let catalog = draft.catalog;
         let waits_for_preferred_peer =
@@ -165,6 +172,7 @@ impl Dispatcher {
     /// Stores the reasons why runs do not fit in a peer, so that every master can report them.
     fn update_obstacles(&self, outbox: &mut Outbox, peer: &str, now: ClusterTime) {
         let probes = self.probe_results(peer);
+        // These are the classes that the peer would reject even if it had room.
         let refused = probes
             .clone()
             .filter(|(_, it)| it.is_refusal)

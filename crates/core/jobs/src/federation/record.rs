@@ -64,10 +64,10 @@ pub(crate) struct Placement {
     /// Whether the peer has lost the run, or has reported what cannot be true.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_lost: bool,
-    /// A reason for waiting that lasts until somebody acts in the peer.
+    /// The reason why the run waits, if an operator of the peer has to act before it can continue.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) obstacle: Option<String>,
-    /// The reason why the peer has no room for the run.
+    /// The reason why the run waits, if the peer only lacks room for it.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) shortage: Option<String>,
     /// The number of attempts that run in the peer. The home's own record of the run counts their tasks as pending.
@@ -101,14 +101,14 @@ pub(crate) struct GuestAttempt {
 pub(crate) struct Outbox {
     /// The scope of placement numbers, as of the peer's last response.
     pub(crate) pair: ClusterPair,
-    /// The highest number that a placement has got.
+    /// The number of the latest placement in this peer.
     #[serde(rename = "issued")]
     pub(crate) last_issued_number: u64,
     /// The error of the requests to the peer, once they have failed for some time.
     #[serde(rename = "silence")]
     pub(crate) request_error: Option<String>,
-    /// The reasons why waiting runs do not fit there, by their *class*: a digest that is equal for
-    /// runs with equal requirements.
+    /// The reasons why runs that still wait at home do not fit into the peer. The key is the *class* of a run: a digest
+    /// that is equal for runs with equal requirements.
     pub(crate) obstacles: BTreeMap<u64, String>,
     /// The classes in `obstacles` that the peer refuses even if it has room.
     #[serde(default)]

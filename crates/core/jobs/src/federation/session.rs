@@ -1,9 +1,19 @@
-//! The execution of the orders in one request of another cluster, the *home*, and the answers to
-//! its probes for room.
+//! The handling of one request from another cluster, the *home*, which sends runs of its jobs to this cluster.
 //!
-//! The request has a numbered order for each *guest*, a run that the home has placed here. The
-//! *inbox* stores the highest number seen and the numbers that are open. Any other number up to the
-//! highest is refused, so a late or repeated request starts nothing twice.
+//! The home numbers each *placement*, that is, each handover of a run. The run that this cluster creates for it is a
+//! *guest*. A request has three parts:
+//!
+//! - An *order* for each placement: to start it, report on it, stop it, or *recall* it (give it back unless it has
+//!   started).
+//! - *Probes*, which query how many runs of a job could start here now.
+//! - *Templates*, the job definitions to which start orders and probes refer by index.
+//!
+//! This cluster stores an *inbox* for the home, with the highest number seen and the *open* numbers: those that were
+//! accepted, and whose end the home has not recorded yet. Any other number up to the highest is refused, so a late or
+//! repeated request starts nothing twice.
+//!
+//! Each report on a guest's progress has a *revision*. An order carries the revision of the last report that the home
+//! has stored, so that the same report is not sent again.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +49,7 @@ pub(super) struct RequestSession<'a> {
     pub(super) view: View<'a>,
     /// The checked job for each template of the request.
     pub(super) jobs: &'a [Result<GuestJob, Error>],
+    /// Prepares the log entry for this request, whose writes it collects in its `draft`. It assigns no resources.
     pub(super) planner: RequestPlanner<'a>,
     pub(super) inbox: Inbox,
     pub(super) guests_max: usize,
@@ -98,10 +109,12 @@ impl<'a> RequestSession<'a> {
         {
             return self.update_guest(number, order, run);
         }
-        // The guest is missing or recalled.
+        // There is no guest, or the home has recalled it: taken it back before its start. The inbox shows whether this
+        // cluster has lost data, has already closed the number, or sees the order for the first time.
         let is_new_number = number > self.inbox.highest_seen_number;
+        // An open number should have a guest.
         let has_lost_run = self.inbox.open.contains(&number);
-        // The home holds a report from this cluster on a number that the inbox has never seen.
+        // An order has a revision only if this cluster has reported on it before, so the inbox should know its number.
         let has_lost_inbox = is_new_number && order.revision.is_some();
         if has_lost_run || has_lost_inbox {
             return Some(PlacementReport::Lost);
@@ -122,7 +135,8 @@ impl<'a> RequestSession<'a> {
         action: &OrderAction,
     ) -> Option<PlacementReport> {
         let refusal = match action {
-            // The start did not fit into this request. The number stays unseen, so that a later request can start it.
+            // The home sends `Report` in place of `Start` if its request has no space left for the start order. The
+            // number stays unseen, so that a later request can start it.
             OrderAction::Report => return None,
             OrderAction::Recall | OrderAction::Stop => Some("it did not arrive there".to_owned()),
             OrderAction::Start(start) => self
@@ -166,6 +180,8 @@ impl<'a> RequestSession<'a> {
             OrderAction::Stop => self.stop(run, Outcome::Stopped, "its home requested it"),
             _ => {}
         }
+        // Even a stopped guest stays open until the home has recorded its end. The number is normally in the set
+        // already, unless the inbox was removed.
         self.inbox.open.insert(number);
         guest_report::progress(&self.view, run)
             .filter(|it| Some(it.revision) != order.revision)
@@ -194,7 +210,9 @@ impl<'a> RequestSession<'a> {
         if request.probes.is_empty() {
             return Vec::new();
         }
-        let mut trial = RoomTrial::new(&self.view, &|_| true);
+        // The trial is a what-if copy of this cluster, in which all runs that already wait here take their room first.
+        let goes_before_probes = |_: &Run| true;
+        let mut trial = RoomTrial::new(&self.view, &goes_before_probes);
         for job in &self.accepted {
             trial.try_take_room(&job.definition);
         }
@@ -223,7 +241,9 @@ impl<'a> RequestSession<'a> {
                 Ok(job) => job,
                 Err(refusal) => {
                     answer.obstacle = Some(refusal.to_string());
-                    // A rejected job needs an operator, whereas the limit of guests is only a lack of room.
+                    // `is_refusal` means that an operator must act. That holds for a rejected job, whereas a failed
+                    // admission is temporary. If both have failed, `refusal` has only the admission's error, so the job
+                    // is tested separately.
                     answer.is_refusal = self.job(probe.template).is_err();
                     break;
                 }

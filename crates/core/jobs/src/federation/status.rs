@@ -1,7 +1,18 @@
-//! The status of a run that is placed in a peer cluster or waits for one, as its home reports it.
+//! The status of a run that is placed in a peer cluster or waits for one: whether it may be sent there, why it does not
+//! advance, and which attempts it has there.
 //!
-//! The *home* is the cluster that a run was submitted to, and its *outbox* for a peer has the last
-//! news of that peer. A cluster's *epoch* changes when it is restored from a backup.
+//! The status is reported by the *home*, the cluster that the run was submitted to. The home keeps an *outbox* for each
+//! peer, which has the last news of that peer.
+//!
+//! A peer gives two kinds of answers:
+//!
+//! - It answers for a whole *class* of runs with equal requirements. The outbox's `obstacles` has the reason why a
+//!   class does not fit there. Its `refused` lists the classes that the peer would not start even with free resources.
+//! - It can refuse a single run. That refusal is stored with the run, in `peer_route`, and counts for a short time.
+//!
+//! A cluster's *epoch* changes when it is restored from a backup. A *pair* consists of the name of the home and the
+//! epochs of both clusters. The number of a placement is unique only within its pair, so the state of a placement
+//! becomes unknown when the pair changes.
 
 use regency_api::jobs as api;
 
@@ -28,7 +39,7 @@ impl Catalog {
         if outbox.pair.peer_epoch != pair_at_placement.peer_epoch {
             Some("that cluster was restored or replaced since".to_owned())
         } else if outbox.pair != *pair_at_placement {
-            // Besides the two epochs, a pair has only the name of the home.
+            // Both epochs are unchanged, so it is the name of the home that differs.
             Some("this cluster was renamed since".to_owned())
         } else if placement.is_lost {
             Some("that cluster has lost its record, or reports what cannot be true".to_owned())
@@ -77,7 +88,6 @@ impl View<'_> {
             if definition.is_home(name) {
                 self.launch_obstacle(run, definition).is_some()
             } else {
-                // A peer answers once for each class of similar runs, and not for each run.
                 self.catalog.outboxes.get(name).is_some_and(|outbox| {
                     outbox.request_error.is_some()
                         || outbox.refused.contains(&class_of(definition, run))
@@ -101,6 +111,7 @@ impl View<'_> {
                 let reason = self.reason_of_peer(run, definition, name);
                 format!("{name}: {}", reason.as_deref().unwrap_or("no answer yet"))
             } else if run.is_left_to_peers() {
+                // The home does not try to launch a run while a peer has it, or comes first in the list.
                 format!("{name}: waits for the answers of the clusters before it")
             } else {
                 format!("{name}: {}", reason_at_home())
@@ -112,18 +123,19 @@ impl View<'_> {
     /// The reason why a run has not started in a peer; `None` if the peer has given none yet.
     fn reason_of_peer(&self, run: &Run, definition: &Definition, peer: &str) -> Option<String> {
         let outbox = self.catalog.outboxes.get(peer)?;
+        // Only a run that may go to a peer has a route.
         let peer_route = run.peer_route.as_ref()?;
         if let Some(error) = &outbox.request_error {
             return Some(error.clone());
         }
         // The peer's refusal of this very run goes before its answer for the whole class of similar runs.
-        let is_refused = was_just_refused(run, peer, self.reader.now);
-        if is_refused && let Some(reason) = peer_route.refusal_reason(peer) {
+        let has_just_refused_run = was_just_refused(run, peer, self.reader.now);
+        if has_just_refused_run && let Some(reason) = peer_route.refusal_reason(peer) {
             return Some(reason.to_owned());
         }
         match outbox.obstacles.get(&class_of(definition, run)) {
             Some(obstacle) => Some(obstacle.clone()),
-            None if is_refused => Some("it has just refused this run".to_owned()),
+            None if has_just_refused_run => Some("it has just refused this run".to_owned()),
             None => None,
         }
     }
@@ -137,6 +149,7 @@ impl Placement {
         let Some(guest) = &self.guest else {
             return;
         };
+        // The home's own record counts the attempts that run in the peer as waiting.
         run.indexes.waiting = run.indexes.waiting.saturating_sub(self.n_running);
         run.indexes.running = self.n_running;
         // The ended attempts are listed with task ids of this cluster, but their tasks exist only in the peer.
@@ -146,6 +159,7 @@ impl Placement {
                 attempt.framework_id.clone_from(&guest.framework);
             }
         }
+        // `running` is a list of limited length, so it may have fewer than `n_running` attempts.
         run.attempts
             .extend(self.running.iter().map(|it| api::Attempt {
                 task_id: guest.key.task_id(it.index, it.launch),

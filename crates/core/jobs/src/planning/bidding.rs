@@ -2,6 +2,9 @@
 //!
 //! In such a pool, runs pay credits for their cpus, and a higher bid goes first. The launch of each
 //! task takes a *deposit* from the balance of the run's payer.
+//!
+//! A run that wins gets a *claim*, which keeps room on agents until the run launches there, and an *award*, which
+//! records the price that it will pay. This module charges nothing: it works on a copy of the balances.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,7 +20,8 @@ use crate::market::{Bid, Credits, WAIT_UNTIL_FIRST_IN_LINE};
 use crate::run::Run;
 use crate::spec::RunSpec;
 
-/// The balance of each principal, less the deposits of the claims so far.
+/// The balance of each principal, less the deposits that its runs will pay for the room that they have already won. All
+/// `RunBidder`s share and update this one map, since two runs of one payer could otherwise bid the same credits.
 pub(super) type Balances<'a> = Rc<RefCell<BTreeMap<&'a str, Credits>>>;
 
 /// The balances that bids can count on.
@@ -99,6 +103,8 @@ impl Bidder for RunBidder<'_> {
         })
     }
 
+    /// Deducts the deposits of `n_tasks` tasks from the copy of the payer's balance, so that later bids cannot count on
+    /// them. The stored budget is charged only when the tasks are launched.
     fn pay(&self, role: &str, rate: Milli, n_tasks: usize) {
         if let Some(bid) = self.bid(role)
             && let Some(balance) = self.balances.borrow_mut().get_mut(self.run.payer())
@@ -111,18 +117,21 @@ impl Bidder for RunBidder<'_> {
 /// The time since which a run has been ready to launch: its submission, the end of its dependencies, or the time of
 /// its next retry, whichever is last.
 ///
-/// Each launch restarts the wait. Otherwise a run of many tasks would wait for `WAIT_UNTIL_FIRST_IN_LINE` once, and
-/// then get all of them at the lowest price.
+/// Each launch on the room of a claim restarts the wait. Otherwise a run of many tasks would wait for
+/// `WAIT_UNTIL_FIRST_IN_LINE` once, and then get all of them at the lowest price.
 pub(crate) fn waiting_since(catalog: &Catalog, run: &Run) -> ClusterTime {
     let parents = run
         .parents
         .iter()
         .filter_map(|parent| catalog.runs.get(&run.key.sibling(&parent.id))?.end);
-    let last_launch = run.last_claim.as_ref().map(|(_, at)| *at);
+    let last_launch_from_claim = run
+        .last_claim
+        .as_ref()
+        .map(|(_pool, launched_at)| *launched_at);
     let first_retry = run.retrying.iter().map(|retry| retry.at).min();
     let parent_ends = parents.map(|end| end.at);
     parent_ends
-        .chain(last_launch)
+        .chain(last_launch_from_claim)
         .chain(first_retry)
         .fold(run.submitted, ClusterTime::max)
 }

@@ -1,8 +1,8 @@
 //! The adapter between jobs and the planner. [`demands`] turns the waiting runs into the planner's
 //! input, and [`transaction`] turns its plan into claims, kills and updated runs.
 //!
-//! A *lane* is a queue of runs whose tasks have the same needs. A *claim* keeps room on agents for
-//! one run.
+//! A *demand* is the tasks that one run could launch if it had the resources. A *lane* is a queue of runs whose tasks
+//! have the same needs. A *claim* keeps room on agents for one run.
 
 mod bidding;
 mod recording;
@@ -121,6 +121,7 @@ fn waiting_claimant<'a>(inputs: Inputs<'a>, claim: &'a Claim) -> Option<Claimant
         .runs
         .get(&RunKey::from_owner(&claim.owner)?)?;
     let spec = &inputs.catalog.definition_of(run)?.job.run;
+    // A run waits for resources only if it has an attempt that may launch now. Which attempt does not matter.
     launchable_attempt(inputs.catalog, inputs.now, spec, run)?;
     Some(Claimant { claim, run, spec })
 }
@@ -128,26 +129,28 @@ fn waiting_claimant<'a>(inputs: Inputs<'a>, claim: &'a Claim) -> Option<Claimant
 /// Converts a lane of the queue. Its runs are authorized and read only if the planner gets to them.
 fn lane<'a>(
     inputs: Inputs<'a>,
-    key: &'a LaneKey,
+    lane_key: &'a LaneKey,
     lane: &'a Lane,
     balances: &Balances<'a>,
 ) -> regency_planner::Lane<'a> {
     let definition = &*lane.definition;
     let spec = &definition.job.run;
     let balances = Rc::clone(balances);
-    // An iterator of one item, so that the authorization is checked only when the first demand is read.
+    // A lane has no demands if the author of its definition may no longer run it. Filtering an iterator of one item
+    // delays that check until the planner reads the first demand. Otherwise the ACLs would also be checked for lanes
+    // that the planner never reaches.
     let authorized_lane =
         std::iter::once(lane).filter(move |_| (inputs.authorize)(definition).is_ok());
     let demands = authorized_lane
         .flat_map(|it| &it.runs)
-        .filter_map(move |(_, key)| demand_with_bid(inputs, key, &balances));
+        .filter_map(move |(_sequence, run_key)| demand_with_bid(inputs, run_key, &balances));
     let amounts = [spec.cpus, spec.mem, spec.disk, spec.gpus.into()];
     regency_planner::Lane {
-        shape_digest: key.shape,
+        shape_digest: lane_key.shape,
         roles: spec.roles(),
         amounts: amounts.map(|it| Milli::from_f64(it).unwrap_or(Milli::INPUT_MAX)),
-        priority: Some(key.priority),
-        submitter: key.submitter.as_deref(),
+        priority: Some(lane_key.priority),
+        submitter: lane_key.submitter.as_deref(),
         sequence: lane.runs.get_min().map_or(0, |(sequence, _)| *sequence),
         shape: Box::new(move |role| {
             let needs = definition.requirements(role, inputs.default_roles, inputs.region);
@@ -166,6 +169,7 @@ fn demand_with_bid<'a>(
     let run = inputs.catalog.runs.get(key)?;
     let definition = inputs.catalog.definition_of(run)?;
     let spec = &definition.job.run;
+    // The queue may be outdated, so check that the run still has an attempt that may launch now.
     launchable_attempt(inputs.catalog, inputs.now, spec, run)?;
     let mut demand = demand(definition, run, inputs.now);
     let is_priced = |role: &String| inputs.catalog.state.policy_of(role).pricing.is_some();

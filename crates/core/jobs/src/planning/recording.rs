@@ -1,5 +1,11 @@
-//! The transaction that carries out a plan: it keeps room for waiting work, kills preempted tasks,
-//! and records both the preemptions and the prices won in the runs.
+//! The conversion of the planner's decisions into one transaction, which the leader commits before it makes offers.
+//!
+//! The planner decides which waiting apps and runs of jobs get resources. Its result, the *plan*, has three parts that
+//! this transaction carries out:
+//!
+//! - A *claim* keeps resources on certain agents for an app or run that cannot launch yet.
+//! - A *preemption* kills tasks of jobs to free their resources. It is also recorded in the runs that lose the tasks.
+//! - An *award* is the price that a run will pay for its claim, where runs bid for resources. It is recorded in that run.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +19,10 @@ use crate::market::Award;
 use crate::run::{PreemptionCause, Run};
 use crate::{Catalog, RunKey};
 
-/// The claims and kills of a plan, with the writes that record its prices and preemptions in the runs. `None` if the
-/// plan has neither claims nor preemptions. A transaction with writes is refused if another write of jobs is committed
-/// after `catalog`.
+/// Returns the transaction that carries out `plan`, or `None` if the plan has neither claims nor preemptions.
+///
+/// The changed runs are based on `catalog`, a snapshot of all jobs and runs. A transaction that changes a run is
+/// therefore refused if any job or run has been written since that snapshot was taken.
 #[must_use]
 pub fn transaction(catalog: &Catalog, plan: &Plan, wall: WallTime) -> Option<Transaction> {
     if plan.claims.is_empty() && plan.preemptions.is_empty() {
@@ -49,10 +56,11 @@ fn record_awards(plan: &Plan, draft: &mut Draft<'_>) {
     }
 }
 
-/// Marks the attempts that the plan preempts in their runs, and returns the kills of their tasks.
+/// Records in each unfinished run which of its tasks the plan preempts, and returns the kills of all preempted tasks.
 fn record_preemptions(plan: &Plan, wall: WallTime, draft: &mut Draft<'_>) -> Vec<KillTask> {
     let catalog = draft.catalog;
-    let mut launches: BTreeMap<(RunKey, PreemptionCause), Vec<u64>> = BTreeMap::new();
+    // A run numbers the tasks that it launches, and identifies them by these numbers.
+    let mut preempted_launches: BTreeMap<(RunKey, PreemptionCause), Vec<u64>> = BTreeMap::new();
     let mut kills = Vec::new();
     for preemption in &plan.preemptions {
         let cause = PreemptionCause {
@@ -60,11 +68,11 @@ fn record_preemptions(plan: &Plan, wall: WallTime, draft: &mut Draft<'_>) -> Vec
             rule: preemption.rule.clone(),
         };
         for task in &preemption.tasks {
-            if let Some((key, _, launch)) = RunKey::from_task_id(task.as_str()) {
-                launches
+            if let Some((key, _task_index, launch_number)) = RunKey::from_task_id(task.as_str()) {
+                preempted_launches
                     .entry((key, cause.clone()))
                     .or_default()
-                    .push(launch);
+                    .push(launch_number);
             }
             kills.push(KillTask {
                 task: TaskKey {
@@ -76,9 +84,9 @@ fn record_preemptions(plan: &Plan, wall: WallTime, draft: &mut Draft<'_>) -> Vec
             });
         }
     }
-    for ((key, cause), launches) in launches {
+    for ((key, cause), launch_numbers) in preempted_launches {
         if let Some(mut run) = draft.run(&key).filter(|it| it.end.is_none()).cloned() {
-            run.record_preemption(&launches, &cause, wall);
+            run.record_preemption(&launch_numbers, &cause, wall);
             draft.put_run(run);
         }
     }

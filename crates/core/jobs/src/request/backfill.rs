@@ -21,14 +21,15 @@ use crate::spec::{ConcurrencyPolicy, JobSpec, Schedule};
 const RUNS_MAX: usize = 4_000;
 
 impl RequestPlanner<'_> {
+    /// Creates a run of each job in the workflow of job `id`, for each requested due time of one of its schedules.
     pub(super) fn backfill(
         &mut self,
         id: &JobId,
         request: &Backfill,
     ) -> Result<ResponseSubject, Error> {
         let job = self.scheduled_job(id)?;
-        let jobs = self.workflow_jobs(id);
-        let ids: BTreeSet<_> = jobs.iter().map(|it| &it.job.id).collect();
+        let workflow_jobs = self.workflow_jobs(id);
+        let workflow_job_ids: BTreeSet<_> = workflow_jobs.iter().map(|it| &it.job.id).collect();
         let submission = Submission {
             priority: request.priority,
             env: request.env.clone(),
@@ -36,15 +37,16 @@ impl RequestPlanner<'_> {
         };
         // The number keeps apart the run ids of several workflows in one request. A backfill has only one.
         let workflow_number = 0;
-        let mut run_factory = self.run_factory(jobs, &submission, workflow_number)?;
+        let mut run_factory = self.run_factory(workflow_jobs, &submission, workflow_number)?;
         self.require_pipelines_level("a backfill")?;
+
         let schedule = named_schedule(job, request.schedule.as_deref())?;
         let timetable = schedule
             .timetable()
             .map_err(|error| Error::Conflict(error.to_string()))?;
-        let due_times_max = RUNS_MAX / ids.len();
+        let due_times_max = RUNS_MAX / workflow_job_ids.len();
         let in_range = self.due_times(&timetable, request, due_times_max)?;
-        let busy_times = self.busy_times(id, &ids, schedule);
+        let busy_times = self.busy_times(id, &workflow_job_ids, schedule);
         let times: Vec<_> = in_range
             .iter()
             .filter(|it| !busy_times.contains(it) && !self.is_imminent(id, schedule, **it))
@@ -55,6 +57,7 @@ impl RequestPlanner<'_> {
                 in_range.len()
             )));
         };
+
         // Other runs carry a digest of their request, by which a client's retry is recognized. These need none, because
         // the response to a backfill is stored for its retries.
         run_factory.origin.request = None;
@@ -73,8 +76,12 @@ impl RequestPlanner<'_> {
             self.check_fits()?;
         }
 
+        // Each run reserves space in the job store until it ends, so a long backfill could leave none for other jobs.
         let size = reserved_size(self.draft.changed_runs());
-        if self.draft.has_large_backlog(self.cx.limits, &ids, size) {
+        if self
+            .draft
+            .has_large_backlog(self.cx.limits, &workflow_job_ids, size)
+        {
             return Err(Error::Forbidden(format!(
                 "the backfill takes {size}; with the unfinished runs of its jobs that is over a quarter of the job store. Choose a shorter range, or see 'regency store list'"
             )));

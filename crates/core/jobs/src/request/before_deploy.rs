@@ -3,6 +3,9 @@
 //! A `beforeDeploy` is a command, such as a migration, that must succeed before a new version of an
 //! app is deployed. It runs as a job with a reserved id, which the engine of apps starts, watches
 //! and removes through [`AppJobs`].
+//!
+//! These calls reuse the `RequestPlanner` that serves clients, which collects the writes of one log entry in its
+//! `draft`.
 
 use regency_api::jobs::Submission;
 use regency_state::DocumentWrite;
@@ -15,6 +18,9 @@ use super::{Context, RequestPlanner};
 use crate::job::JobVersion;
 use crate::run::Outcome;
 use crate::{Catalog, JobId, spec};
+
+/// The digest by which a client's repeated request is recognized. Calls from the engine of apps have none.
+const NO_REQUEST_DIGEST: Option<String> = None;
 
 /// The jobs of a catalog, as apps use them.
 pub struct AppJobs<'a> {
@@ -92,6 +98,7 @@ impl JobRunner for AppJobs<'_> {
         self.catalog.unfinished_runs(&id).next().is_some() || tasks.any(|task| !task.is_terminal())
     }
 
+    /// Returns the id of a new run, and the writes that store the job and create that run.
     fn start(&self, order: &JobOrder<'_>) -> Result<(String, Vec<DocumentWrite>), Error> {
         let cx = Context {
             rights: &Author(order.author),
@@ -102,11 +109,12 @@ impl JobRunner for AppJobs<'_> {
         let job: spec::JobSpec = regency_workload::json::deserialize_with_path(&order.body)?;
         spec::validate(&job, None, cx.wall)?;
         spec::validate_pools(&job, cx.state)?;
-        let mut planner = RequestPlanner::new(self.catalog, cx, None);
+        let mut planner = RequestPlanner::new(self.catalog, cx, NO_REQUEST_DIGEST);
+        // Store the job. The planner keeps each resulting definition for later steps, and here there is exactly one.
         planner.write_version(&job, order.upstreams.clone(), order.author);
-        // The definition that `write_version` has just added.
         let definition = planner.definitions.remove(0);
-        // The job has no dependencies, so it is the only job of the only workflow that this request starts.
+        // Create the run. A client's request can start several numbered workflows, each with the jobs that it names and
+        // those that depend on them. This call is the simplest case: one workflow with one named job.
         let workflow_number = 0;
         let is_named_by_request = |_: &JobId| true;
         let run = planner.start(
@@ -121,7 +129,7 @@ impl JobRunner for AppJobs<'_> {
 
     fn stop_unstarted(&self, job: &str) -> Vec<DocumentWrite> {
         let id = job_id(job);
-        let mut draft = RequestPlanner::new(self.catalog, self.cx, None).draft;
+        let mut draft = RequestPlanner::new(self.catalog, self.cx, NO_REQUEST_DIGEST).draft;
         let runs = self
             .catalog
             .unfinished_runs(&id)
@@ -134,7 +142,7 @@ impl JobRunner for AppJobs<'_> {
 
     fn remove(&self, job: &str) -> Vec<DocumentWrite> {
         let id = job_id(job);
-        let mut draft = RequestPlanner::new(self.catalog, self.cx, None).draft;
+        let mut draft = RequestPlanner::new(self.catalog, self.cx, NO_REQUEST_DIGEST).draft;
         if let Some(definition) = self.catalog.definition(&id) {
             let removal = JobVersion::Removed {
                 at: self.cx.now,

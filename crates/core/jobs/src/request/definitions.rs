@@ -1,4 +1,4 @@
-//! Requests that store and remove definitions.
+//! The requests that store and remove the definitions of jobs.
 //!
 //! Each change of a job is stored as a new version, whose *author* is the principal with whose
 //! rights it runs. Its *upstreams* are the ports of apps that its tasks connect to. The *draft*
@@ -44,6 +44,9 @@ impl RequestPlanner<'_> {
 
     /// Validates and stores jobs, all or none. `locate` prefixes an error with its job's position
     /// in the body.
+    ///
+    /// A request that only switches off schedules of one job is a special case, which is treated like stopping the job.
+    /// It skips the usual checks, so that it works even if the store is full.
     pub(super) fn store(
         &mut self,
         jobs: Vec<JobSpec>,
@@ -53,21 +56,21 @@ impl RequestPlanner<'_> {
             && let Some(before) = self.catalog.definition(&job.id)
             && switches_schedules_off(&before.job, job)
         {
-            // Switching schedules off is treated like stopping the job: it needs only the right to stop its workflow,
-            // and skips the checks below, so it works even if the store is full. The job keeps its author, since the
-            // caller may lack the right to its secrets.
+            // A schedule starts the job's whole workflow, that is, all jobs that are joined with it by dependencies.
+            // The caller therefore needs the right to stop each of them.
             self.workflow_jobs(&job.id)
                 .iter()
                 .try_for_each(|definition| self.authorize_stop(definition))?;
-            let jobs =
+            // The job keeps its author, since the caller may lack the right to its secrets.
+            let applied_jobs =
                 vec![self.write_version(job, before.upstreams.clone(), before.author.as_deref())];
             return Ok(ResponseSubject::Jobs(Applied {
-                jobs,
+                jobs: applied_jobs,
                 plan: Vec::new(),
             }));
         }
         self.check_jobs(&jobs, locate)?;
-        let jobs = jobs
+        let applied_jobs = jobs
             .iter()
             .map(|job| {
                 let upstreams = self.bind_upstreams(job)?;
@@ -76,7 +79,7 @@ impl RequestPlanner<'_> {
             .collect::<Result<_, Error>>()?;
         self.check_fits()?;
         Ok(ResponseSubject::Jobs(Applied {
-            jobs,
+            jobs: applied_jobs,
             plan: Vec::new(),
         }))
     }
@@ -101,10 +104,13 @@ impl RequestPlanner<'_> {
             regency_state::FEATURE_LEVEL_DISCOVERY,
             cx.state.feature_level(),
         )?;
-        // An upstream records the role of its app, so that another team cannot receive the traffic by creating an app
-        // with that id. For an app that does not exist, the role comes from the job's earlier binding. If there is
-        // none and the cluster has ACLs, the app is expected in the job's own role.
-        let before = stored.map(|it| &it.upstreams);
+        // An upstream records the role of its app. Otherwise another team could receive the traffic by creating an app
+        // with that id. The role is the first of these that exists:
+        // 1. the role that the app has now;
+        // 2. the role from the job's earlier binding to that app;
+        // 3. the job's own role, if the cluster has ACLs.
+        // Without any of them, the role is recorded as undecided.
+        let earlier_bindings = stored.map(|it| &it.upstreams);
         let own_role = job.run.roles().first().filter(|_| cx.rights.has_acls());
         let ports = self.ports.get_or_insert_with(|| PortTable::read(cx.state));
         ports.bind(
@@ -112,15 +118,22 @@ impl RequestPlanner<'_> {
             cx.stable_ports,
             cx.rights.principal(),
             |app| {
-                (cx.role_of_app)(app).unwrap_or_else(|| {
-                    role_of_missing_app(cx.state, app, before, own_role.map(String::as_str))
+                let role_of_existing_app = (cx.role_of_app)(app);
+                role_of_existing_app.unwrap_or_else(|| {
+                    role_of_missing_app(
+                        cx.state,
+                        app,
+                        earlier_bindings,
+                        own_role.map(String::as_str),
+                    )
                 })
             },
         )
     }
 
     /// Adds a new version of a job to the draft, unless nothing has changed. In both cases the current
-    /// definition is appended to `self.definitions`.
+    /// definition is appended to `self.definitions`, where later steps of the request find it to check it or to start a
+    /// run.
     pub(crate) fn write_version(
         &mut self,
         job: &JobSpec,
@@ -151,6 +164,7 @@ impl RequestPlanner<'_> {
                 } else {
                     self.cx.clusters.home.map(str::to_owned)
                 },
+                // The digest identifies this request, so that a retry with the same idempotency key is recognized.
                 request: self.digest.clone(),
                 ..Definition::default()
             });

@@ -53,7 +53,8 @@ impl RequestPlanner<'_> {
             keep_policies(schedule, schedule_json(&fields, n), before);
             self.choose_dialect(schedule, schedule_json(&fields, n), &before.schedules);
         }
-        // Metronome never changes schedules here, and its clients send an empty list.
+        // Metronome's clients send an empty list even for a job that has schedules, because Metronome ignores the list
+        // in this request. Regency does apply a list with entries, but with `Keep` an empty one removes nothing.
         if job.schedules.is_empty() && missing_schedules == MissingSchedules::Keep {
             job.schedules.clone_from(&before.schedules);
         }
@@ -142,7 +143,9 @@ impl RequestPlanner<'_> {
     }
 
     fn store_one(&mut self, job: JobSpec) -> Result<ResponseSubject, Error> {
-        self.store(vec![job], |_, error| error)
+        // The body is a single job, so an error needs no prefix for the job's position in a list.
+        let without_position = |_position, error| error;
+        self.store(vec![job], without_position)
     }
 }
 

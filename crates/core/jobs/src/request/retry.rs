@@ -3,6 +3,10 @@
 //! A *workflow* is the runs that were started together and share one id. A retry creates no new
 //! runs: it *reopens* the unsuccessful ones and their *followers*, the runs that depend on them.
 //!
+//! A run executes its job once for each *index*, and a job with several indexes is an *array*. A run may be sent to a
+//! *peer*, another cluster, which checks the rights of the run's submitter. Both requests therefore make their caller
+//! the submitter of a run that may still start in a peer (`resubmit_to_peers_as`).
+//!
 //! Runs that were unfinished in a backup are *held* after its restore, until a user releases them.
 
 use std::collections::BTreeSet;
@@ -27,7 +31,7 @@ impl RequestPlanner<'_> {
         let key = self.runnable_run(job, id)?.key.clone();
         let runs: Vec<_> = catalog
             .workflow_runs(&key.id)
-            .filter(|step| !catalog.is_job_removed(step))
+            .filter(|sibling| !catalog.is_job_removed(sibling))
             .collect();
         // This very request was applied before, and the client has sent it again.
         if runs
@@ -70,12 +74,12 @@ impl RequestPlanner<'_> {
         let key = self.runnable_run(job, id)?.key.clone();
         for run in catalog
             .workflow_runs(&key.id)
-            .filter(|step| catalog.is_held_after_restore(step))
+            .filter(|sibling| catalog.is_held_after_restore(sibling))
         {
             if let Some(definition) = catalog.definition_of(run) {
                 self.authorize(definition)?;
             }
-            // A run is held as long as it has the epoch from before the restore.
+            // Each restore begins a new *epoch*. A run is held as long as it has the epoch from before the restore.
             let mut released = Run {
                 epoch: self.draft.epoch(),
                 ..Run::clone(run)
@@ -108,18 +112,23 @@ impl RequestPlanner<'_> {
         }
     }
 
-    /// The reopened record of an ended run.
+    /// Returns the record of an ended run, made ready to start again. It clears the fields that describe the previous
+    /// execution, checks that the dependencies and the selected indexes are still valid, and then makes indexes pending
+    /// under the job's newest definition. `follows_failure` is true for a follower.
     fn reopened(&self, ended: &Run, follows_failure: bool) -> Result<Run, Error> {
         let definition = self.runnable_job(&ended.key.job)?;
         let mut run = Run {
             epoch: self.draft.epoch(),
+            // The digest of this request, by which `retry` recognizes it if the client sends it again.
             retry_request: self.digest.clone(),
             submitted: self.cx.now,
             started: None,
-            has_children: self
-                .catalog
-                .workflow_runs(&ended.key.id)
-                .any(|step| step.parents.iter().any(|parent| parent.id == ended.key.job)),
+            has_children: self.catalog.workflow_runs(&ended.key.id).any(|sibling| {
+                sibling
+                    .parents
+                    .iter()
+                    .any(|parent| parent.id == ended.key.job)
+            }),
             is_queued_for_backfill: false,
             starting_deadline_seconds: None,
             stop_request: None,
@@ -144,6 +153,7 @@ impl RequestPlanner<'_> {
         if let Some(failure) = run.first_failure.take() {
             run.add_to_history(failure);
         }
+        // This also reserves the room in the store that the run's record can grow to under the new definition.
         run.set_definition_and_reserve(definition, self.draft.run_limits(self.cx.limits));
         run.resubmit_to_peers_as(self.cx.rights.principal());
         Ok(run)
@@ -173,11 +183,12 @@ fn may_be_running(run: &Run) -> bool {
     may_have_started && run.end.is_none()
 }
 
-/// Makes the failed indexes of a run pending again; an index is the number of one task of the run.
+/// Makes the failed indexes of a run pending again, or all of its indexes if the whole run must be repeated.
 fn reopen_indexes(run: &mut Run, n_indexes: u32, follows_failure: bool) {
     run.pending.append(&mut run.failed);
     let is_resized = run.count != n_indexes;
-    // A follower may get other inputs from the retried run, so even its successful tasks are repeated.
+    // A follower may get other inputs from the retried run, so even its successful tasks are repeated. So are those of
+    // a run with no failed or pending index, which would otherwise have nothing to launch.
     let repeats_all = follows_failure || is_resized || run.pending.is_empty();
     if repeats_all {
         run.count = n_indexes;

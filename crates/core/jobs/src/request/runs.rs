@@ -1,7 +1,8 @@
 //! Requests that start runs.
 //!
 //! A *submission* starts a job together with the jobs that depend on it; their runs share one id
-//! and form a *workflow*. A request collects its writes in a *draft*.
+//! and form a *workflow*. A request collects its writes in a *draft*, and `check_fits` refuses the request
+//! if that draft is too large for one log entry or for the document store.
 //!
 //! A client that gets no response sends its request again. Runs store a digest of their request, so the repetition
 //! is answered with the runs of the *first copy*.
@@ -105,6 +106,7 @@ impl<'a> RequestPlanner<'a> {
     ) -> Result<RunId, Error> {
         let run_factory = self.run_factory(jobs, submission, workflow_number)?;
         let runs = run_factory.create_runs(&self.draft);
+        // There is one run for each job, and they all have the same id.
         let id = runs[0].key.id.clone();
         for (mut run, definition) in runs.into_iter().zip(run_factory.jobs) {
             if !is_named(&run.key.job) {
@@ -115,6 +117,8 @@ impl<'a> RequestPlanner<'a> {
                 run.pending = read_indexes(text, &definition.job)
                     .map_err(|why| Error::invalid("/indexes", why))?;
                 run.selection = Some(run.pending.clone());
+                // The selection makes the stored run larger, so the space that it reserves in the store is computed
+                // again.
                 run.set_definition_and_reserve(definition, run.limits);
             }
             self.draft.put_run(run);

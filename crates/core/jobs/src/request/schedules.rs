@@ -13,13 +13,14 @@ use crate::workflow::JobGraph;
 use crate::{Definition, JobId};
 
 impl<'a> RequestPlanner<'a> {
-    /// Pauses the schedules of a job. This works in a full store, and needs no right to its
-    /// secrets.
+    /// Pauses the schedules of a job. A pause only stops work, so the caller needs no right to the jobs' secrets, and
+    /// it is accepted even if the storage for jobs has reached its limit.
     pub(super) fn pause(&mut self, id: &JobId) -> Result<ResponseSubject, Error> {
         let job = self.scheduled_job(id)?;
         self.workflow_jobs(id)
             .iter()
             .try_for_each(|definition| self.authorize_stop(definition))?;
+        // The cluster must have reached `FEATURE_LEVEL_PIPELINES`, which introduced pauses.
         self.require_pipelines_level("a pause")?;
         let mut record = self.draft.job_record(id);
         if record.paused.is_some() {
@@ -30,6 +31,7 @@ impl<'a> RequestPlanner<'a> {
         Ok(ResponseSubject::Job(self.applied_job(job, "changed")))
     }
 
+    /// Ends the pause of a job. This starts work again, so the caller needs the full rights to run the workflow.
     pub(super) fn resume(&mut self, id: &JobId) -> Result<ResponseSubject, Error> {
         let job = self.scheduled_job(id)?;
         self.workflow_jobs(id)
@@ -93,7 +95,10 @@ impl<'a> RequestPlanner<'a> {
         }
     }
 
-    /// A schedule that is new, enabled again or has other times begins now: it catches up on nothing.
+    /// Updates a job's record after its schedules have changed from `before` to those in `job`.
+    ///
+    /// A schedule that is new, is enabled again or has other times begins now, and does not catch up on earlier due
+    /// times. The cursors of removed schedules are dropped, and so is the pause if no schedule is left.
     pub(super) fn reset_schedule_cursors(&mut self, job: &JobSpec, before: &[Schedule]) {
         let stored = self.draft.job_record(&job.id);
         let mut record = stored.clone();
@@ -108,9 +113,10 @@ impl<'a> RequestPlanner<'a> {
                 continue;
             }
             let cursor = record.schedules.entry(schedule.id.clone()).or_default();
-            // If no majority of the masters agrees with this clock, the cursor is cleared, and the
-            // engine sets it once they agree. The old cursor would catch up on earlier due times.
+            // If no majority of the masters agrees with this clock, the cursor is cleared, and the engine sets it once
+            // they agree. If the old cursor stayed, the engine would catch up on earlier due times.
             cursor.handled_until = if self.cx.is_wall_agreed {
+                // The cursor does not move back with the clock, because due times would then be handled twice.
                 cursor.handled_until.max(Some(self.cx.wall))
             } else {
                 None

@@ -1,7 +1,10 @@
-//! Requests that stop runs.
+//! The handling of requests to stop one run or all runs of a job.
 //!
 //! A *workflow* is the runs that were started together. The *followers* of a run are the runs that
 //! depend on it, directly or not. A *backfill* runs a schedule for past times.
+//!
+//! The runs of a workflow are also called its *steps*. A *clean-up* is a step with the dependency condition `done`: it
+//! runs however the steps before it end, and so normally continues when they are stopped.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,22 +21,27 @@ use crate::{JobId, RunId};
 impl RequestPlanner<'_> {
     /// Stops the runs of a job, and the other steps of its backfills.
     pub(super) fn stop_all(&mut self, id: &JobId) -> Result<ResponseSubject, Error> {
+        // This fails unless the job exists and the caller may stop it.
         self.stoppable_job(id)?;
-        let workflow = JobGraph::from_catalog(self.catalog).workflow(id);
+        // All jobs that dependencies connect with this one, including itself.
+        let connected_jobs = JobGraph::from_catalog(self.catalog).workflow(id);
+        // A backfill of this job also starts runs of connected jobs. `due.job` is the job whose schedule started a run.
         let is_in_backfill = |run: &Run| {
             run.origin.is_backfill && run.origin.due.as_ref().is_some_and(|it| it.job == *id)
         };
-        // A clean-up step, which runs however its parents end, is spared if its workflow has launched anything.
-        let mut runs: Vec<_> = workflow
+        // A stopped backfill is treated like a workflow that a newer one replaces: its clean-ups continue only if it
+        // has launched anything. Otherwise there is nothing to clean up.
+        let stops_with_backfill =
+            |run: &Run| is_in_backfill(run) && !survives_replacement(self.catalog, run);
+        let mut runs: Vec<_> = connected_jobs
             .iter()
             .flat_map(|job| self.catalog.unfinished_runs(job))
-            .filter(|run| {
-                run.key.job == *id
-                    || (is_in_backfill(run) && !survives_replacement(self.catalog, run))
-            })
+            .filter(|run| run.key.job == *id || stops_with_backfill(run))
             .collect();
         // The newest first, so that none of them starts in the room of one that was stopped.
         runs.sort_by_key(|run| Reverse(run.creation_order()));
+        // The runs may belong to other jobs or older versions, so the caller needs the rights for each of their
+        // definitions. `for_stopping` leaves out the rights to secrets, which a stop does not need.
         let identities: BTreeSet<RunAs> = runs
             .iter()
             .filter_map(|run| Some(self.catalog.definition_of(run)?.run_as().for_stopping()))
@@ -54,6 +62,7 @@ impl RequestPlanner<'_> {
             Some(_) => self.stoppable_followers(&run)?,
         };
         let stopped = self.draft.stop_runs(runs.iter(), &self.stop_reason());
+        // `remaining` counts the runs whose stop did not fit into the one log entry of this request.
         if stopped.remaining > 0 {
             return Err(Error::Conflict(format!(
                 "Too many runs follow {job} to stop them at once; stop their jobs one by one"
@@ -75,6 +84,7 @@ impl RequestPlanner<'_> {
         let (clean_ups, stoppable): (Vec<_>, Vec<_>) = unfinished
             .into_iter()
             .partition(|it| survives_stop(self.catalog, it));
+        // A stop leaves the clean-ups running. Repeating that request must succeed, although it finds only those.
         let is_repeated_stop = workflow
             .iter()
             .filter_map(|run| run.stop_request.as_ref())
@@ -89,6 +99,7 @@ impl RequestPlanner<'_> {
                 clean_up.key.job, clean_up.key.id
             )));
         }
+        // Every follower has ended or is already being stopped.
         Ok(Vec::new())
     }
 

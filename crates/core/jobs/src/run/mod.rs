@@ -4,7 +4,8 @@
 //! index. Each index is in exactly one of `pending`, `retrying`, `active` and `failed`, or has
 //! succeeded, or was not selected.
 //!
-//! A *backfill* is a user's request to run past due times of a schedule.
+//! A *workflow* is the runs of dependent jobs that were started together. A *due time* is a time at which a schedule
+//! starts a workflow, and a *backfill* is a user's request to run past due times.
 
 mod attempts;
 mod indexes;
@@ -166,6 +167,7 @@ pub(crate) struct Origin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ScheduledTime {
     pub(crate) job: JobId,
+    /// The id of one of the job's schedules. Schedules use the same type of id as jobs.
     pub(crate) schedule: JobId,
     pub(crate) time: WallTime,
 }
@@ -187,7 +189,8 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// Whether it meets the condition `failed`.
+    /// Whether the outcome counts as a failure, for example for a job that depends on this one with the condition
+    /// `failed`.
     pub(crate) const fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::TimedOut)
     }

@@ -1,8 +1,16 @@
-//! The parts of a run's record that concern preemption, gangs, claims and payments.
+//! The records that a run keeps about its scheduling in *pools*, the top-level roles among which the cluster is shared.
 //!
-//! A *preemption* kills attempts to make room for other work. A *gang* is a run whose tasks, its
-//! *members*, start together and are all ended if one fails. A *claim* keeps room on agents for a
-//! run or app that waits. In a pool that has a price, each attempt pays a deposit.
+//! A *run* executes a job once for each index of its array. An *attempt* is one task for one index. Pools bring four
+//! features, and each adds fields to the stored run:
+//!
+//! * A *preemption* kills attempts to make room for other work.
+//! * A *gang* is a run whose tasks, its *members*, start together and are all killed if one fails.
+//! * A *claim* keeps room on agents for a run or app that waits.
+//! * In a pool that has a price, each attempt pays a *deposit* when it is launched.
+//!
+//! This file has the types and updates for preemptions and gangs, and determines who pays. It also computes how large
+//! the fields of all four features can become. An unfinished run reserves that space in the document store in advance,
+//! since a full store could otherwise refuse to record its progress.
 
 use regency_types::WallTime;
 use serde::{Deserialize, Serialize};
@@ -12,14 +20,19 @@ use super::{EndedAttempt, IndexSet, MESSAGE_BYTES_MAX, Run, short_message};
 use crate::market::ANONYMOUS;
 use crate::spec::RunSpec;
 
-/// The preemptions that a run keeps.
+/// The number of most recent preemptions that a run keeps.
 const PREEMPTIONS_MAX: usize = 5;
 
-/// Upper bounds of the JSON of these parts.
+/// An upper bound on the JSON of one [`Preemption`], which has two texts.
 const PREEMPTION_BYTES: usize = 120 + 2 * MESSAGE_BYTES_MAX;
+/// An upper bound on the JSON of the deposit of one active attempt.
 const DEPOSIT_BYTES: usize = 110;
+/// An upper bound on the JSON that records the run's last claim, apart from the name of its pool.
 const CLAIM_BYTES: usize = 110;
+/// An upper bound on the JSON of `Run::paid`, the cost of the attempts that have ended.
 const PAYMENT_BYTES: usize = 30;
+/// A [`GangAbort`] holds one ended attempt. The rest is an allowance for its other field and the field names.
+const GANG_ABORT_BYTES: usize = ENDED_BYTES + 110;
 
 /// One decision to kill attempts of a run for other work.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +54,8 @@ pub(crate) struct PreemptionCause {
     pub(crate) rule: String,
 }
 
-/// The end of a gang's attempt, from its cause until the last member has ended.
+/// The record that all members of a gang are being killed because of one of them. It exists until the last member has
+/// ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GangAbort {
     /// The member that caused it.
@@ -57,8 +71,8 @@ impl Run {
         self.submitter.as_deref().unwrap_or(ANONYMOUS)
     }
 
-    /// The store space to reserve for the fields of this module. A claim is always included, since
-    /// any run may be launched from one.
+    /// The bytes to reserve in the store for the run's claim, preemptions, gang abort and payments. A claim is always
+    /// included, since any run may be launched from one.
     pub(super) fn reserved_for_pools(&self, spec: &RunSpec) -> usize {
         // A claim records the name of its pool, which escaping in JSON may double.
         let role_bytes = spec.roles().iter().map(|role| 2 * role.len());
@@ -67,8 +81,7 @@ impl Run {
             bytes += PREEMPTIONS_MAX * PREEMPTION_BYTES;
         }
         if spec.gang.is_some() {
-            let gang_abort_bytes = ENDED_BYTES + CLAIM_BYTES;
-            bytes += gang_abort_bytes;
+            bytes += GANG_ABORT_BYTES;
         }
         if spec.bid.is_some() || self.paid.0 > 0 {
             bytes += PAYMENT_BYTES + spec.slots() as usize * DEPOSIT_BYTES;
@@ -113,7 +126,7 @@ impl Run {
         killed.for_each(|attempt| attempt.preempted = true);
     }
 
-    /// Makes all members of a gang wait, also those that succeeded in an earlier attempt.
+    /// Makes all members of a gang wait to be launched again, including those that have succeeded.
     pub(crate) fn requeue_gang(&mut self) {
         self.retrying.clear();
         self.outputs.clear();

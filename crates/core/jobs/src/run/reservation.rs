@@ -12,13 +12,21 @@ use crate::Definition;
 use crate::federation::record::Route;
 use crate::spec::is_default;
 
-// Upper bounds of the JSON of a run's parts.
+// Upper bounds on the size of each part of a run in JSON.
+
+/// The fields whose size does not depend on the job, including one message.
 const FIXED_BYTES: usize = 700 + MESSAGE_BYTES_MAX;
+/// One attempt that has not ended.
 const ACTIVE_ATTEMPT_BYTES: usize = 200;
+/// One attempt that has ended, with the longest possible message.
 pub(super) const ENDED_BYTES: usize = 280 + MESSAGE_BYTES_MAX;
+/// One attempt that was killed by the drain of its agent, and so has a known message.
 const DRAINED_ATTEMPT_BYTES: usize = 280 + DRAINED_MESSAGE.len();
+/// One index that waits for the start time of its next attempt.
 const RETRY_BYTES: usize = 60;
+/// The id under which another cluster has placed the run in this one.
 const PLACEMENT_ID_BYTES: usize = 180;
+/// One index in the list of pending or failed indexes.
 const INDEX_BYTES: usize = 7;
 
 /// The limits with which a run was created. They are 0 if the cluster was below feature level 15,
@@ -26,7 +34,7 @@ const INDEX_BYTES: usize = 7;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RunLimits {
-    /// The size of its outputs, as lines.
+    /// The maximum size of the run's outputs, measured as `NAME=value` lines.
     pub(crate) output_bytes: usize,
     /// The indexes that may wait for a retry without taking a slot.
     #[serde(skip_serializing_if = "is_default")]
@@ -41,8 +49,8 @@ impl Run {
         self.limits != RunLimits::default()
     }
 
-    /// Gives the run this definition, and reserves the room that it can take with it. Called
-    /// for a new run, and again when a user retries it.
+    /// Gives the run this definition, and reserves the most space that the run can need under that
+    /// definition. Called for a new run, and again when a user retries it.
     pub(crate) fn set_definition_and_reserve(
         &mut self,
         definition: &Definition,
@@ -85,6 +93,7 @@ impl Run {
             self.selection,
             self.limits
         ]);
+        // A run that has launched tasks before is being retried by a user, and may still hold its earlier attempts.
         let has_single_attempt =
             self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0;
         let attempt_bytes = if has_single_attempt {

@@ -1,6 +1,10 @@
 //! The definition of a job, with the field names and defaults of Metronome (its `JobRunSpec.scala`) and our additions.
 //!
 //! These types are the JSON of `/regency/jobs` and the stored form at once. Fields that are not set are left out.
+//!
+//! The types also generate the API's JSON schema. Their doc comments are published in it, while comments with `//` are
+//! only for this source. Three annotations extend the schema: `x-metronome = false` marks a field that Metronome does
+//! not have, `x-unit` gives the unit of a number, and `x-opaque` marks a value that is not searched for unknown fields.
 
 mod pools;
 mod read;

@@ -1,5 +1,8 @@
 //! The retry policy of a job: which failures are retried, how often, and after which delay.
 //!
+//! A run executes its job once for each *index*, a position in the job's array. An *attempt* is one task for one index,
+//! and a retry is a further attempt for the same index.
+//!
 //! A job asks for retries with `retries`, or with `restart`, the field of the job scheduler Metronome.
 //!
 //! The delay grows by a factor with each failure: with the defaults it is 1, 2, 4, 8 seconds and so
@@ -74,6 +77,8 @@ fn double() -> f64 {
 }
 
 impl RunSpec {
+    /// Whether the job asks for any kind of retry, so that the document of a run needs space for further attempts.
+    /// `retry_lost_after_seconds` counts too, because it repeats an attempt whose agent stays unreachable that long.
     pub(crate) fn has_retries(&self) -> bool {
         self.retries.is_some()
             || self.restart.policy == RestartPolicy::OnFailure

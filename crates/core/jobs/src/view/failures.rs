@@ -1,7 +1,11 @@
-//! The problem `job-failed`: which failed runs of a job still need attention.
+//! The message of `job-failed`, the entry in the cluster's list of problems for a job whose runs need attention.
 //!
-//! A *due time* is a time at which a schedule fires. A *backfill* runs past due times, and so can
-//! make up for their failures.
+//! A run has *failed* if its outcome is `Failed` or `TimedOut`. *Unsuccessful* is wider, and also includes a run that
+//! was stopped. Stopped runs are reported only if they were *replaced*: a schedule with the concurrency policy REPLACE
+//! stopped them to start a newer run.
+//!
+//! A *due time* is a time at which a schedule fires. A *backfill* runs past due times. If its run *ends well* (see
+//! `has_ended_well`), an earlier failure of that due time is no longer reported.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +17,12 @@ use crate::run::{REPLACED_REASON, Run};
 
 /// The run that ended last is looked for among this many of the newest runs.
 const OVERLAPPING_RUNS_MAX: usize = 100;
-/// It is a problem if the newest runs of a job, up to this many, were all stopped for a newer run.
+/// A job has a problem if this many of its newest finished runs were all stopped in favour of a newer run. If the job
+/// has fewer finished runs, all of them are examined.
 const REPLACED_RUNS_MAX: usize = 3;
 
 impl View<'_> {
-    /// The first that applies: a failed run, runs that were replaced, or failures in a backfill.
+    /// Returns the first message that applies: about a failed run, replaced runs, or failures in a backfill.
     pub(super) fn failure_problem(&self, job: &JobId) -> Option<String> {
         // The failure of a `beforeDeploy` job is reported by its app, and that of a peer cluster's
         // run by that cluster.
@@ -25,17 +30,17 @@ impl View<'_> {
             regency_workload::before_deploy::is_job(job.as_str())
                 || crate::federation::is_guest_job(job.as_str())
         };
-        if let Some(failure) = self.last_failure(job)
+        if let Some(failure) = self.last_failure_message(job)
             && !is_reported_elsewhere()
         {
             return Some(failure);
         }
-        self.replaced_runs(job)
-            .or_else(|| self.backfill_failures(job))
+        self.replaced_runs_message(job)
+            .or_else(|| self.backfill_failures_message(job))
     }
 
-    /// The failure of the newest finished run, or of a slower one that has ended after it.
-    fn last_failure(&self, job: &JobId) -> Option<String> {
+    /// The message about the failure of the newest finished run, or of an older, slower run that has ended after it.
+    fn last_failure_message(&self, job: &JobId) -> Option<String> {
         let newest_first = || {
             self.catalog
                 .finished_runs(job)
@@ -62,18 +67,24 @@ impl View<'_> {
         })
     }
 
-    /// Whether a finished run has succeeded, or no run of its workflow, a set of dependent jobs, went wrong. A job that
-    /// runs only if another fails is skipped when all goes well, and so has no exit status of 0.
+    /// Whether a finished run makes up for an earlier failure of its due time.
+    ///
+    /// Normally the run must have succeeded. But a job that runs only if another job fails is skipped when all goes
+    /// well. So it is also enough that no run of the workflow (the dependent jobs that started together) is
+    /// unsuccessful.
     fn has_ended_well(&self, run: &Run) -> bool {
-        run.exit_status() == Some(0)
-            || !self
+        let is_workflow_going_well = || {
+            !self
                 .catalog
                 .workflow_runs(&run.key.id)
                 .any(|step| step.is_unsuccessful())
+        };
+        run.exit_status() == Some(0) || is_workflow_going_well()
     }
 
     /// The message about the due times that have recently failed in a backfill, and not succeeded since.
-    fn backfill_failures(&self, job: &JobId) -> Option<String> {
+    fn backfill_failures_message(&self, job: &JobId) -> Option<String> {
+        // Ignore the runs that neither are a recent failure nor make up for one, such as stopped runs.
         let successes_and_failures = self.catalog.finished_runs(job).filter(|run| {
             run.origin.is_backfill
                 && (self.has_ended_well(run) || run.is_recent_backfill_failure(self.reader.now))
@@ -82,6 +93,7 @@ impl View<'_> {
         let newest: BTreeMap<_, _> = successes_and_failures
             .filter_map(|run| Some((run.origin.due.as_ref()?.time, run)))
             .collect();
+        // Of the due times, keep those whose newest result is still a failure.
         let mut failures = newest
             .into_values()
             .filter(|it| it.is_recent_backfill_failure(self.reader.now));
@@ -109,7 +121,7 @@ impl View<'_> {
     }
 
     /// The message about a job whose newest finished runs were all stopped by the policy REPLACE.
-    fn replaced_runs(&self, job: &JobId) -> Option<String> {
+    fn replaced_runs_message(&self, job: &JobId) -> Option<String> {
         let newest: Vec<_> = self
             .catalog
             .finished_runs(job)

@@ -36,7 +36,8 @@ pub struct Reader<'a> {
     pub may_read_sandbox: &'a dyn Fn(&str) -> bool,
     /// Whether the author of a definition may still run it, or why not.
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
-    /// What the leader knows of agents and loans.
+    /// The current conditions that only the leader knows: which agents are attached, and which pools are idle and so
+    /// may lend their resources.
     pub conditions: LeaderKnowledge<'a>,
     /// The region of the masters.
     pub region: Option<&'a str>,
@@ -48,7 +49,7 @@ pub struct Reader<'a> {
     pub wall: WallTime,
 }
 
-/// The key of the cache of reasons: runs that agree in these fields wait for the same reason.
+/// Runs that agree in these fields wait for the same reason, so a [`View`] caches its explanations under this key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct WaitingKind {
     job: JobId,
@@ -63,9 +64,9 @@ struct WaitingKind {
 pub struct View<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) reader: Reader<'a>,
-    /// A cache of the reasons for waiting, since finding one tries all agents.
+    /// The explanation of what each kind of waiting run is short of. It is cached, because finding it tries all agents.
     shortages: RefCell<BTreeMap<WaitingKind, String>>,
-    /// The planner's model, once a reason has needed it.
+    /// The planner's model of the cluster, which is built when the first explanation needs it.
     cluster: RefCell<Option<Cluster<'a>>>,
 }
 

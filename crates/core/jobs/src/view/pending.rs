@@ -1,9 +1,10 @@
-//! The tasks of runs that wait only for resources, for which agent groups may grow.
+//! The count of job tasks that wait only for resources, from which the leader decides whether agent groups should grow.
 //!
-//! Tasks with the same needs have the same *shape*, and are counted together.
+//! Tasks that have the same priority and the same needs are counted together.
 //!
-//! In a pool with a price, a task pays a *deposit* at its launch. More agents can lower the price only to the pool's
-//! *floor*, so tasks whose payer cannot afford even that are not counted.
+//! In a pool with a price, a job has a *bid*, the price that it offers, and each task pays a *deposit* from its payer's
+//! budget at launch. More agents can lower the price only to the pool's minimum, its *floor*. Tasks whose bid or budget
+//! does not cover even the floor are not counted, because more agents would not help them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use regency_planner::{Owner, PendingTasks, Shape};
 
 use super::View;
 use crate::Definition;
-use crate::engine::shape;
+use crate::engine::shape as digest_of_needs;
 use crate::market::{Bid, Credits};
 use crate::planning::n_tasks_wanted;
 use crate::precondition::blocker;
@@ -20,20 +21,22 @@ use crate::run::Run;
 use crate::spec::RunSpec;
 
 impl<'a> View<'a> {
-    /// One entry for each priority and shape of task, the highest priority first.
+    /// Returns one entry for each combination of priority and needs, the highest priority first.
     #[must_use]
     pub fn pending_tasks(&self) -> Vec<PendingTasks<'a>> {
         self.pending_tasks_of(&|_| true)
     }
 
+    /// Like [`Self::pending_tasks`], but counts only the runs that match `is_selected`.
     pub(crate) fn pending_tasks_of(
         &self,
         is_selected: &dyn Fn(&Run) -> bool,
     ) -> Vec<PendingTasks<'a>> {
         let catalog = self.catalog;
+        // All runs of one version of a job have the same needs, so the digest is computed once for each version.
         let mut digest_by_version = BTreeMap::new();
-        let mut groups = BTreeMap::new();
-        let mut balances = BTreeMap::new();
+        let mut tasks_by_priority_and_needs = BTreeMap::new();
+        let mut remaining_balance_by_payer = BTreeMap::new();
         let job_ids = catalog.jobs.keys();
         let unfinished = job_ids.flat_map(|id| catalog.unfinished_runs(id));
         for run in unfinished.filter(|run| is_selected(run)) {
@@ -43,30 +46,37 @@ impl<'a> View<'a> {
             else {
                 continue;
             };
-            let balance = balances.entry(run.payer()).or_insert_with(|| {
-                let budget = catalog.budgets.get(run.payer());
-                budget
-                    .map(|it| it.refilled_until(self.reader.now).balance)
-                    .unwrap_or_default()
-            });
-            let count = self.take_deposits(run, &definition.job.run, balance);
+            let balance = remaining_balance_by_payer
+                .entry(run.payer())
+                .or_insert_with(|| {
+                    let budget = catalog.budgets.get(run.payer());
+                    budget
+                        .map(|it| it.refilled_until(self.reader.now).balance)
+                        .unwrap_or_default()
+                });
+            let count = self.count_affordable_and_deduct(run, &definition.job.run, balance);
             if count == 0 {
                 continue;
             }
-            let shape_digest = *digest_by_version
+            let needs_digest = *digest_by_version
                 .entry((&run.key.job, run.version))
-                .or_insert_with(|| shape(definition));
-            let tasks = groups
-                .entry((Reverse(run.priority), shape_digest))
+                .or_insert_with(|| digest_of_needs(definition));
+            let tasks = tasks_by_priority_and_needs
+                .entry((Reverse(run.priority), needs_digest))
                 .or_insert_with(|| self.empty_pending_tasks(definition));
             tasks.count += count;
         }
-        groups.into_values().collect()
+        tasks_by_priority_and_needs.into_values().collect()
     }
 
     /// Returns how many waiting tasks of a run `balance` covers at the lowest floor of its pools, and deducts their
     /// deposits. Nothing is charged: `balance` is a copy, which keeps two runs from counting on the same credits.
-    fn take_deposits(&self, run: &Run, spec: &RunSpec, balance: &mut Credits) -> usize {
+    fn count_affordable_and_deduct(
+        &self,
+        run: &Run,
+        spec: &RunSpec,
+        balance: &mut Credits,
+    ) -> usize {
         let now = self.reader.now;
         let wanted = n_tasks_wanted(spec, run, now);
         let has_free_pool = self.priced_pools(spec).count() < spec.roles().len();
@@ -104,8 +114,8 @@ impl<'a> View<'a> {
             && (self.reader.authorize)(definition).is_ok()
     }
 
-    /// The description of a job's tasks for the planner, with a count of 0. It has one shape for each role that the
-    /// tasks may run in.
+    /// Describes a job's tasks for the planner, with a count of 0. A `Shape` is what a task needs from an agent in one
+    /// role, so there is one for each role that the tasks may run in.
     pub(crate) fn empty_pending_tasks(&self, definition: &'a Definition) -> PendingTasks<'a> {
         let spec = &definition.job.run;
         let needs = |role: &'a String| {

@@ -13,7 +13,10 @@ use crate::federation::ROOM_UNCHECKED_WARNING;
 use crate::federation::record::Route;
 
 impl View<'_> {
-    /// The effect of a request with the result `applied`, which leads to the state `after`.
+    /// Previews a request that has been planned but not committed. `applied` is the response that it would get, and
+    /// `after` is the state that it would produce; `self` still shows the state before it.
+    ///
+    /// `check_launch` checks that the caller may run a job, and that the job's secrets can be read.
     #[must_use]
     pub fn changes(
         &self,
@@ -21,25 +24,29 @@ impl View<'_> {
         after: &State,
         check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
     ) -> Vec<ChangePlan> {
-        let mut catalog = self.catalog.clone();
-        catalog.advance(after);
-        let view = View::new(&catalog, self.reader);
-        let mut trial = Trial::new(view.cluster_model());
+        let mut catalog_after = self.catalog.clone();
+        catalog_after.advance(after);
+        let view_after = View::new(&catalog_after, self.reader);
+        let mut trial = Trial::new(view_after.cluster_model());
         // Limits the changed fields that the plans list in all.
         let mut field_budget = FieldBudget::default();
         let changed_jobs = applied.jobs.iter().filter(|job| job.change != "unchanged");
         let plans = changed_jobs.filter_map(|job| {
             let id = JobId::new(&job.id).ok()?;
             let old = self.catalog.definition(&id);
-            let new = catalog.definition(&id)?;
+            let new = catalog_after.definition(&id)?;
 
             // A what-if copy of the cluster must have room for the least that starts a run: one task, or all tasks
             // that have to start together.
-            let mut tasks = view.empty_pending_tasks(new);
+            let mut tasks = view_after.empty_pending_tasks(new);
             tasks.count = tasks.gang_size;
+            // A rival is another party that holds the needed room, such as an app or a run. The text of the obstacle
+            // names it only if the reader may see it.
             let obstacle = match check_launch(&new.run_as()) {
                 Err(denial) => Some(denial.to_string()),
-                Ok(()) => trial.preview_and_roll_back(&tasks, &|rival| view.may_see_rival(rival)),
+                Ok(()) => {
+                    trial.preview_and_roll_back(&tasks, &|rival| view_after.may_see_rival(rival))
+                }
             };
             let mut plan = ChangePlan {
                 id: job.id.clone(),

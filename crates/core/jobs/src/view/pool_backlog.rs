@@ -20,15 +20,21 @@ use crate::{JobId, RunKey};
 /// Most job versions for which the planner is asked why a pool does not get its guarantee.
 const DIAGNOSES_MAX: usize = 8;
 
+/// The id of a job, and the number of one of its versions.
+type JobVersion<'a> = (&'a JobId, u64);
+
+/// The waiting runs of one job version: the key of the run that is diagnosed on behalf of them all, and the sum of the
+/// resources that they wait for.
+type RunGroup<'a> = (&'a RunKey, Quantities);
+
 /// The runs and apps that wait for resources in one pool.
 #[derive(Default)]
 pub(super) struct Backlog<'a> {
     pub(super) n_runs: usize,
     pub(super) apps: Vec<&'a WaitingApp>,
     pub(super) amounts: Quantities,
-    /// The runs whose tasks are small enough for the unused part of the guarantee, by job and version: one of them, and
-    /// the amounts of all.
-    pub(super) guaranteed_runs: BTreeMap<(&'a JobId, u64), (&'a RunKey, Quantities)>,
+    /// The runs whose tasks are small enough for the unused part of the guarantee.
+    pub(super) guaranteed_runs: BTreeMap<JobVersion<'a>, RunGroup<'a>>,
 }
 
 /// The part of a pool's guarantee that work waits for, and what is in its way.
@@ -39,6 +45,8 @@ pub(super) struct Shortfall {
 }
 
 impl View<'_> {
+    /// Sums up, for each pool, the waiting `apps` and the runs that wait for nothing but resources. A run that has
+    /// roles in several pools counts in each of them.
     pub(super) fn backlogs<'s>(
         &'s self,
         state: &State,
@@ -88,11 +96,13 @@ impl View<'_> {
     /// Finds the work that is within the guarantee of a pool and still has no room.
     pub(super) fn shortfall(&self, state: &State, pool: &str, backlog: &Backlog<'_>) -> Shortfall {
         let mut shortfall = Shortfall::default();
+        // An app counts if the guarantee covers one more instance, whose resources are in `each`.
         for app in backlog
             .apps
             .iter()
             .filter(|it| is_guaranteed(state, pool, &it.each))
         {
+            // The planner may find that the app has room and is about to start. That is not a shortfall.
             if let Some(cause) = app.cause.as_ref().filter(|it| !it.has_room()) {
                 shortfall.amounts.add_all(&app.amounts);
                 let name = app
@@ -130,8 +140,8 @@ impl View<'_> {
             .diagnose(key, role)
             .ok()
             .filter(|it| !it.cause.has_room())?;
-        // `n_victims` is set if preempting other runs would make room.
-        let suffix = diagnosis.n_victims.map_or("", |_| {
+        // The diagnosis has a number of tasks to preempt only if preempting them would make room.
+        let suffix = diagnosis.n_victims.map_or("", |_n_tasks_to_preempt| {
             "; its room is lent, and comes back when the borrowers have had their minimum run time"
         });
         Some(if self.may_see_owner(&key.owner()) {

@@ -1,8 +1,12 @@
-//! The reason why a run that waits only for resources gets none, in words. Jobs and pools that the
-//! reader may not see are not named.
+//! The text that explains to a user why a run is still waiting for resources. The planner diagnoses the cause, and this
+//! module puts it into words.
 //!
-//! A *claim* keeps room on agents for one run; an *assured* claim waits only for killed tasks to
-//! end. A *gang* is a run that needs room for all its tasks at once.
+//! Jobs and pools that the reader may not see are not named. The explanation also quotes the run's last preemption,
+//! whose text was stored without regard to any reader, so `without_hidden_pool` removes a hidden pool from it.
+//!
+//! A *claim* keeps room on agents for one run; an *assured* claim waits only for killed tasks to end. A *gang* is a run
+//! that needs room for all its tasks at once. In a pool that has a price, runs *bid* for room, so a run may also wait
+//! because it cannot bid or has lost to another job.
 
 use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Rival, Shape};
 use regency_state::model::Claim;
@@ -80,7 +84,8 @@ impl<'a> View<'a> {
             self.reader.conditions,
             &runs,
         );
-        cluster.add_claims(|_| true);
+        let every_claim = |_: &Claim| true;
+        cluster.add_claims(every_claim);
         cluster
     }
 
@@ -92,6 +97,7 @@ impl<'a> View<'a> {
         let catalog = self.catalog;
         let lookup = catalog.runs.get(key).and_then(|run| {
             let definition = catalog.definition_of(run)?;
+            // Take the catalog's copy of the role, because the cached cluster model outlives the argument `role`.
             let role = definition.job.run.roles().iter().find(|it| *it == role)?;
             Some((run, definition, role))
         });
@@ -124,14 +130,18 @@ impl<'a> View<'a> {
             Some(n) => format!(
                 "{text}; it preempts {n} task(s) when they have had the minimum run time of their pool, by default 60 s"
             ),
-            None if lacks_agents && diagnosis.fits_after_jobs && self.uses_pools() => format!(
-                "{text}; it can preempt nothing, and waits for jobs to end, after the more urgent and earlier runs of its pool"
-            ),
+            None if lacks_agents && diagnosis.fits_after_jobs && self.has_pool_settings() => {
+                format!(
+                    "{text}; it can preempt nothing, and waits for jobs to end, after the more urgent and earlier runs of its pool"
+                )
+            }
             None => text,
         }
     }
 
-    fn uses_pools(&self) -> bool {
+    /// Whether any job uses a feature of pools, or any role is configured. Only then does a reason add whether waiting
+    /// for other jobs to end would help; otherwise it gives only the cause.
+    fn has_pool_settings(&self) -> bool {
         !self.catalog.pool_jobs.is_empty() || self.catalog.state.role_configs().next().is_some()
     }
 
@@ -145,25 +155,32 @@ impl<'a> View<'a> {
             Cause::Guarantees {
                 could_borrow: true, ..
             } => format!("{text}; with 'preemptible' it could borrow them"),
+            // The agents have too little room. `n_fitting` of the run's tasks would fit if they did not have to start
+            // together, and `n_fitting_after_jobs` would fit if all jobs ended. `nearest` describes what the most
+            // suitable agent lacks.
             Cause::Agents {
                 ref nearest,
                 n_fitting,
                 n_fitting_after_jobs,
             } => match gang_size {
-                // `n_fitting` counts the tasks as if they were no gang. If all fit, what is missing is the one thing
-                // that only a gang needs: a port on which one task listens for the others.
+                // Every task fits, so what is missing is the one thing that only a gang needs: a port on which one task
+                // listens for the others.
                 Some(size) if n_fitting == size => format!(
                     "waits for a free port for its gang, on one of the agents with room for its {size} members"
                 ),
+                // The whole gang will fit once enough other jobs have ended.
                 Some(size) if n_fitting_after_jobs == size => {
                     format!("waits for room for its gang of {size}; {n_fitting} would fit now")
                 }
+                // Even without other jobs, only a part of the gang would fit.
                 Some(size) if n_fitting_after_jobs > 0 => format!(
                     "waits for room for its gang of {size}, each with {} cpus and {} mem; only {n_fitting_after_jobs} would fit if all jobs ended, so it needs more agents",
                     spec.cpus, spec.mem
                 ),
+                // Whether or not the run is a gang, even one of its tasks is too large for the room that jobs could
+                // free, so waiting for them will not help.
                 _ if n_fitting_after_jobs == 0
-                    && self.uses_pools()
+                    && self.has_pool_settings()
                     && lacks_scalar_resource(nearest) =>
                 {
                     format!(

@@ -1,7 +1,11 @@
-//! Pools and budgets, as `/regency/pools` and `/regency/budgets` show them.
+//! The responses of `/regency/pools` and `/regency/budgets`, which are computed for each request.
 //!
-//! A *pool* is a top-level role. The unused part of its *guarantee* may be *lent* to preemptible
-//! runs of other pools, and is *unmet* as far as the pool's own work waits for it without room.
+//! A *pool* is a top-level role, and its *guarantee* is the amount of resources that it is promised. The unused part of
+//! a guarantee may be *lent* to preemptible runs of other pools. That part is *unmet* as far as the pool's own work is
+//! waiting for it and finds no room.
+//!
+//! A pool may also sell its room. A *sale* is a launch of tasks at a price, which is paid from the *budget* of a
+//! principal.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +21,9 @@ use crate::market::{ANONYMOUS, Sale};
 use crate::{JobId, RunKey};
 
 impl View<'_> {
-    /// The pools, in which `apps` wait beside the runs. `state` is passed in because the catalog of jobs has no copy of
-    /// it before the first job.
+    /// Describes all pools. `apps` are the apps that are waiting for resources; the waiting runs come from the catalog.
+    ///
+    /// `state` is a parameter because the catalog's own copy of the state stays empty while the cluster has no jobs.
     #[must_use]
     pub fn pools(&self, state: &State, apps: &[WaitingApp]) -> PoolList {
         let configs: Vec<_> = state
@@ -45,12 +50,18 @@ impl View<'_> {
             let name = &config.role;
             let unused_guarantee = unused_guarantee_of(state, config);
             let used = state.consumed_quota(name).without_offers();
+
+            // `unattributed_loans` carries over from pool to pool. Each lending pool accounts for as much of it as it
+            // can, and leaves the rest to the next pools.
             let lent = if policy.lend {
                 unused_guarantee.least(&unattributed_loans)
             } else {
                 Quantities::new()
             };
             unattributed_loans = unattributed_loans.less(&lent);
+
+            // The shortfall sums the waiting apps and runs that find no room, although the guarantee would let each of
+            // them start. Together they may need more than is left of the guarantee, so `unmet` is capped at that.
             let shortfall = self.shortfall(state, name, backlog);
             let mut unmet = unused_guarantee.least(&shortfall.amounts);
             if wanted_by_frameworks.contains(&**name) {
@@ -58,13 +69,16 @@ impl View<'_> {
                 let unavailable = unused_guarantee.less(&free);
                 raise_to_at_least(&mut unmet, &unavailable);
             }
+
             let sales = self.catalog.sales.get(name).map_or(&[][..], Vec::as_slice);
-            // A sale is a launch at a price that runs have bid. While no run waits, the price is back at the floor.
+            // The last sale sets the price only while runs are waiting. Otherwise the price returns to the pool's
+            // minimum, its floor.
             let price_setting_sale = if backlog.n_runs > 0 {
                 sales.last()
             } else {
                 None
             };
+
             Pool {
                 name: name.clone(),
                 guarantee: amounts(&config.quota.guarantees),
@@ -104,11 +118,13 @@ impl View<'_> {
         unused_guarantees: &Quantities,
         free: &Quantities,
     ) -> Quantities {
-        unused_guarantees.less(free).least(&self.reclaimable(state))
+        unused_guarantees
+            .less(free)
+            .least(&self.total_reclaimable(state))
     }
 
     /// The resources of preemptible attempts that are above the guarantees of their pools.
-    fn reclaimable(&self, state: &State) -> Quantities {
+    fn total_reclaimable(&self, state: &State) -> Quantities {
         let is_preemptible = |key: &RunKey| {
             let definition = self
                 .catalog
@@ -123,6 +139,7 @@ impl View<'_> {
             .tasks
             .iter()
             .filter(|(key, _)| is_preemptible(key));
+        // A task is "charged" while it counts towards the quota of its role. This has nothing to do with budgets.
         for task in tasks
             .flat_map(|(_, it)| it.values())
             .filter(|it| it.is_charged())

@@ -1,7 +1,10 @@
 //! The reason why a run does not start in a pool with a price: its bid or its budget.
 //!
-//! A job bids credits per task and hour. Bids are compared by their *rate* per cpu, which counts between the pool's
-//! *floor* and *cap*. To start, each task needs a *deposit* from its payer's budget: its cost until its timeout.
+//! A job bids credits per task and hour. Bids are compared by their *rate*, the credits per cpu and hour. A rate below
+//! the pool's *floor* wins nothing, and a rate above the pool's *cap* counts only as the cap. To start, each task needs
+//! a *deposit* from its payer's budget: its cost until its timeout.
+//!
+//! A *sale* is the record of a launch at a price. The recent sales of a pool show whether a waiting run was outbid.
 
 use regency_planner::PoolName;
 use regency_resources::Milli;
@@ -20,6 +23,7 @@ impl View<'_> {
             .priced_pools(spec)
             .filter_map(|(pool, pricing)| self.unaffordable_reason(run, spec, pool, &pricing))
             .collect();
+        // A job has one role for each pool that it may run in. A pool that is free or affordable yields no reason.
         let is_barred_from_all_pools = reasons.len() == spec.roles().len();
         is_barred_from_all_pools.then(|| reasons.join("; "))
     }
@@ -49,9 +53,10 @@ impl View<'_> {
             ));
         }
         let payer = run.payer();
-        let n_required = spec.gang.unwrap_or(1) as usize;
+        // The tasks of a gang start together or not at all, so the budget must cover all their deposits.
+        let n_starting_together = spec.gang.unwrap_or(1) as usize;
         let deposit_per_task = bid.deposit(pricing.floor, self.reader.now).amount;
-        let deposit = deposit_per_task.times(n_required);
+        let deposit = deposit_per_task.times(n_starting_together);
         let balance_max = self.catalog.budgets.get(payer).map(highest_balance);
         if deposit <= balance_max.unwrap_or_default() {
             return None;
@@ -86,12 +91,15 @@ impl View<'_> {
             .get(payer)
             .map(|it| it.refilled_until(now).balance)
             .unwrap_or_default();
-        let required = spec.gang.unwrap_or(1) as usize;
+        let n_starting_together = spec.gang.unwrap_or(1) as usize;
         // The effective rate is less than the bid if the cap or the balance limits it.
         let Some(effective_rate) =
-            bid.effective_rate(balance, required, n_tasks_wanted(spec, run, now))
+            bid.effective_rate(balance, n_starting_together, n_tasks_wanted(spec, run, now))
         else {
-            let deposit = bid.deposit(pricing.floor, now).amount.times(required);
+            let deposit = bid
+                .deposit(pricing.floor, now)
+                .amount
+                .times(n_starting_together);
             return Some(if bid.rate < pricing.floor {
                 format!("its bid is below the floor of pool '{pool}'")
             } else {
@@ -120,9 +128,12 @@ impl View<'_> {
         let mut sales = self.catalog.sales.get(pool.as_str())?.iter().rev();
         let lost_sale = sales.find(|sale| {
             let went_to_other_job = sale.job != run.key.job.as_str();
-            sale.at >= since && went_to_other_job && sale.award.bid >= effective_rate
+            let winning_rate = sale.award.bid;
+            sale.at >= since && went_to_other_job && winning_rate >= effective_rate
         })?;
-        let rate_to_win = Milli(lost_sale.award.bid.0 + 1);
+        let winning_rate = lost_sale.award.bid;
+        // The smallest step between two rates is a thousandth of a credit.
+        let rate_to_win = Milli(winning_rate.0 + 1);
         // A run that has waited for `WAIT_UNTIL_FIRST_IN_LINE` goes before all bids.
         let minutes = WAIT_UNTIL_FIRST_IN_LINE
             .0

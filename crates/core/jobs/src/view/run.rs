@@ -2,6 +2,9 @@
 //!
 //! An *attempt* is one task for one *index* of a run. In a gang, whose tasks all run together, the
 //! indexes are called *ranks*.
+//!
+//! A run can be sent to another cluster, called a *peer*. Its tasks then run there, and its *peer placement* records
+//! what this cluster knows about them.
 
 use std::sync::Arc;
 
@@ -117,9 +120,11 @@ impl View<'_> {
             failed_indexes: run.failed.to_string(),
             launches: run.launches,
             attempts: self.attempts(run),
+            // A claim is resources that the planner has kept for the run. `last_claim` has the pool and the time of the
+            // latest launch on such resources.
             pool: run.last_claim.as_ref().map(|(pool, _)| pool.clone()),
-            // `award` is set when the run wins resources with its bid, and `last_claim` when it launches on them.
-            // The price is shown only from then on.
+            // In a pool with a price, runs bid for claims, and `award` has the price at which this run has won. The
+            // price is reported only once the run has launched on a claim.
             price: match run.award {
                 Some(award) if run.last_claim.is_some() => Some(award.price.to_f64()),
                 _ => None,

@@ -1,7 +1,8 @@
-//! The reason why an unfinished run does not advance, in words for people.
+//! The reason why an unfinished run of a job does not advance, as a sentence for the user who asks for its status.
 //!
-//! A run is *blocked* if it needs an operator, and otherwise only waits. *Orphans* are live tasks
-//! that a restored backup does not know.
+//! A run is *blocked* if it needs an operator, and otherwise only waits. An *attempt* is one task of a run. A *gang* is
+//! a run whose tasks start together and are all killed if one fails; a task's *rank* is its index in the gang.
+//! *Orphans* are live tasks that a restored backup does not know.
 
 use regency_types::TaskState;
 
@@ -103,6 +104,9 @@ impl View<'_> {
     }
 
     /// The reason why a run cannot advance without an operator, if there is one.
+    ///
+    /// It first looks for trouble with what has already been placed or launched, and then for obstacles to further
+    /// launches. The first reason that applies is returned.
     pub(crate) fn blocked_reason(&self, run: &Run) -> Option<String> {
         if let Some(placement) = run.peer_placement() {
             return self.blocked_in_peer_reason(run, placement);
@@ -129,7 +133,10 @@ impl View<'_> {
                 key.job, key.id
             ));
         }
-        if run.stop_request.is_some() || run.n_waiting() == 0 {
+
+        // The remaining reasons only prevent launches, so they do not concern a run that has nothing to launch.
+        let is_done_launching = run.stop_request.is_some() || run.n_waiting() == 0;
+        if is_done_launching {
             return None;
         }
         if catalog.is_held_after_restore(run) {
