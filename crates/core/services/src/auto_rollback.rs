@@ -1,11 +1,12 @@
 //! Automatic rollbacks of the upgrades of apps that ask for them.
 //!
-//! An app with the label `REGENCY_ROLLBACK_AFTER_SECONDS` undoes its deployment when its new version fails at a gate,
-//! keeps crashing, or misses that deadline. A rollback that could harm data is left to a person.
+//! A *gate* is a step before a new version replaces the old one, such as its `beforeDeploy` command. If an app has the
+//! label `REGENCY_ROLLBACK_AFTER_SECONDS`, the leader undoes its deployment when the new version fails at a gate, keeps
+//! crashing, or is not deployed within that time. A rollback that could harm data is left to a person.
 //!
-//! A *gate* is a step before the new version replaces the old one, such as its `beforeDeploy` command. The `config`
-//! of a version is the version that introduced its settings: an upgrade has its own, and scaling keeps that of the
-//! version before.
+//! A user's change of an app makes a new version. The field `config` of a version is itself a version number: that of
+//! the version which introduced its settings. If version 2 upgrades an app and version 3 only scales it, both have
+//! `config` 2.
 
 mod failure;
 
@@ -59,34 +60,46 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    // The time that old instances spend in their shutdown delays does not count against the deadline. Nor do pauses at
-    // gates, but `failure_cause` adds those for each app, so they are left out here.
-    let no_pause = |_: &Definition| DurationMs(0);
-    let start = deployment.began + deployment.planned_delays(catalog, no_pause);
-    let (service, before, cause) = deployment.own_changes().find_map(|change| {
-        let cause = failure_cause(catalog, deployment, change, start, now, wall)?;
+    // Step 1: find the first app that has failed.
+    //
+    // Intended waits do not count against the deadline. Here its start is moved by the shutdown delays of old
+    // instances. Pauses at gates are left out, because `failure_cause` adds them and they would otherwise count twice.
+    let ignore_gate_pauses = |_: &Definition| DurationMs(0);
+    let shutdown_delays = deployment.planned_delays(catalog, ignore_gate_pauses);
+    let deadline_start = deployment.began + shutdown_delays;
+    // `own_changes` leaves out the apps that a later deployment has taken over.
+    let (service, previous_version, cause) = deployment.own_changes().find_map(|change| {
+        let cause = failure_cause(catalog, deployment, change, deadline_start, now, wall)?;
         let service = catalog.services.get(&change.app)?;
         Some((service, service.version(change.before?)?, cause))
     })?;
+
+    // Step 2: leave a risky rollback to a person.
     if may_harm_data(catalog, deployment) {
         return None;
     }
-    // Suppose version 1 serves, version 2 is broken, and version 3 fails to correct it. Undoing this deployment would
-    // return to version 2. So if the deployment has only this app, the app is set to the version that still serves.
+
+    // Step 3: choose the version to return to. Suppose version 1 serves, version 2 is broken, and version 3 fails to
+    // correct it. Undoing this deployment would return to version 2. So if the deployment has only this app, the app is
+    // set to the version that still serves.
     let failed_config = service.definition()?.config;
     let mut with_other_config = service.versions().filter(|it| it.config != failed_config);
     let serving = with_other_config.find(|it| service.is_served_by(it));
     let has_one_app = deployment.changes.len() == 1;
     let request = match serving {
-        Some(serving) if has_one_app && serving.config != before.config => Request::UpdateApp(
-            service.id.clone(),
-            json!({"version": serving.version}),
-            UpdateMode::Patch,
-        ),
+        Some(serving) if has_one_app && serving.config != previous_version.config => {
+            Request::UpdateApp(
+                service.id.clone(),
+                json!({"version": serving.version}),
+                UpdateMode::Patch,
+            )
+        }
         _ => Request::RollBack(deployment.id.clone()),
     };
-    // If one user upgraded the app and another then scaled it, `deployment` is the scaling. The rollback is made in the
-    // name of the first user, since the second may have no right to run the old version.
+
+    // Step 4: choose the author. If one user upgraded the app and another then scaled it, `deployment` is the scaling.
+    // The rollback is made in the name of the first user, since the second may have no right to run the old version. A
+    // deployment of several apps keeps its own author, because its rollback changes the other apps too.
     let upgrade = catalog
         .running_deployments()
         .find(|it| has_one_app && it.version == failed_config);
@@ -111,7 +124,8 @@ fn may_undo_stale_change(catalog: &Catalog, deployment: &Deployment) -> bool {
     let began_before_restore =
         restore::restored_at(&catalog.state).is_some_and(|time| deployment.began <= time);
     let may_be_stale = |change: &AppChange| {
-        // The app may have been created again after the backup was taken.
+        // Undoing a deletion brings the old app back. If the app was created again after the backup was taken, the
+        // agents have the data of that newer app.
         let is_deletion_from_backup = began_before_restore && change.action == Action::Stop;
         let is_being_compared_with_agents = || {
             let service = catalog.services.get(&change.app);

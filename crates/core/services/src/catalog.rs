@@ -5,6 +5,9 @@
 //!
 //! A `Definition` is one stored version of an app. A `Service` is all that exists under an app's id: its definitions,
 //! instances and volumes. An *orphan* is an instance or a volume whose app has no definition.
+//!
+//! The catalog holds two copies of the state, `state` and `newest_state`. They are equal once services are in use.
+//! Until then only `newest_state` is updated, so that a cluster without services does not pay for indexing its tasks.
 
 mod advance;
 mod documents;
@@ -80,8 +83,8 @@ pub struct Catalog {
     pub(crate) every_agent_apps: OrdSet<PathId>,
     /// The host names, routes and VIPs that the newest definitions claim.
     pub(crate) names: NameRegistry,
-    /// The names claimed by old versions that still serve while the newest version waits for its dependencies, its
-    /// `beforeDeploy` command or the promotion of its canary.
+    /// The names claimed by old versions that still serve while the newest version waits at a *gate*, which means that
+    /// it waits for its dependencies, its `beforeDeploy` command or the promotion of its canary.
     pub(crate) names_behind_gates: NameRegistry,
     /// The service ports of the newest definitions.
     pub(crate) service_ports: ServicePorts,
@@ -105,13 +108,15 @@ impl Catalog {
         self.store_usage.total().documents > 0 || !self.services.is_empty()
     }
 
-    /// The state that it was last advanced to. It is empty before the first app.
+    /// The state that the catalog's indexes describe. It is empty while the cluster has never used services, so use
+    /// [`Self::newest_state`] to read anything that exists without them, such as agents or jobs.
     #[must_use]
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// The state that the catalog was last advanced to, even before the first app.
+    /// The state that the catalog was last advanced to. Unlike [`Self::state`], it is also kept up to date in a
+    /// cluster that has never used services.
     #[must_use]
     pub fn newest_state(&self) -> &State {
         &self.newest_state
@@ -173,8 +178,12 @@ impl Catalog {
     /// The error for an app that is not found. It names the orphans of that id.
     pub(crate) fn unknown_app(&self, id: &PathId, rights: &dyn Rights) -> Error {
         let unknown = Error::unknown("App", id);
-        let undefined = self.services.get(id).filter(|it| it.definition().is_none());
-        match undefined.and_then(|it| orphan_message(it, &self.wiped_instances(), rights)) {
+        let service_without_definition =
+            self.services.get(id).filter(|it| it.definition().is_none());
+        // A user who wipes an instance orders its volumes to be destroyed, so those are not reported as orphans.
+        let orphan_description = service_without_definition
+            .and_then(|service| orphan_message(service, &self.wiped_instances(), rights));
+        match orphan_description {
             Some(orphans) => Error::NotFound(format!("{unknown}, but has orphans: {orphans}")),
             None => unknown,
         }

@@ -24,6 +24,8 @@ fn apps_on<'a>(catalog: &'a Catalog, agent: &Agent) -> BTreeMap<&'a PathId, usiz
         if instance.task.key != *key {
             continue;
         }
+        // The task's id shows whether it was launched as an `everyAgent` instance. `stops_last` checks the app's
+        // present state, since the app may have been deleted or put on hold after that launch.
         let stays = every_agent::is_instance(key) && stops_last(catalog, instance.app());
         if !stays {
             *apps.entry(instance.app()).or_default() += 1;
@@ -50,7 +52,7 @@ pub fn replacements<'a>(
     default_roles: AcceptedRoles,
     region: Option<&'a str>,
 ) -> Result<Vec<PendingTasks<'a>>, MoveObstacle> {
-    let mut all = Vec::new();
+    let mut pending = Vec::new();
     for (id, count) in apps_on(catalog, agent) {
         let Some(definition) = catalog
             .definition(id)
@@ -69,9 +71,9 @@ pub fn replacements<'a>(
         let is_elsewhere = |instance: &Instance| instance.task.agent != agent.id;
         let shape =
             shape::beside_instances(catalog, definition, default_roles, region, is_elsewhere);
-        all.push(shape::pending_tasks(id, shape, count));
+        pending.push(shape::pending_tasks(id, shape, count));
     }
-    Ok(all)
+    Ok(pending)
 }
 
 /// Refuses to move an app's last instance out of a rack (or other attribute value) by which it is grouped.
@@ -110,10 +112,12 @@ pub fn remaining_work(
     agent: &Agent,
     rights: &dyn Rights,
 ) -> Vec<String> {
-    let mut all = Vec::new();
+    let mut phrases = Vec::new();
     if !agent.is_registered() && !agent.tasks.is_empty() {
-        all.push("the agent, which is unreachable".to_owned());
+        phrases.push("the agent, which is unreachable".to_owned());
     }
+
+    // One phrase for each app that still has instances on the agent.
     let remedy = match agent.evacuation {
         Some(Evacuation::Maintenance) => "START_MAINTENANCE stops it",
         _ => "drain without --gently to stop it",
@@ -123,7 +127,7 @@ pub fn remaining_work(
             let mut orphans = catalog.services[id].orphans();
             orphans.any(|it| rights.may_view(Some(&it.run_as())))
         };
-        all.push(match catalog.app(id, rights).map(|(_, it)| &it.app) {
+        phrases.push(match catalog.app(id, rights).map(|(_, it)| &it.app) {
             // An orphan is an instance that still runs although its app has no definition.
             Err(_) if has_visible_orphan() => {
                 format!("{n} of {id}, which is an orphan; apply its file, or remove it")
@@ -139,6 +143,8 @@ pub fn remaining_work(
             Ok(_) => format!("{n} of {id} to be stopped, once another agent has room for it; see 'regency explain service {id}'"),
         });
     }
+
+    // The tasks of jobs and of other frameworks are only counted.
     let others = agent
         .tasks
         .iter()
@@ -147,15 +153,17 @@ pub fn remaining_work(
     let (attempts, tasks): (Vec<_>, Vec<_>) = others.partition(|it| JOBS.has_id(it));
     for (n, owners) in [(attempts.len(), "jobs"), (tasks.len(), "other frameworks")] {
         if n > 0 {
-            all.push(format!("{n} task(s) of {owners} to end"));
+            phrases.push(format!("{n} task(s) of {owners} to end"));
         }
     }
-    if all.is_empty() && !agent.tasks.is_empty() && !every_agent::has_ordinary_tasks(agent) {
-        all.push("the instances of apps on every agent to end".to_owned());
+
+    // The last stages of a drain are mentioned only when nothing else remains.
+    if phrases.is_empty() && !agent.tasks.is_empty() && !every_agent::has_ordinary_tasks(agent) {
+        phrases.push("the instances of apps on every agent to end".to_owned());
     }
     // The inventory is the list of its tasks that an agent has to send after a restore.
-    if all.is_empty() && !state.is_empty_of_work(agent) {
-        all.push("acknowledgements of frameworks, or the agent's inventory".to_owned());
+    if phrases.is_empty() && !state.is_empty_of_work(agent) {
+        phrases.push("acknowledgements of frameworks, or the agent's inventory".to_owned());
     }
-    all
+    phrases
 }

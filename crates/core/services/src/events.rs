@@ -67,6 +67,8 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
         catalog: after,
         all: Vec::new(),
     };
+    // A deployment can advance although the entry did not write its record. The loop over the changed instances
+    // therefore both adds their events and collects the deployments to examine afterwards.
     let mut affected_deployments = BTreeSet::new();
     for Difference {
         before: old,
@@ -82,17 +84,20 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
         // A changed instance may have advanced the deployment of its app.
         affected_deployments.extend(service.and_then(|it| it.deployment.as_ref()));
     }
-    let written: BTreeSet<_> = differences(&before.deployments, &after.deployments)
+
+    // The deployments whose records the entry created or changed are affected too.
+    let written_deployments: BTreeSet<_> = differences(&before.deployments, &after.deployments)
         .filter_map(|it| Some(&it.after?.id))
         .collect();
-    if !written.is_empty() {
+    if !written_deployments.is_empty() {
         // A deployment whose apps were taken over by a later one, its successor, may advance with that one.
         let predecessors = after
             .running_deployments()
-            .filter(|it| it.successors().any(|id| written.contains(id)));
+            .filter(|it| it.successors().any(|id| written_deployments.contains(id)));
         affected_deployments.extend(predecessors.map(|it| &it.id));
     }
-    affected_deployments.extend(written);
+    affected_deployments.extend(written_deployments);
+
     let mut deployments: Vec<_> = affected_deployments
         .into_iter()
         .filter_map(|id| after.deployments.get(id))

@@ -3,6 +3,9 @@
 //! A version is a timestamp; its *number* (1, 2, 3) is what users see. Its *outcome* is stable, failed or unfinished.
 //! That of the newest version is derived from the instances. That of an older one is stored with the version after
 //! it.
+//!
+//! Versions that need no restart between them share a *configuration*. For example, scaling changes a version's `app`,
+//! which holds all its settings, but keeps its configuration.
 
 use std::ops::Bound;
 
@@ -54,11 +57,12 @@ impl Service {
             let reuses_config = newest.config != newest.version;
             return newest.previous_outcome.filter(|_| reuses_config);
         }
+        // `up_to_date` counts those of the `serving` instances that have the newest configuration.
         let counts = self.counts();
         let is_complete = counts.up_to_date >= newest.app.instances as usize;
-        let is_served_by_newest = counts.up_to_date > 0 && counts.up_to_date >= counts.serving;
+        let is_served_only_by_newest = counts.up_to_date > 0 && counts.up_to_date >= counts.serving;
         // An instance that ends after the deployment has finished does not make the version unfinished again.
-        let was_deployed = self.deployment.is_none() && is_served_by_newest;
+        let was_deployed = self.deployment.is_none() && is_served_only_by_newest;
         Some(match self.status(now) {
             Status::Failing => VersionOutcome::Failed,
             // It still waits for its dependencies, its `beforeDeploy` or its canaries.

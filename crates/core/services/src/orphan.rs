@@ -1,7 +1,11 @@
 //! Orphaned instances: those that run without a definition, as when their app is newer than a restored backup.
 //!
 //! Orphans keep running. An app that is then defined with their id *takes them over* as its own instances, if it has
-//! their role, user and volumes. Versions are timestamps, so a greater version is a later one.
+//! their role, user and volumes. An orphan that does not match the app remains an orphan, and *conflicts* with the app.
+//!
+//! This file also decides whether an instance of a version that the backup lacks can stay without a restart. That
+//! depends on its *configuration*: the settings that only a restart can change. A configuration is identified by the
+//! version that introduced it. Versions are timestamps, so a greater version is a later one.
 
 use crate::app::App;
 use crate::instance::instance_id_of_task;
@@ -21,11 +25,13 @@ impl Service {
         matches!(self.history.get_max(), Some((_, Revision::Unreadable)))
     }
 
-    /// The active instances of an app that has no definition, and that no deletion stops.
+    /// Returns the orphans of an app that has no definition, and nothing for any other app. Instances from before a
+    /// deletion of the app are left out, because that deletion kills them.
     pub(crate) fn orphans(&self) -> impl Iterator<Item = &Instance> {
+        // An unreadable definition still exists, so its instances are not orphans.
         let is_undefined = self.definition().is_none() && !self.is_unreadable();
-        let instances = is_undefined.then(|| self.instances.values());
-        instances
+        let instances_if_undefined = is_undefined.then(|| self.instances.values());
+        instances_if_undefined
             .into_iter()
             .flatten()
             .map(|it| &**it)
@@ -59,7 +65,9 @@ impl Service {
     /// Whether the app has launched the instance or taken it over. An instance with volumes belongs to their owner.
     fn is_own_instance(&self, definition: &Definition, instance: &Instance) -> bool {
         if let Some(volumes) = self.mounted_volumes(instance) {
-            return self.ownership(volumes, &WipedInstances::new()) != Ownership::Orphan;
+            // Requests to wipe volumes are left out: only the owner of the volumes matters here.
+            let no_wipes = WipedInstances::new();
+            return self.ownership(volumes, &no_wipes) != Ownership::Orphan;
         }
         let was_launched_by_app = instance.version() >= definition.created;
         was_launched_by_app
@@ -68,23 +76,25 @@ impl Service {
                 .any(|it| self.could_take_over(&it.app, instance))
     }
 
-    /// The later configuration that equals the one of `instance`. A configuration is named by the version that
-    /// introduced it.
+    /// If a user has applied the settings of `instance` again after a restore, returns the configuration that this
+    /// created. The catalog then treats the instance as having that configuration.
     ///
     /// Example: version 4 of an app is missing from a restored backup, so a user applies the same definition again, as
     /// version 5. Only then does an agent report an instance of version 4. That instance counts under configuration
     /// 5, or it would be restarted needlessly.
     pub(crate) fn reapplied_config(&self, instance: &Instance) -> Option<Version> {
         let reapplied = self.versions().find(|definition| {
-            // Version 5 of the example is recorded in `confirmed_after_restore` if the backup has an older version of
-            // the app, and in `created` if the backup lacks the app.
-            let applied_version = definition
+            // Find the version in which the user applied the app again (5 in the example). If the backup has an older
+            // version of the app, that request was recorded as a confirmation. Otherwise it created the app.
+            let reapplied_version = definition
                 .confirmed_after_restore
                 .unwrap_or(definition.created);
-            let is_config_as_applied = definition.config == applied_version;
-            is_config_as_applied
-                && definition.config > instance.version()
-                && instance.labels.digest == Some(definition.config_digest())
+            // Later versions inherit both of those fields, even if they change the configuration.
+            let has_reapplied_config = definition.config == reapplied_version;
+            let is_newer_than_instance = definition.config > instance.version();
+            let has_settings_of_instance =
+                || instance.labels.digest == Some(definition.config_digest());
+            has_reapplied_config && is_newer_than_instance && has_settings_of_instance()
         })?;
         (!self.was_deleted_after_version_of(instance)).then_some(reapplied.config)
     }

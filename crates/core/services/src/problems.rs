@@ -3,6 +3,9 @@
 //! Each problem names its runbook, such as `service-down`. The `*_message` functions make the texts; `None` means that
 //! the app does not have that problem.
 //!
+//! An *orphan* is an instance or a volume that no current app definition accounts for. An app is on *hold* if the
+//! engine leaves it alone until a user decides, for example because its instances contradict a restored backup.
+//!
 //! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
 //! command, or a canary.
 
@@ -33,9 +36,12 @@ const GATES_MAX: usize = 5;
 #[must_use]
 pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Problem> {
     let mut all = Vec::new();
+    // The instances whose volumes are being destroyed at a user's request.
     let wiped = catalog.wiped_instances();
     for service in catalog.services.values() {
         let id = service.id.as_str();
+        // Leftover instances and volumes may have another user than the app, or no app at all. These two functions
+        // therefore check the reader's rights for each leftover, and come before the check for the app.
         let leftovers = orphan_message(service, &wiped, rights)
             .or_else(|| undestroyed_message(catalog, service, &wiped, rights));
         if let Some(message) = leftovers {

@@ -41,8 +41,9 @@ pub(crate) struct RestoreReview {
     /// The version that introduced its configuration. Scaling makes a new version, but keeps this one.
     config: Version,
     instances: u32,
-    /// The boot ids of the agents on which it ran. If no instance is reported, they tell a reboot from an app that
-    /// was stopped after the backup. They are cleared once a running instance shows that it was not stopped.
+    /// The boot ids that the app's agents had in the backup. If no instance is reported although an agent still has the
+    /// same boot id, no reboot explains that, and a user has probably stopped the app after the backup. The ids are
+    /// cleared once a running instance shows that the app was not stopped.
     #[serde(rename = "boots")]
     agent_boot_ids: BTreeMap<AgentId, String>,
     contradiction: Option<Contradiction>,
@@ -79,6 +80,7 @@ pub(crate) fn review_update(
     if stored.is_superseded(service) {
         return vec![key.remove(state)];
     }
+    // A review that was itself in the backup describes an earlier restore. `review_writes` replaces it.
     if !stored.belongs_to_cluster(state) {
         return Vec::new();
     }
@@ -138,13 +140,15 @@ impl RestoreReview {
             .values()
             .filter(|it| is_meant_to_run && !it.task.is_terminal())
             .filter_map(|it| Some((it.task.agent.clone(), boot_of(state, &it.task.agent)?)));
+        let newest_version = service.history.get_max()?.0;
         let review = Self {
             cluster: cluster_id_text(state),
             generation_at_restore: state.counters().generation,
-            version: service.history.get_max()?.0,
+            version: newest_version,
             config: definition.map(|it| it.config).unwrap_or_default(),
             instances,
             agent_boot_ids: boots.take(AGENTS_MAX).collect(),
+            // If the backup was taken while the app was held after an earlier restore, that contradiction carries over.
             contradiction: service.backup_contradiction(),
         };
         (!review.is_superseded(service)).then_some(review)
@@ -159,17 +163,22 @@ impl RestoreReview {
     /// the restore, or nothing is left of an app that the backup has as deleted.
     fn is_superseded(&self, service: &Service) -> bool {
         if let Some(definition) = service.definition() {
-            // A partial change, such as scaling, does not count: its other fields still come from the backup.
+            // `confirmed_after_restore` is the last version in which a user sent the whole app again after a restore,
+            // and `created` is the version that created the app. A partial change, such as scaling, advances neither,
+            // because the app's other fields still come from the backup.
             let last_complete_version = definition
                 .confirmed_after_restore
                 .unwrap_or(definition.created);
             return last_complete_version > self.version;
         }
+        // The app has no definition. A deletion since the restore is the user's decision. A deletion in the backup may
+        // have been rolled back later, so it stays under review while instances or volumes remain.
         match service.deletion_version() {
             Some(deletion) => {
                 let is_deleted_since_restore = deletion > self.version;
                 is_deleted_since_restore || !service.is_being_removed()
             }
+            // No deletion is recorded either, so the review is needed only while some version of the app is stored.
             None => service.history.is_empty(),
         }
     }
@@ -191,6 +200,7 @@ impl RestoreReview {
         (count > known_count).then(|| ScaledCount {
             version: definition.version,
             count,
+            // The autoscaler's history of earlier changes is carried over unchanged.
             decisions: crate::autoscaler::decisions(service, definition),
         })
     }

@@ -36,7 +36,8 @@ pub(crate) struct ScaledCount {
 /// Values that are computed at most once between two changes of a service.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ServiceCache {
-    /// Its JSON, for each combination of the three optional parts: tasks, readiness and last failure.
+    /// The app's JSON. A request may include or omit each of three parts (tasks, readiness and last failure), so there
+    /// are eight variants.
     pub(crate) json: [OnceLock<Arc<str>>; 8],
     /// Whether exactly its `target_agents` have instances.
     pub(crate) covers_its_agents: OnceLock<bool>,
@@ -56,12 +57,15 @@ pub struct Service {
     pub(crate) failures: Failures,
     /// The versions that are kept, including deletions.
     pub(crate) history: OrdMap<Version, Revision>,
+    /// The autoscaler's stored choice of the number of instances.
     pub(crate) scaled_count: Option<Arc<ScaledCount>>,
     /// With `everyAgent`, the agents that should have an instance.
     pub(crate) target_agents: OrdSet<AgentId>,
-    /// A copy of the newest version whose `instances` comes from `scaled_count` or `target_agents`, if one applies.
+    /// The definition in effect, if `scaled_count` or `target_agents` overrides the number of instances that the user
+    /// gave. It is a copy of the newest version with that number.
     pub(crate) scaled: Option<Arc<Definition>>,
-    /// Its instances, including ended ones whose last update is not acknowledged.
+    /// All its instances, including ended ones whose last update is not acknowledged. The method of the same name
+    /// returns only those that have not ended and were not given up.
     pub(crate) instances: InstanceMap,
     /// Its volumes by role and instance. The role is in the key so that a reservation for another role cannot replace
     /// an entry by copying its labels.
@@ -138,17 +142,20 @@ impl Service {
         self.history.get(&version)?.definition()
     }
 
-    /// The instances that have not ended and were not given up with their agent.
+    /// The instances that still count for the app. Unlike the field `instances`, this leaves out those that have ended,
+    /// and those that were given up because their agent is unreachable.
     pub fn instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
         let waits_for_unreachable = self
             .definition()
             .is_some_and(|it| it.app.waits_for_unreachable());
         self.instances.values().filter(move |instance| {
             if waits_for_unreachable {
-                // The app does not replace its only instance, however long the agent is unreachable.
+                // This app must never have two instances running, and has no timeout for unreachable agents. So its
+                // instance counts until it is known to have ended.
                 return !instance.task.is_terminal();
             }
-            // An unreachable instance counts until it is killed, or expunged for being unreachable too long.
+            // A reachable instance counts until it has ended. An unreachable one counts only while it is active
+            // (neither ended nor being killed), and until it is expunged for being unreachable too long.
             let is_expected_back = || instance.is_active() && !instance.is_expunged;
             instance.is_live_and_reachable() || is_expected_back()
         })

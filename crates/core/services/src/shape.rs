@@ -28,7 +28,8 @@ pub(crate) fn beside_instances<'a>(
     let app = &definition.app;
     // Constraints that do not compile can be ignored here: the engine launches nothing of such an app.
     let constraints = definition.constraints().unwrap_or_default();
-    // With `everyAgent`, placement depends on neither the other instances nor the region.
+    // The app's `Service` has its existing instances and volumes. With `everyAgent`, placement depends neither on those
+    // nor on the region, so the shape is built as if the app had no `Service` and the masters had no region.
     let (service, region) = if app.every_agent {
         (None, None)
     } else {
@@ -58,10 +59,12 @@ pub(crate) fn beside_instances<'a>(
         accepted_roles: &app.accepted_resource_roles,
         default_roles,
         constraints,
+        // The features that an agent must support are derived from a sample task, once for each definition.
         abilities: definition
             .abilities
             .get_or_init(|| abilities::needed_by_task(&task_info::sample(app)))
             .clone(),
+        // An instance reaches other apps, its upstreams, through fixed ports that its agent's machine must forward.
         stable_ports: definition.upstreams.values().map(|it| it.port).collect(),
         count: app.instances as usize,
     };
@@ -97,23 +100,28 @@ fn hosts_of_instances<'a>(
     app: &App,
     constraints: &[Constraint],
 ) -> Vec<&'a Host> {
-    let counts_draining_agents = constraints_count_draining_agents(app, constraints);
+    let may_count_draining = !draining_instances_obstruct_replacements(app, constraints);
     instances
         .iter()
         .copied()
         .filter(|it| it.is_live_and_reachable())
-        .filter(|it| !it.is_on_draining_agent || (counts_draining_agents && it.is_active()))
+        .filter(|it| {
+            let stays_on_its_agent = !it.is_on_draining_agent;
+            stays_on_its_agent || (may_count_draining && it.is_active())
+        })
         .map(|it| &*it.host)
         .collect()
 }
 
-/// Whether the instances on draining agents, which are about to move, still count for an app's constraints.
-fn constraints_count_draining_agents(app: &App, constraints: &[Constraint]) -> bool {
-    // With `rack:UNIQUE`, an instance that runs until it is replaced would keep its replacement out of its rack.
+/// Whether the instances on draining agents, which are about to move, would obstruct their own replacements if they
+/// counted for the app's constraints. There are two such cases.
+fn draining_instances_obstruct_replacements(app: &App, constraints: &[Constraint]) -> bool {
+    // The instance runs until it is replaced. With `rack:UNIQUE`, it would keep its replacement out of its rack.
     let starts_replacement_first = app.allows_extra_instances();
-    // With `hostname:CLUSTER`, the replacement would have to join it on the draining agent. GROUP_BY can do the same.
+    // A constraint such as `hostname:CLUSTER` or GROUP_BY depends on where the existing instances are. It could require
+    // the replacement to run on the draining agent.
     let follows_placed_tasks = constraints.iter().any(Constraint::follows_placed_tasks);
-    !starts_replacement_first && !follows_placed_tasks
+    starts_replacement_first || follows_placed_tasks
 }
 
 /// The shape of an instance regardless of the app's other instances and of the region, as `everyAgent` needs it.

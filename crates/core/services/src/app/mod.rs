@@ -54,6 +54,9 @@ pub const ROLLBACK_AFTER_LABEL: &str = "REGENCY_ROLLBACK_AFTER_SECONDS";
 
 /// Fields that Marathon lacks. Its clients do not see them, so an update that omits one keeps its value; only `null`
 /// removes it.
+///
+/// Marathon lacks `autoscale` too, but that field follows another rule: a user ends autoscaling by applying a
+/// definition without it.
 pub const NON_MARATHON_FIELDS: [&str; 8] = [
     "upstreams",
     "shutdownDelaySeconds",
@@ -265,6 +268,7 @@ impl App {
         *self == other_with_own_settings
     }
 
+    /// Whether the app sets one of the fields that need `FEATURE_LEVEL_DISCOVERY`.
     pub(crate) fn uses_discovery_fields(&self) -> bool {
         !self.upstreams.is_empty() || self.shutdown_delay_seconds.is_some()
     }
@@ -324,7 +328,8 @@ impl App {
         if parameters.any(|it| it.key == "name") {
             Some("the agent names containers, as in Mesos; remove the Docker parameter 'name'")
         } else if self.tty && container.is_none_or(|it| it.r#type != Containerizer::Docker) {
-            // A Docker app with `tty` is launched, because Mesos' Docker containerizer ignores `tty_info`.
+            // A Docker app with `tty` gets no terminal either. It is launched nevertheless, as it is in Mesos, whose
+            // Docker containerizer ignores `tty_info`.
             Some("tasks get no terminal; remove 'tty'")
         } else if self.network_mode() != NetworkMode::Host && docker.is_none() {
             Some("only containers with an image get a network of their own; use the mode 'host'")

@@ -1,4 +1,14 @@
 //! Parsing of the JSON in a request into a complete, valid app definition.
+//!
+//! When a request creates or updates an app, `read` lays the request's fields over the earlier definition, if it is
+//! given one, then fills in defaults and validates the result.
+//!
+//! Regency's apps have fields that Marathon lacks, and responses normally hide them. Before an update is read,
+//! `with_non_marathon_fields` copies them from the stored app, since a Marathon client would otherwise remove them
+//! without knowing. There are two rules:
+//!
+//! - A field in `NON_MARATHON_FIELDS` is copied whenever the request omits it.
+//! - `autoscale` is copied only if the request sends back a response that hid it, so it is not in that list.
 
 use std::borrow::Cow;
 
@@ -40,7 +50,7 @@ pub(crate) fn read(
     for (key, value) in &given {
         merged[key] = value.clone();
     }
-    // An explicit null removes one of these fields. Only `body` still has its nulls.
+    // An explicit null removes a field that Marathon lacks. The nulls are looked up in `body`, since `given` has none.
     for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
         if let (Some(Value::Null), Some(fields)) = (body.get(field), merged.as_object_mut()) {
             fields.remove(field);
@@ -57,6 +67,7 @@ pub(crate) fn read(
         }
     }
     fill_defaults(&mut app, &merged);
+    // A short regular expression can compile to a megabyte, so those of one request share a memory budget.
     patterns.charge(&app.constraints, "/constraints")?;
     let mut violations = Violations::default();
     find_misspelt("", &merged, &json!(app), &mut violations);
@@ -139,10 +150,12 @@ pub(crate) fn with_non_marathon_fields<'a>(
     stored: Option<&App>,
 ) -> Cow<'a, Value> {
     let mut body = Cow::Borrowed(body);
-    // A client may send back an app that it has read from `/v2`. That response has `autoscale` only with
-    // `embed=condition`. If the client never saw the field, it is kept like the others.
+    // A user ends autoscaling by omitting `autoscale`. But a Marathon client that reads an app, edits it and sends it
+    // back omits the field only because it never saw it. Two fields that exist only in responses reveal that case:
+    // `versionInfo` is sent to all clients, and `condition` only to those that also receive Regency's own fields.
     let is_copy_of_response = body.get("versionInfo").is_some();
-    let was_autoscale_hidden = is_copy_of_response && body.get("condition").is_none();
+    let has_seen_regency_fields = body.get("condition").is_some();
+    let was_autoscale_hidden = is_copy_of_response && !has_seen_regency_fields;
     let has_hidden_fields = |app: &&App| {
         sets_non_marathon_field(app) || (was_autoscale_hidden && app.autoscale.is_some())
     };
@@ -161,8 +174,10 @@ pub(crate) fn with_non_marathon_fields<'a>(
     body
 }
 
-/// Whether an app sets any of [`NON_MARATHON_FIELDS`]. The two tests together cover that list.
+/// Whether an app sets any of [`NON_MARATHON_FIELDS`].
 fn sets_non_marathon_field(app: &App) -> bool {
+    // Each of these fields was introduced at one of two feature levels, so the checks for those levels cover the list.
+    // The first covers `upstreams` and `shutdownDelaySeconds`, and the second covers all the others.
     app.uses_discovery_fields() || app.first_field_needing_applications_level().is_some()
 }
 
@@ -180,8 +195,9 @@ fn health_capacity_for_stop_first_upgrade(app: &App) -> Option<f64> {
     }
 }
 
-/// Fills in the defaults that depend on other fields.
-fn fill_defaults(app: &mut App, given: &Value) {
+/// Fills in the defaults that depend on other fields. `merged` is the JSON from which `app` was read, and shows which
+/// fields were left out.
+fn fill_defaults(app: &mut App, merged: &Value) {
     app.cmd.take_if(|cmd| cmd.is_empty());
     app.user.take_if(|user| user.is_empty());
     if app.networks.is_empty() {
@@ -200,7 +216,7 @@ fn fill_defaults(app: &mut App, given: &Value) {
     for operator in app.constraints.iter_mut().filter_map(|it| it.get_mut(1)) {
         operator.make_ascii_uppercase();
     }
-    if given.get("upgradeStrategy").is_none()
+    if merged.get("upgradeStrategy").is_none()
         && let Some(minimum_health_capacity) = health_capacity_for_stop_first_upgrade(app)
     {
         app.upgrade_strategy = UpgradeStrategy {
@@ -208,7 +224,7 @@ fn fill_defaults(app: &mut App, given: &Value) {
             maximum_over_capacity: 0.0,
         };
     }
-    if app.has_persistent_volumes() && given.get("unreachableStrategy").is_none() {
+    if app.has_persistent_volumes() && merged.get("unreachableStrategy").is_none() {
         app.unreachable_strategy = UnreachableStrategy::After(UnreachableTimeouts {
             inactive_after_seconds: 3600,
             expunge_after_seconds: 7 * 24 * 3600,

@@ -37,6 +37,8 @@ pub static APP: LazyLock<FieldType> = LazyLock::new(|| {
     for path in IGNORED_FIELDS {
         app.insert(path, Any);
     }
+    // Unsupported fields are allowed while they are empty, so the schema must know them. `legacy::refuse_unsupported`
+    // checks their values. In its patterns, `/*` stands for each element of a list; paths in the schema omit that step.
     for (pattern, _) in legacy::UNSUPPORTED {
         app.insert(&pattern.replace("/*", ""), Any);
     }

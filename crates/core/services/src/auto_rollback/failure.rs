@@ -1,8 +1,11 @@
 //! The detection of a failed upgrade: its `beforeDeploy` failed, it was halted while it waited for its dependencies,
 //! its instances keep crashing, or it missed its deadline.
 //!
-//! The `config` of a version is the version that introduced its settings: an upgrade has its own, and scaling keeps
-//! that of the version before. A *gate* is a step before the new version replaces the old one, such as a canary.
+//! A user's change of an app makes a new version. The field `config` of a version is itself a version number: that of
+//! the version which introduced its settings. If version 2 upgrades an app and version 3 only scales it, both have
+//! `config` 2.
+//!
+//! A *gate* is a step before the new version replaces the old one, such as a canary.
 
 use regency_api::short_id;
 use regency_types::{ClusterTime, DurationMs, WallTime};
@@ -54,10 +57,8 @@ pub(super) fn failure_cause(
         Some(with_detail("kept failing", last_failure()))
     } else if is_late {
         let cause = format!("was not deployed within {seconds} s");
-        Some(with_detail(
-            &cause,
-            service.obstacle().or_else(last_failure),
-        ))
+        let why_too_few_serve = service.obstacle().or_else(last_failure);
+        Some(with_detail(&cause, why_too_few_serve))
     } else {
         None
     }
@@ -78,9 +79,12 @@ fn is_responsible_for_upgrade(
     service: &Service,
     newest: &Definition,
 ) -> bool {
+    // A deployment gives its own version number to the versions that it writes. So this holds if the deployment
+    // introduced the app's current settings.
     let began_upgrade = newest.config == deployment.version;
-    // A user may scale the app in the middle of an upgrade. The deployment that scales it continues the upgrade if it
-    // has no other app, or if it took this app over from another deployment before its instances served.
+    // A user may scale the app in the middle of an upgrade, which starts another deployment. A rollback undoes that
+    // whole deployment, so it answers for the upgrade in only two cases: it has no other app that the rollback would
+    // affect, or it took over the unfinished change of this app and inherited the version to roll back to.
     let may_continue_upgrade = deployment.changes.len() == 1 || change.is_takeover;
     began_upgrade || (may_continue_upgrade && is_scaled_upgrade(service, newest))
 }
@@ -91,8 +95,9 @@ fn is_scaled_upgrade(service: &Service, newest: &Definition) -> bool {
         .versions()
         .filter(|it| it.config != newest.config)
         .peekable();
-    // Example: version 2 upgrades version 1, and 3 scales it. Then `config` is 2, and the other version, 1, is older.
-    // If version 3 rolls back instead, `config` is 1, and the other version, 2, is newer.
+    // The current settings came from an upgrade if they were introduced after every version with other settings. If
+    // version 2 upgrades version 1 and version 3 scales it, `newest.config` is 2 and the other version, 1, is older. If
+    // version 3 rolls back instead, `newest.config` is 1 and the other version, 2, is newer.
     let was_upgraded = others_newest_first
         .peek()
         .is_some_and(|it| it.version < newest.config);

@@ -1,6 +1,10 @@
-//! The choice of one app's next number of instances, from its present load and the numbers that it needed recently.
+//! The autoscaler's choice of one app's *count*, its number of instances. The leader makes it in each round.
 //!
-//! An app grows immediately. It shrinks only to the highest count that was needed within `scaleDownDelaySeconds`.
+//! The *needed* count is what the present load calls for. The *wanted* count is the needed one, limited to one step up
+//! and to the bounds of the app's policy. For example, an app with 2 instances whose load needs 20 wants 6.
+//!
+//! An app grows to the wanted count immediately. It shrinks only to the highest count that was wanted within
+//! `scaleDownDelaySeconds`. A *hold* is a reason why the count does not follow the load.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +20,7 @@ use crate::app::{App, Autoscale};
 const TOLERANCE: f64 = 0.1;
 
 /// One step up may double the count, or add this many if that is more.
-const STEP_MIN: u32 = 4;
+const GROWTH_ALWAYS_ALLOWED: u32 = 4;
 
 /// The leader's memory of one app.
 #[derive(Debug, Default)]
@@ -57,11 +61,8 @@ impl AppHistory {
         })
     }
 
-    /// Returns the next count, and sets `self.hold`. The app does not shrink below `deployment_floor`: its running
-    /// instances during a deployment, and 0 otherwise.
-    ///
-    /// `count` is the present one, `needed` is what the load calls for, and `wanted` is `needed` limited to one step up
-    /// and to the policy's bounds. An app of 2 whose load needs 20 wants 6.
+    /// Returns the next count, and sets `self.hold`. The app does not shrink below `deployment_floor`, which is the
+    /// number of its running instances during a deployment, and 0 otherwise.
     pub(super) fn next_count(
         &mut self,
         app: &App,
@@ -75,8 +76,10 @@ impl AppHistory {
             needed_count(total / policy.target(app), count, load.n_instances)
         });
         let measurement_hold = measurement_hold(load);
-        let step_max = count.max(STEP_MIN);
+        let step_max = count.max(GROWTH_ALWAYS_ALLOWED);
         let wanted = policy.clamp_count(needed.min(count.saturating_add(step_max)));
+
+        // Remember the wanted count, and forget those that are older than the delay.
         let delay = DurationMs::from_secs(policy.scale_down_delay_seconds.into());
         self.last_wanted_at.retain(|_, at| now.since(*at) < delay);
         self.last_wanted_at.insert(wanted, now);
@@ -86,6 +89,7 @@ impl AppHistory {
             self.last_wanted_at.insert(count, now);
         }
 
+        // Choose the hold to report. A failed measurement takes precedence over having reached the maximum.
         let can_scale = policy.min < policy.max;
         let is_at_maximum = can_scale && needed > policy.max && wanted == policy.max;
         let is_unmeasured = matches!(measurement_hold, Some(ScalingHold::Unmeasured(_)));
@@ -99,6 +103,7 @@ impl AppHistory {
             None
         };
 
+        // A hold prevents only shrinking.
         if wanted >= count {
             return wanted;
         }
@@ -120,7 +125,7 @@ impl AppHistory {
         if deployment_floor >= count {
             return Some(ScalingHold::Deployment);
         }
-        // The delay runs from the last time at which at least the present count was needed.
+        // The delay runs from the last time at which at least the present count was wanted.
         let last_wanted = self
             .last_wanted_at
             .range(count..)
@@ -141,17 +146,18 @@ fn measurement_hold(load: Load) -> Option<ScalingHold> {
     }
 }
 
-/// The number of instances for a load. `targets` is the load divided by the target of one instance, and `n_sharing`
-/// instances carry it now. With 10 instances, `targets` from 9 to 11 keeps the `count`, and 11.2 gives 12.
-fn needed_count(targets: f64, count: u32, n_sharing: usize) -> u32 {
+/// The number of instances that a load needs. `load_in_instances` is the total load divided by the target load of one
+/// instance, and `n_loaded_instances` carry it now. With 10 instances, a load from 9 to 11 keeps the `count`, and 11.2
+/// gives 12.
+fn needed_count(load_in_instances: f64, count: u32, n_loaded_instances: usize) -> u32 {
     // The extra instances of a rolling update use something even when idle. That is no reason to grow.
-    let capacity = f64::from(count).max(n_sharing as f64);
+    let capacity = f64::from(count).max(n_loaded_instances as f64);
     let tolerated = f64::from(count) * (1.0 - TOLERANCE)..=capacity * (1.0 + TOLERANCE);
-    if tolerated.contains(&targets) {
+    if tolerated.contains(&load_in_instances) {
         count
     } else {
         // In floating point, 0.07 / 0.01 is slightly more than 7, and must not be rounded up to 8.
-        (targets * (1.0 - 1e-9)).ceil() as u32
+        (load_in_instances * (1.0 - 1e-9)).ceil() as u32
     }
 }
 
@@ -166,7 +172,7 @@ pub enum ScalingHold {
     WarmUp,
     /// A deployment runs.
     Deployment,
-    /// A higher count was needed less than the delay ago; the seconds that are left of it.
+    /// A higher count was wanted less than the delay ago; the seconds that are left of it.
     Delay(u64),
 }
 

@@ -35,8 +35,11 @@ pub(super) struct Load {
     pub(super) n_instances: usize,
     /// The reason why an instance could not be read after its warm-up, so that `total` may be too low.
     pub(super) failure: Option<String>,
-    /// The instances that do not serve, plus those that lack two usable readings. One instance may count as both: only
-    /// whether this is zero matters.
+    /// The number of signs that the app is still warming up, so that `total` may be too low. The autoscaler only checks
+    /// whether there is any.
+    ///
+    /// One sign is that an instance does not serve, and another that it lacks two usable readings. The same instance
+    /// can give both, so this is not a number of instances.
     pub(super) n_warming: usize,
 }
 

@@ -108,7 +108,9 @@ pub struct Autoscaler {
 }
 
 impl Autoscaler {
-    /// Decides one round. The writes are independent of each other; no request may be planned until they are committed.
+    /// Decides the instance count of each autoscaled app, and returns the writes that store the changes. The writes
+    /// are independent, so they may be committed in separate log entries. The caller must block requests that change
+    /// apps until they are committed; otherwise a request could replace an app whose count is being decided.
     pub fn round(
         &mut self,
         catalog: &Catalog,
@@ -142,6 +144,7 @@ impl Autoscaler {
                 .apps
                 .entry(service.id.clone())
                 .or_insert(old_histories.remove(&service.id).unwrap_or_default());
+            // An app whose query was changed during the measurement has no result, and waits for the next round.
             let Some(load) = history.current_load(service, policy, measurements, now) else {
                 continue;
             };
@@ -150,16 +153,17 @@ impl Autoscaler {
                 load: load.total,
                 count: app.instances,
             };
-            let count = history.next_count(app, policy, load, deployment_floor(service), now);
+            let new_count = history.next_count(app, policy, load, deployment_floor(service), now);
             add_sample(history, sample);
-            if count != app.instances
-                && let Some(load) = sample.load
+            // The sample has no load if the measurement failed, and then the count is not changed.
+            if new_count != app.instances
+                && let Some(total_load) = sample.load
             {
                 let decision = ScalingDecision {
                     at_ms: wall.0,
                     from: app.instances,
-                    to: count,
-                    load,
+                    to: new_count,
+                    load: total_load,
                     target: policy.target(app),
                 };
                 let scaled = scaled_count_after(service, definition, decision);

@@ -34,11 +34,11 @@ pub fn job_id(app: &PathId) -> String {
 /// The JSON that defines the job, as a client would send it. `None` if the app has no `beforeDeploy`.
 pub(super) fn body(definition: &Definition) -> Option<Value> {
     let app = &definition.app;
-    let step = app.before_deploy.as_ref()?;
-    let [cpus, mem, disk, _] = amounts(app, step);
+    let before_deploy = app.before_deploy.as_ref()?;
+    let [cpus, mem, disk, _gpus] = amounts(app, before_deploy);
     let mut run = json!({
-        "cmd": step.cmd,
-        "args": step.args,
+        "cmd": before_deploy.cmd,
+        "args": before_deploy.args,
         "cpus": cpus,
         "mem": mem,
         "disk": disk,
@@ -52,8 +52,8 @@ pub(super) fn body(definition: &Definition) -> Option<Value> {
         "volumes": volumes(app),
         "placement": {"constraints": constraints(definition)},
         "priority": PRIORITY,
-        "bid": step.bid,
-        "timeoutSeconds": step.timeout_seconds,
+        "bid": before_deploy.bid,
+        "timeoutSeconds": before_deploy.timeout_seconds,
         "taskKillGracePeriodSeconds": app.task_kill_grace_period_seconds,
         "removeAfterSeconds": LIFETIME_SECONDS,
     });
@@ -86,11 +86,11 @@ pub(crate) fn task_demand<'a>(
     default_roles: AcceptedRoles,
 ) -> Option<TaskDemand<'a>> {
     let app = &definition.app;
-    let step = app.before_deploy.as_ref()?;
+    let before_deploy = app.before_deploy.as_ref()?;
     let mut demand = shape::ignoring_other_instances(catalog, definition, default_roles)
         .needs
         .demand;
-    demand.amounts = amounts(app, step);
+    demand.amounts = amounts(app, before_deploy);
     demand.constraints = definition.selector_constraints();
     // A job has no `acceptedResourceRoles`.
     demand.accepted_roles = &[];
@@ -98,9 +98,9 @@ pub(crate) fn task_demand<'a>(
 }
 
 /// The cpus, mem, disk and gpus of the job's task.
-fn amounts(app: &App, step: &BeforeDeploy) -> [f64; 4] {
-    let cpus = step.cpus.unwrap_or(app.cpus.max(CPUS_MIN));
-    let mem = step.mem.unwrap_or(app.mem.max(MEM_MIB_MIN));
+fn amounts(app: &App, before_deploy: &BeforeDeploy) -> [f64; 4] {
+    let cpus = before_deploy.cpus.unwrap_or(app.cpus.max(CPUS_MIN));
+    let mem = before_deploy.mem.unwrap_or(app.mem.max(MEM_MIB_MIN));
     [cpus, mem, app.disk, 0.0]
 }
 
@@ -146,6 +146,7 @@ fn volumes(app: &App) -> Value {
 /// The app's constraints that select agents regardless of other tasks, converted from `[field, operator, value]` to the
 /// form of jobs. CLUSTER with a value means the same as IS.
 fn constraints(definition: &Definition) -> Value {
+    // Pairs each compiled constraint with the words from which it was compiled. Both lists have the same order.
     let all = definition
         .constraints()
         .unwrap_or_default()

@@ -19,7 +19,8 @@ use crate::document::DocumentKey;
 use crate::progress::BeforeDeployPhase;
 use crate::{Catalog, Error, PathId, Service};
 
-/// Most bytes that are stored of the cause of a failure. A request leaves enough of the app's document free for them.
+/// The length at which the cause of a failure is cut. The cause is stored in the app's document, where the request that
+/// defines the app leaves enough space for it.
 const CAUSE_BYTES_MAX: usize = 300;
 
 /// The writes that advance the phase of one app, or else clean up one job. `jobs` must not be older than `catalog`.
@@ -33,6 +34,7 @@ pub fn next_writes(
     if restore::awaits_agents(&catalog.state) {
         return None;
     }
+    // A cache, so that the waiting apps of a deployment are computed once and not for each of its apps.
     let mut waits_by_deployment = BTreeMap::new();
     for service in catalog
         .blocked_apps
@@ -65,7 +67,8 @@ fn next_clean_up(catalog: &Catalog, jobs: &dyn JobRunner) -> Option<Vec<Document
         .find(|writes| !writes.is_empty())
 }
 
-/// The writes that move an app to its next phase, if that is due.
+/// The writes that move an app to its next phase, or `None` if it stays in its current phase. If the command starts
+/// now, they include the writes that create its run.
 fn advance(
     catalog: &Catalog,
     service: &Service,
@@ -79,18 +82,21 @@ fn advance(
     let must_wait = || {
         let waits_for_dependencies =
             awaits_earlier_app || definition.progress.awaits_dependencies_since.is_some();
+        // An app is on hold until a user resolves a conflict, for example between a restored backup and what its agents
+        // run.
         waits_for_dependencies || service.hold_reason().is_some() || jobs.is_busy(&job)
     };
     let is_before_restore = |time: ClusterTime| {
         restore::restored_at(state).is_some_and(|restored_at| time <= restored_at)
     };
     let mut writes = Vec::new();
-    let next_phase = match definition.progress.before_deploy.as_ref()? {
+    // A success has no phase of its own: it is stored by clearing the phase.
+    const SUCCEEDED: Option<BeforeDeployPhase> = None;
+    let next_phase: Option<BeforeDeployPhase> = match definition.progress.before_deploy.as_ref()? {
         BeforeDeployPhase::Failed { .. } => return None,
         BeforeDeployPhase::Started { run, .. } => match jobs.status(&job, run) {
             RunStatus::Unfinished => return None,
-            // A success is stored by clearing the phase.
-            RunStatus::Succeeded => None,
+            RunStatus::Succeeded => SUCCEEDED,
             RunStatus::Failed(cause) => Some(failure(Some(run), &cause)),
         },
         BeforeDeployPhase::Due { since } if is_before_restore(*since) => Some(failure(
@@ -106,6 +112,7 @@ fn advance(
             };
             Some(match jobs.start(&order) {
                 Ok((run, job_writes)) => {
+                    // The run is created by the same log entry that stores `Started`.
                     writes = job_writes;
                     BeforeDeployPhase::Started { run, since: now }
                 }

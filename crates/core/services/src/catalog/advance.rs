@@ -1,7 +1,11 @@
 //! Incremental update of the [`Catalog`] from the differences between two states.
 //!
-//! Changed documents (the stored apps, groups and deployments) are applied first, then agents, then tasks, and last the
-//! timers of instances. A `Service` is all that is known of one app id.
+//! The catalog is the decoded and indexed view of all apps. It has one `Service` for each app id, with all that is
+//! known about that id. Changed documents (the stored apps, groups and deployments) are applied first, then agents,
+//! then tasks, and last the timers of instances.
+//!
+//! The catalog keeps two states: `newest_state` is the last one that it was given, and `state` is the last one that it
+//! indexed. They differ only in a cluster that has never used services, where indexing is skipped.
 
 use std::sync::Arc;
 
@@ -35,7 +39,7 @@ impl Catalog {
             && !may_have_orphans
             && state.documents(SERVICES_PREFIX).next().is_none();
         if has_nothing_to_index {
-            // Unlike `newest_state`, `self.state` stays behind, so the first app's difference includes all agents.
+            // `self.state` is not updated, so the first call that does index finds all agents in the difference.
             return;
         }
         let before = std::mem::replace(&mut self.state, state.clone());
@@ -43,10 +47,13 @@ impl Catalog {
         state
             .agents_since(&before)
             .for_each(|it| self.agent_changed(it));
+        // Record the failures and the use of volumes of the tasks that have completed since the earlier state.
         self.record_completed(&before, state);
         state
             .tasks_since(&before)
             .for_each(|it| self.task_changed(it));
+        // Mark the instances that have now run long enough to serve, and stop listing those that have been unreachable
+        // for too long.
         self.end_warm_ups();
         self.expunge_due_instances(state.now());
     }
@@ -63,13 +70,16 @@ impl Catalog {
         }
     }
 
-    /// Changes a service, which exists as long as anything is known of it.
+    /// Applies `change` to a service, which is created if necessary, and keeps the catalog consistent with the result.
+    /// It clears the service's cached values, forgets a failure that no longer applies, and removes the service if
+    /// nothing is known of it any more.
     pub(super) fn edit_service(&mut self, id: &PathId, change: impl FnOnce(&mut Service)) {
         let entry = self.services.entry(id.clone());
         let service = Arc::make_mut(entry.or_insert_with(|| Arc::new(Service::new(id.clone()))));
         service.cache = ServiceCache::default();
         change(service);
-        // The last failure is forgotten if the app has no definition, or was created again since.
+        // The change may have deleted the app, or created a new app with the same id. The last failure then belongs to
+        // an app that no longer exists.
         let created = service.definition().map(|it| it.created);
         if let Some(failed) = &service.last_failure
             && created.is_none_or(|created| failed.version() < created)
@@ -80,13 +90,15 @@ impl Catalog {
             self.services.remove(id);
             self.edits.remove(id);
         } else {
-            // Each token is unique, so comparing the tokens of two catalogs finds the changed services.
+            // `default` allocates a new token, which equals only its own clones. `apps_changed_since` finds the changed
+            // services by comparing the tokens of two catalogs.
             self.edits.insert(id.clone(), EditToken::default());
         }
     }
 
     fn agent_changed(&mut self, change: Difference<'_, Agent>) {
         self.hosts.update(change);
+        // An app with `everyAgent` keeps a set of the agents that it should run on. This agent may join or leave it.
         self.update_target_agent(change);
         let Difference { before, after } = change;
         // Each instance records whether its agent is being drained.

@@ -1,6 +1,12 @@
-//! The update of the catalog for a changed document: a stored version of an app, a group, a deployment or the like.
+//! The update of the catalog when a document in the replicated state is written or removed.
 //!
-//! A `Service` is all that the catalog knows of one app id.
+//! A *document* is a stored value, such as one version of an app, a group or a deployment. The *catalog* keeps these
+//! documents in parsed form, with one `Service` for each app id. It also has indexes that follow from them and are
+//! updated here: the service ports in use, the *names* of each app (its host names, routes and virtual IPs), and the
+//! deployment that locks each app.
+//!
+//! A new version of an app may have to wait at a *gate*: for the apps that it depends on, for its `beforeDeploy`
+//! command, or for the promotion of its canary.
 
 use std::sync::Arc;
 
@@ -36,17 +42,20 @@ impl Catalog {
                 });
                 self.version_changed(&id, version, revision);
             }
+            // The ledger lists the app's persistent volumes.
             Some(DocumentKey::Volumes(id)) => {
                 let ledger = self.decode_or_note_error(document).unwrap_or_default();
                 self.edit_service(&id, |service| service.ledger = ledger);
             }
             Some(DocumentKey::Review(id)) => {
-                // A review compares a restored app with what runs. A damaged one holds the app until it is released.
+                // After a restore from a backup, a review records whether the app matches what the agents run. If the
+                // review is unreadable, no instance of the app is launched or killed until a user decides.
                 let review = self
                     .decode_or_note_error(document)
                     .or_else(|| document.map(|_| RestoreReview::unreadable()));
                 self.edit_service(&id, |service| service.review = review.map(Arc::new));
             }
+            // The number of instances that the autoscaler has chosen.
             Some(DocumentKey::Count(id)) => {
                 let count = self.decode_or_note_error(document);
                 self.edit_service(&id, |service| {
@@ -85,7 +94,7 @@ impl Catalog {
         }
     }
 
-    /// Stores or removes one version of an app, and updates the indexes that follow its newest.
+    /// Stores or removes one version of an app, and updates the indexes that depend on its newest version.
     fn version_changed(&mut self, id: &PathId, version: Version, revision: Option<Revision>) {
         for port in self.service_ports_of(id) {
             self.service_ports.remove(port);
@@ -96,15 +105,16 @@ impl Catalog {
         });
         self.service_ports.reserve(&self.service_ports_of(id));
         self.recompute_target_agents(id);
-        if self
+        let must_wait_to_start = self
             .definition(id)
-            .is_some_and(|it| it.awaits_dependencies_or_before_deploy())
-        {
+            .is_some_and(|newest| newest.awaits_dependencies_or_before_deploy());
+        if must_wait_to_start {
             self.blocked_apps.insert(id.clone());
         } else {
             self.blocked_apps.remove(id);
         }
         self.update_names(id, version);
+        // The new definition may change how long the app's unreachable instances stay listed.
         self.refresh_absent_instances(id);
     }
 
@@ -118,12 +128,17 @@ impl Catalog {
         }
         // While the newest version waits at a gate, as for a dependency, an older version serves and keeps its names.
         let service = self.services.get(id);
-        match service.and_then(|it| it.version(it.version_serving_during_gate()?)) {
+        let serving_definition = service.and_then(|service| {
+            let serving_version = service.version_serving_during_gate()?;
+            service.version(serving_version)
+        });
+        match serving_definition {
             Some(old) => old.claim_names(&mut self.names_behind_gates),
             None => self.names_behind_gates.remove(id.as_str()),
         }
     }
 
+    /// Unlocks those apps of a deployment that are still locked under its `id`.
     fn unlock_apps(&mut self, id: &str, deployment: &Deployment) {
         for change in &deployment.changes {
             // The app may already be locked by a later deployment, whose document was read first.
@@ -146,6 +161,7 @@ impl Catalog {
         }
         let Some(deployment) = deployment else { return };
         if deployment.end.is_none() {
+            // `own_changes` omits the apps that a later deployment has taken over or that this one has released.
             for change in deployment.own_changes() {
                 self.edit_service(&change.app, |service| {
                     service.deployment = Some(id.clone());

@@ -1,7 +1,13 @@
 //! The update of the catalog's instances from the tasks in the replicated state.
 //!
-//! Each instance is stored twice: by its task id, and in the `Service` of its app. An instance is *expunged* once its
-//! agent has been unreachable for the app's `expungeAfterSeconds`.
+//! An *instance* is a task of an app. The catalog stores each instance twice: by its task id, and in the `Service` of
+//! its app. When an instance ends, the `Service` also records its failure and the last use of its volumes.
+//!
+//! The catalog keeps three indexes of the times at which instances change:
+//!
+//! * `warm_up_ends`: a new instance has run for its minimum uptime.
+//! * `kill_signal_times`: the shutdown delay of an instance ends, and it gets the signal to stop.
+//! * `expunge_times`: an instance has been unreachable for `expungeAfterSeconds`, and is *expunged* (no longer listed).
 
 use std::sync::Arc;
 
@@ -14,12 +20,15 @@ use super::Catalog;
 use crate::{Instance, PathId, Service};
 
 impl Catalog {
+    /// Updates the instance and the indexes for a task that was added, changed or removed. Tasks of other frameworks
+    /// are ignored.
     pub(super) fn task_changed(&mut self, Difference { before, after }: Difference<'_, Task>) {
         let key = after.or(before).map(|task| &task.key);
         let Some(key) = key.filter(|key| framework::SERVICES.has_id(key.framework.as_str())) else {
             return;
         };
-        if after.is_some_and(|task| task.unacked.is_some()) {
+        let has_unacknowledged_update = after.is_some_and(|task| task.unacked.is_some());
+        if has_unacknowledged_update {
             self.unacknowledged.insert(key.clone());
         } else {
             self.unacknowledged.remove(key);
@@ -31,6 +40,8 @@ impl Catalog {
         if let Some(due) = after.and_then(|task| task.signal_at()) {
             self.kill_signal_times.insert((due, id.clone()));
         }
+        // `put_instance` adds the new end of the warm-up, if there is one. An old expunge time can stay in its index:
+        // when it is due, the instance is only refreshed.
         if let Some(end) = self.instances.get(id).and_then(|it| it.warm_up_end()) {
             self.warm_up_ends.remove(&(end, id.clone()));
         }
@@ -44,6 +55,7 @@ impl Catalog {
     /// Stores an instance in the catalog and in its service, and schedules its changes that come with time.
     pub(super) fn put_instance(&mut self, instance: Arc<Instance>) {
         let id = instance.id().clone();
+        // New app versions must be later than all launched versions, including those that a restored backup lacks.
         self.newest_launched = self.newest_launched.max(instance.version());
         if let Some(due) = self.expunge_time(&instance)
             && !instance.is_expunged
@@ -105,9 +117,15 @@ impl Catalog {
 
     /// Refreshes an app's unreachable and ended instances. A new definition may change when the former are expunged.
     pub(super) fn refresh_absent_instances(&mut self, id: &PathId) {
-        let has_absent =
+        // `instances` also has the unreachable and ended ones. Comparing the counts saves a walk over all of them.
+        let has_unreachable_or_ended =
             |service: &&Arc<Service>| service.counts().live_and_reachable < service.instances.len();
-        let Some(service) = self.services.get(id).filter(has_absent).cloned() else {
+        let Some(service) = self
+            .services
+            .get(id)
+            .filter(has_unreachable_or_ended)
+            .cloned()
+        else {
             return;
         };
         for instance in service
@@ -147,17 +165,22 @@ impl Catalog {
 
 /// Records the last use of an ended instance's volumes, and its failure, if it failed.
 fn record_end(service: &mut Service, ended: &Arc<Instance>) {
-    if let Some(set) = service.volumes_of(ended.id()).cloned() {
-        // `note_end` also forgets the earlier instances whose volumes no longer exist.
-        let has_volumes = |instance_id: &str| {
-            let key = (set.role.clone(), instance_id.to_owned());
+    // An app that was scaled down has more volumes than instances, and those used last have its current data. So
+    // `use_order` records the order in which instances stopped using their volumes.
+    if let Some(volume_set) = service.volumes_of(ended.id()).cloned() {
+        // Volumes are stored by role and instance. `note_end` also forgets the instances whose volumes are gone.
+        let still_has_volumes = |instance_id: &str| {
+            let key = (volume_set.role.clone(), instance_id.to_owned());
             service.volumes.contains_key(&key)
         };
-        service.use_order.note_end(ended, has_volumes);
+        service.use_order.note_end(ended, still_has_volumes);
     }
+    // Users see the last failure whatever its cause, even if the instance was lost with its agent.
     if ended.has_failed() {
         service.last_failure = Some(Arc::clone(ended));
     }
+    // Only crashes count towards a crash loop: the instance exited by itself, even with success, or was killed by its
+    // health check.
     let newest_config = service.definition().map(|it| it.config);
     if ended.has_crashed() && newest_config == Some(ended.labels.config) {
         service.failures.add(ended);

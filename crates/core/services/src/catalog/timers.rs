@@ -26,8 +26,8 @@ impl Catalog {
         }
     }
 
-    /// The next entry of `warm_up_ends` to remove. Only two need a look: the earliest is the first to be over, and the
-    /// latest shows whether the clock went back.
+    /// Returns an entry of `warm_up_ends` whose warm-up is over. Normally that is the earliest entry. But a warm-up
+    /// also ends if the clock has gone far back (see `is_warm_up_over`), so the latest entry is checked too.
     fn due_warm_up(&self) -> Option<(WallTime, TaskId)> {
         let earliest_and_latest = [self.warm_up_ends.get_min(), self.warm_up_ends.get_max()];
         earliest_and_latest
@@ -58,6 +58,7 @@ impl Catalog {
             .is_some_and(|(due, _)| *due <= now)
             && let Some((_, id)) = self.expunge_times.remove_min()
         {
+            // The refresh derives `is_expunged` from the current time, and so expunges the instance.
             self.refresh_instance(&id);
         }
     }

@@ -76,29 +76,31 @@ impl AppChange {
             return true;
         };
         let counts = service.counts();
-        let Some(after) = service.definition() else {
-            // The app is deleted. A deletion stops only instances of earlier versions; any others stay as orphans.
+        let Some(newest) = service.definition() else {
+            // The app is deleted, which stops the instances of all versions that are older than the deletion. Any other
+            // instances are orphans, such as those of a version that a restored backup lacks. Orphans keep running, so
+            // the deletion is done when only they are left.
             let n_orphans = service
                 .orphans()
                 .filter(|it| it.is_live_and_reachable())
                 .count();
             return counts.live_and_reachable == n_orphans;
         };
-        let wanted = after.app.instances as usize;
+        let wanted = newest.app.instances as usize;
         // Scaling to zero starts no instance, so it need not wait for a gate.
         let is_suspension = self.action == Action::Scale && wanted == 0;
-        if after.progress.is_at_gate() && !is_suspension {
+        if newest.progress.is_at_gate() && !is_suspension {
             return false;
         }
-        if after.app.every_agent {
-            return service.serves_where_it_fits(catalog, after);
+        if newest.app.every_agent {
+            return service.serves_where_it_fits(catalog, newest);
         }
         let before = self.before.and_then(|version| service.version(version));
         // Scaling a failing app down does not wait for the remaining instances to become healthy. A takeover does
         // wait, because it also has to finish the earlier change.
         let only_scales_down = self.action == Action::Scale
             && !self.is_takeover
-            && before.is_some_and(|it| it.app.instances > after.app.instances);
+            && before.is_some_and(|it| it.app.instances > newest.app.instances);
         counts.live_and_reachable <= wanted && (only_scales_down || counts.up_to_date == wanted)
     }
 }

@@ -1,7 +1,12 @@
-//! The part of apps in discovery: their names and routes, their upstreams, and what is wrong with these.
+//! Service discovery for apps: how clients find an app, and how an app finds the apps that it calls.
 //!
-//! By its id and labels an app asks for DNS names, virtual IPs (VIPs) and the *routes* of a proxy. Its *publication*
-//! is those that it gets, and the reasons for the others. An *upstream* is a port of another app that it calls.
+//! Through its id and labels, an app requests DNS names, virtual IPs (VIPs) and the *routes* of a reverse proxy. Its
+//! *publication* lists those that are published, and explains in its field `problems` why the others are not. An
+//! *upstream* is a port of another app that the app calls.
+//!
+//! This file reports *faults*, which are messages about an unpublished name or an upstream that leads nowhere. The
+//! author of an app gets them as *warnings*, together with advice. Operators get a summary of them as a `Problem`, an
+//! entry in the cluster's status that names a runbook.
 
 mod names;
 mod port_changes;
@@ -47,8 +52,9 @@ impl Catalog {
             let id = service.id.as_str();
             let upstream_faults = self.app_upstream_faults(definition, rights);
             problems.extend(summarize_faults(UPSTREAM_RUNBOOK, id, &upstream_faults));
-            // `names` records which host names and routes the app was granted. A definition from an earlier release lacks
-            // it, and its labels may be meant for another tool. These are reported only if the cluster runs discovery.
+            // `names` records which host names and routes the app was granted. A definition from an earlier release
+            // lacks it, and its labels may be meant for another tool. The faults of such a definition are therefore
+            // reported only if the cluster runs discovery.
             if definition.names.is_some() || has_discovery {
                 let route_faults = self.publication(definition, rights.has_acls()).problems;
                 problems.extend(summarize_faults(ROUTE_RUNBOOK, id, &route_faults));
@@ -57,6 +63,7 @@ impl Catalog {
         problems
     }
 
+    /// Whether any agent reports that `regency discovery` runs on its machine.
     fn has_discovery(&self) -> bool {
         self.state.agents().any(|agent| agent.spec.has_discovery())
     }

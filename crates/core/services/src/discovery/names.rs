@@ -2,6 +2,10 @@
 //!
 //! Names are host names, virtual IPs (VIPs) and the routes of a proxy. Their *owner* is the role and user of an app.
 //! A name that already has another owner is *withheld* from the app that claims it later.
+//!
+//! Two records decide what is published. `Definition::names` is the `NameGrant` that is stored with one version of an
+//! app. `Catalog::names` is the *registry*, an index in memory of the claims of the newest versions of all apps. Its
+//! method `publish` changes nothing; it computes which names an app gets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +28,8 @@ pub(crate) struct NameGrant {
     /// The principal that wrote its routes; `None` in a cluster without ACLs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) author: Option<String>,
-    /// Whether the ACLs let that principal publish any route. Without ACLs everyone may.
+    /// Whether the ACLs let that principal publish *unrestricted* routes, which can reach beyond the hosts and
+    /// instances of the app's owner. Without ACLs everyone may.
     pub(crate) may_route_all: bool,
 }
 
@@ -46,8 +51,10 @@ impl App {
         })
     }
 
-    /// Whether it has the same routes and owner as `other`, so that it may keep the grant of `other`. Service ports
-    /// are compared too, since one may name an entry point of Traefik; only ports added at the end are ignored.
+    /// Whether this app has the same routes and owner as `other`, so that it may keep the grant of `other`.
+    ///
+    /// Service ports are compared too, because a service port can determine on which listener of the proxy a route
+    /// receives traffic. Only ports that were added at the end are ignored.
     pub(crate) fn has_routes_of(&self, other: &Self) -> bool {
         let service_ports =
             |app: &Self| Vec::from_iter(app.ports().iter().map(|port| port.service));
@@ -65,6 +72,7 @@ impl App {
 }
 
 impl Definition {
+    /// Enters the names that this version requests in `registry`, along with those that its grant withholds.
     pub(crate) fn claim_names(&self, registry: &mut NameRegistry) {
         let app = &self.app;
         let withheld = self.names.clone().unwrap_or_default().withheld;
@@ -82,7 +90,8 @@ impl Catalog {
     /// other app has taken since.
     #[must_use]
     pub fn publication(&self, definition: &Definition, has_acls: bool) -> Publication {
-        let may_route_all = definition.names.as_ref().is_some_and(|it| it.may_route_all);
+        let grant = definition.names.as_ref();
+        let may_route_all = grant.is_some_and(|it| it.may_route_all);
         let app = &definition.app;
         let id = app.id.as_str();
         let is_unrestricted = may_route_all || !has_acls;

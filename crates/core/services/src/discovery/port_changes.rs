@@ -27,12 +27,18 @@ impl Catalog {
         for earlier in other_running_versions(service, definition) {
             let routing = app.routing();
             let earlier_routing = earlier.app.routing();
+            // If a route changes from HTTP to HTTPS, for example, the proxy also uses HTTPS for the old instances,
+            // which still expect HTTP.
             if routing.changes_scheme(&earlier_routing) {
                 warnings.insert(NEW_SCHEME.to_owned());
             }
+            // A VIP belongs to the role and user of its app. Once the role has changed, the VIP no longer leads to the
+            // old instances.
             if earlier.app.role != app.role && self.publishes_vips(definition) {
                 warnings.insert(NEW_ROLE.to_owned());
             }
+            // An unnamed port is identified by its index. If a route moves from port 0 to port 1, the proxy also sends
+            // its requests to port 1 of the old instances, which expect them at port 0.
             if let Some((old, new)) = routing.moved_port(&earlier_routing) {
                 warnings.insert(format!(
                     "a route moves from the unnamed port {old} to port {new}, at which the old instances get its requests too; \
@@ -76,5 +82,6 @@ fn other_running_versions<'a>(
     let mut configs = BTreeSet::from_iter(service.instances().map(|it| it.labels.config));
     configs.remove(&definition.config);
     let newest_first = service.versions();
+    // `remove` returns true only the first time for each configuration, which selects its newest version.
     newest_first.filter(move |version| configs.remove(&version.config))
 }

@@ -1,7 +1,13 @@
-//! Apps as the users and the targets of upstreams: warnings about broken ones, and the former names of renamed ports.
+//! Queries that service discovery makes about the ports of apps and about their callers.
 //!
-//! An *upstream* is a named port of an app, its *target*, that another app or a job calls. It is *bound* when it has
-//! been given a stable port, which is tied to the target's role. A *fault* is a reason why it leads nowhere.
+//! An *upstream* is a named port of one app, the *target*, that another app or a job calls. The caller reaches it
+//! through a stable port number that the masters allocate and tie to the target's role. An upstream that has this
+//! number is *bound*. The masters use this file for three purposes:
+//!
+//! * To allocate and free stable ports, they look up the role of a target and the upstreams that are still in use.
+//! * To warn users, they describe each *fault*: a reason why an upstream leads nowhere.
+//! * To keep routing a virtual IP to old instances while an upgrade renames a port, they look up the port's former
+//!   names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +29,7 @@ impl Catalog {
         Some(&self.definition(&PathId::new(app).ok()?)?.app)
     }
 
-    /// The upstreams of all kept versions and all instances.
+    /// The upstreams of all stored versions of apps and of all instances. Their stable ports must stay allocated.
     pub fn upstreams_in_use(&self) -> impl Iterator<Item = &BoundUpstream> {
         let versions = self
             .services
@@ -101,8 +107,9 @@ impl Catalog {
         };
         let names: Vec<String> = target.tcp_ports().into_keys().collect();
         if !names.contains(&upstream.port_name) {
-            let lists_ports = !names.is_empty() && rights.may_view(Some(&target.run_as()));
-            if !lists_ports {
+            // The message lists the ports that the target does have, but only for a user who may view the target.
+            let may_list_ports = !names.is_empty() && rights.may_view(Some(&target.run_as()));
+            if !may_list_ports {
                 return Some("that app has no such TCP port".to_owned());
             }
             let names = names.join(", ");
@@ -110,6 +117,8 @@ impl Catalog {
                 "that app has no such TCP port; it has {names:.200}"
             ));
         }
+        // The remaining faults are found in the stored record of the stable port. If there is no readable record, no
+        // fault is reported here.
         let record = PortRecord::read(&self.newest_state, upstream.port)?;
         if record.is_contested {
             return Some(format!(

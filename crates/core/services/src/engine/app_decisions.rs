@@ -1,7 +1,12 @@
-//! The first half of a round of the service engine: the decisions on each app that is not as it should be.
+//! The decisions of the service engine on each app that is not as it should be. The engine makes them at the start of
+//! each round, before it answers offers.
 //!
-//! They yield kills, and a `Demand` for the instances that an app lacks. An app whose stored documents are outdated
-//! gets only the writes that update them; its kills and launches wait for a later round.
+//! The decisions yield kills, and a `Demand` for the instances that an app lacks. Demands go into the engine's queue,
+//! where the planner reads them to find resources. The decisions follow the *directives*: the instructions of running
+//! deployments, such as which tasks to kill and which apps must wait for their dependencies.
+//!
+//! An app whose stored documents are outdated gets only the writes that update them; its kills and launches wait for a
+//! later round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,6 +85,7 @@ impl Engine {
     ) -> Vec<Call> {
         // If this function panics, `current_app` tells which app later rounds must skip.
         self.current_app = Some(service.id.clone());
+        // The time for which this master has led is counted from the first round of its engine.
         let leadership_ms = self.first_round.map_or(0, |it| inputs.now.since(it).0);
         let has_trusted_status =
             |instance: &Instance| can_trust_status(inputs, instance, leadership_ms);
@@ -90,18 +96,20 @@ impl Engine {
             has_trusted_status: &has_trusted_status,
         };
         let decision = reconciler.decide();
-        // During an upgrade, `fallback` is a second demand, which replaces ended instances by the old version.
+        // Complete each demand with what the engine remembers from earlier rounds. During an upgrade, `fallback` is a
+        // second demand, which replaces ended instances by the old version.
         for mut demand in [decision.demand, decision.fallback].into_iter().flatten() {
             let previous_demand = earlier_queue.get(&demand.owner());
+            // A demand that was already queued keeps the time at which it began to wait.
             demand.since = previous_demand.map_or(inputs.wall, |it| it.since);
             // After failed launches, the app waits for its backoff, and prefers another agent than that of the failure.
             demand.hold = demand
                 .hold
                 .or_else(|| self.backoffs.hold(&demand.definition, inputs.now));
             demand.failed_on = self.backoffs.failed_on(&demand.definition);
+            // Vacancies are the resources of ending instances. The planner keeps them for the successors, so a demand
+            // with vacancies is queued even if nothing is to launch yet.
             demand.add_vacancies(inputs, directives, service, previous_demand);
-            // Vacancies are the resources of ending instances. The planner keeps them for the successors, even if
-            // none is to launch yet.
             if demand.n_wanted() > 0 || !demand.vacancies.is_empty() {
                 self.queue.insert(demand.owner(), demand);
             }

@@ -1,7 +1,8 @@
-//! The apps that a round must look at, so that it costs nothing for those that are as they should be.
+//! An index of the apps that need work, which lets the service engine skip all other apps.
 //!
-//! A *round* is one pass of the service engine. Each change of an app is stored as a *version* in the document *store*,
-//! which keeps up to `versions_max` of them, and fewer when it is nearly full.
+//! The engine updates the index in each *round*, which is one pass over its work. A `Service` is all that it knows
+//! about one app. Each change of an app is stored as a *version* in the document *store*, which keeps up to
+//! `versions_max` versions of each app, and fewer when it is nearly full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use crate::{Catalog, PathId, Service, Version};
 /// Sets of apps, kept up to date from the changes of the catalog, which is the engine's view of the replicated state.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct AppIndex {
-    /// Apps that lack instances, have others than they should, have idle volumes, or whose documents may need an update.
+    /// Apps with missing, surplus or outdated instances, an unfinished upgrade, idle volumes, or stored documents that
+    /// may need an update.
     pub(super) unsettled: BTreeSet<PathId>,
     /// Apps with more versions than are kept.
     pub(super) expiring: BTreeSet<PathId>,

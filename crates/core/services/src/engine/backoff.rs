@@ -40,8 +40,8 @@ impl Backoffs {
         self.launched.insert(task, definition);
     }
 
-    /// Counts the failures since the last round. `unsettled` are the apps that may need work; no other has an ended
-    /// instance.
+    /// Counts the failures since the service engine's last round. `unsettled` are the apps for which the engine may
+    /// have work in this round. They include every app with an ended instance, so the other apps need not be searched.
     pub(super) fn count_new_failures(
         &mut self,
         catalog: &Catalog,
@@ -54,6 +54,7 @@ impl Backoffs {
             .retain(|task| catalog.instances.contains_key(task));
         self.count_refused_launches(framework, now);
         for service in unsettled {
+            // This check only saves a pass over the instances of an app when all of them are live.
             let may_have_ended_instances =
                 service.counts().live_and_reachable < service.instances.len();
             if may_have_ended_instances {
@@ -88,6 +89,8 @@ impl Backoffs {
             .values()
             .filter(|it| it.has_failed() || it.state() == TaskState::Finished);
         for instance in ended {
+            // Only a limited history of versions is kept. If the instance's configuration is no longer in it, that
+            // configuration is not launched again and needs no delay.
             let Some(definition) = service
                 .versions()
                 .find(|it| it.config == instance.labels.config)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use regency_state::{DocumentWrite, bounds};
-use regency_types::{BatchLimit, split_into_batches};
+use regency_types::{BATCH_BYTES_MAX, BatchLimit, split_into_batches};
 use regency_workload::document;
 
 use super::app_index::AppIndex;
@@ -23,27 +23,35 @@ pub(super) fn add_writes(inputs: RoundInputs<'_>, index: &AppIndex, round: &mut 
         .running_deployments()
         .flat_map(Deployment::successors)
         .collect();
-    let deployments = catalog
+    let deployment_writes = catalog
         .deployments
         .values()
         .filter_map(|deployment| deployment_write(inputs, deployment, &successors));
     let mut versions = Vec::from_iter(expired_versions(inputs, index));
+    // The document store is "tight" when more than three quarters of it are used. If no version has expired then, old
+    // versions are removed early to make room.
     if versions.is_empty() && catalog.store_usage().is_tight(catalog.store_capacity()) {
         versions = versions_pruned_for_room(inputs, index);
         round.prunes_for_room = !versions.is_empty();
     }
-    let versions = versions
+    let version_removals = versions
         .into_iter()
         .map(|(version, id)| DocumentKey::App(id.clone(), version).remove(state));
-    // An entry is limited in its number of writes (`FIRST` has the limits of the oldest feature level with documents),
-    // and then in bytes.
+
+    // A log entry is limited both in its number of writes and in bytes. First cut the list to the number that every
+    // feature level accepts (`FIRST`). The cleanup comes last, so it is the first to be left out.
     let all: Vec<_> = std::mem::take(&mut round.writes)
         .into_iter()
-        .chain(deployments)
-        .chain(versions)
+        .chain(deployment_writes)
+        .chain(version_removals)
         .take(bounds::DocumentLimits::FIRST.writes)
         .collect();
-    let first_batch = split_into_batches(all, BatchLimit::for_items(usize::MAX), document::size)
+    // Then keep as many of those writes as fit into the bytes of one batch.
+    let byte_limit = BatchLimit {
+        items: usize::MAX,
+        bytes: BATCH_BYTES_MAX,
+    };
+    let first_batch = split_into_batches(all, byte_limit, document::size)
         .into_iter()
         .next();
     round.writes = first_batch.unwrap_or_default();

@@ -3,8 +3,9 @@
 //! The engine makes its demands again in each round. The planner reads them, finds resources (*room*) on agents, and has
 //! those offered to the app.
 //!
-//! Its numbers narrow step by step. Take an app that lacks 5 instances, whose upgrade strategy allows 3 more to exist,
-//! and that is in a backoff:
+//! Not every missing instance can be launched right away, so a demand has several counts. In the table, each count is a
+//! part of the one above it. The example is an app that lacks 5 instances, whose upgrade strategy allows only 3 more to
+//! exist, and that is backing off after a failure:
 //!
 //! | number | value | meaning |
 //! |---|---|---|
@@ -13,7 +14,7 @@
 //! | `n_launchable()` | 3 | those that are launched on offers which the app already has |
 //! | `n_requested()` | 0 | those for which it asks for new offers; 3 once the backoff ends |
 //!
-//! Users and the scaler see `n_wanted()`, which is 3 here.
+//! The number that is reported to users and to the scaler is `n_wanted()`. It normally equals `count`.
 
 use std::sync::Arc;
 
@@ -28,9 +29,12 @@ use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Version};
 /// Instances that an app lacks.
 #[derive(Debug, Clone)]
 pub struct Demand {
+    // What to launch, and when.
     /// The definition to launch.
     pub definition: Arc<Definition>,
-    /// The number of instances to launch now, unless there is a hold.
+    /// The number of instances that the app lacks, including those that must wait for the end of others.
+    pub(super) n_lacking: usize,
+    /// The number of lacking instances that need not wait for the end of another. A `hold` may still delay them.
     pub count: usize,
     /// Since when this leader has seen the app lack instances.
     pub since: WallTime,
@@ -39,33 +43,39 @@ pub struct Demand {
     /// Whether it replaces ended instances with the old version, during an upgrade whose new version cannot take over
     /// yet. The app may have a second demand, for the new version.
     pub is_fallback: bool,
-    /// The instances whose resources go to this demand when they end.
-    pub(super) inherits_resources_of: InstanceScope,
+    /// Whether it launches and stops nothing in this round, because the engine's writes about the app must be
+    /// committed first.
+    pub(super) awaits_document_writes: bool,
+    /// The number of the cluster's latest launch when the instances were counted. Later launches reduce the demand.
+    pub(super) generation_when_counted: Generation,
+
+    // Where the new instances may run.
     /// With `everyAgent`, the agents that it is for.
     pub(super) only_on_agents: Option<OrdSet<AgentId>>,
     /// The default for apps that set no `acceptedResourceRoles`.
     pub(crate) default_roles: AcceptedRoles,
+    /// The agent on which an instance of the app last failed.
+    pub(super) failed_on: Option<AgentId>,
+    /// A hash that changes with what an instance needs of an agent.
+    pub(super) shape_digest: u128,
+
+    // The instances that they replace.
+    /// The instances whose resources go to this demand when they end.
+    pub(super) inherits_resources_of: InstanceScope,
+    /// The tasks that are already being killed or have just ended. The planner keeps their resources for their
+    /// successors.
+    pub(super) vacancies: Vec<Vacancy>,
+    /// An instance that is to be replaced but, unlike those in `vacancies`, still serves. It is stopped as soon as its
+    /// successor has room.
+    pub(crate) predecessor: Option<Arc<Task>>,
+
+    // Their persistent volumes.
     /// The unused persistent volumes that instances return to.
     pub(crate) idle_volumes: Vec<Arc<VolumeSet>>,
     /// The number of instances that may get new volumes.
     pub(crate) n_new_volumes: usize,
-    /// The volumes of the instances that are stopping, or will.
+    /// The volumes that the tasks in `vacancies` and the `predecessor` will leave to their successors.
     pub(super) returning_volumes: Vec<Arc<VolumeSet>>,
-    /// The number of instances that the app lacks, including those that must wait for the end of others.
-    pub(super) n_lacking: usize,
-    /// The ending tasks whose resources the planner keeps for their successors.
-    pub(super) vacancies: Vec<Vacancy>,
-    /// The serving instance that is stopped as soon as its successor has room.
-    pub(crate) predecessor: Option<Arc<Task>>,
-    /// The agent on which an instance of the app last failed.
-    pub(super) failed_on: Option<AgentId>,
-    /// Whether it launches and stops nothing in this round, because the engine's writes about the app must be
-    /// committed first.
-    pub(super) awaits_document_writes: bool,
-    /// A hash that changes with what an instance needs of an agent.
-    pub(super) shape_digest: u128,
-    /// The number of the cluster's latest launch when the instances were counted. Later launches reduce the demand.
-    pub(super) generation_when_counted: Generation,
 }
 
 impl Demand {

@@ -2,6 +2,9 @@
 //!
 //! A `Demand` is an app's request to launch instances. Its `predecessor` is an instance that must stop before the next
 //! one starts.
+//!
+//! The planner uses the shape to place the instance, or to explain why it cannot. The parameter `region` is always the
+//! region of the masters, in which instances are placed by default.
 
 use regency_planner::{Cluster, RestartNeeds, Shape};
 use regency_resources::Milli;
@@ -67,12 +70,16 @@ impl Demand {
             owner: self.owner(),
             count: 1,
             restart: RestartNeeds {
+                // The diagnosis counts the room of this instance as free. The predecessor is passed only if it blocks
+                // the app, which means that nothing can be launched before it stops.
                 predecessor: self.blocking_predecessor(),
                 ..RestartNeeds::default()
             },
             ..regency_planner::Demand::default()
         };
-        cluster.diagnose(&self.shape(catalog, region), &demand, None)
+        // Only the runs of jobs have a priority within their pool.
+        let run_priority = None;
+        cluster.diagnose(&self.shape(catalog, region), &demand, run_priority)
     }
 
     /// A hash of the inputs of the shape, by which the planner notices that it has changed.

@@ -1,7 +1,15 @@
 //! The rule for an app that waits for an earlier step of its deployment: its previous version is kept running.
 //!
+//! A deployment of several apps changes them in steps, dependencies first. The reconciler applies this rule to an app
+//! of a later step until the earlier steps are complete, unless the app's own change has already begun.
+//!
 //! A `Demand` is an app's request to launch instances. A *free slot* is the upgrade strategy's permission for one more
-//! instance to exist.
+//! instance to exist. The *counted* instances are the active ones, except for unreachable ones that the app has given
+//! up on.
+//!
+//! The wait for a step belongs to the deployment. Separately, a version may have *gates* to pass before it replaces the
+//! old one: its `beforeDeploy` command, its canary, and a wait until its dependencies have passed their own gates.
+//! Gates have their own rules in other files.
 
 use std::sync::Arc;
 
@@ -20,16 +28,18 @@ impl<'a> Reconciler<'_, 'a> {
         awaited_app: &PathId,
     ) -> AppDecision<'a> {
         let counted = self.counted_instances(newest, active);
-        // If the newest version allows strictly one instance, an unreachable instance is not replaced, since it may
-        // still run. That rule applies already, even if the previous version would allow a second instance.
-        let is_only_slot_taken =
-            newest.app.waits_for_unreachable() && self.free_slots(newest, &counted) == 0;
+        // A single-instance app can be set to wait for an unreachable instance, which may still run, instead of
+        // replacing it. If the newest version has that setting, the previous version must not launch a second instance
+        // either.
+        let forbids_second_instance = newest.app.waits_for_unreachable();
+        let is_only_slot_taken = forbids_second_instance && self.free_slots(newest, &counted) == 0;
         let previous = change
             .before
             .and_then(|version| self.service.version(version));
         let launchable_previous = if is_only_slot_taken {
             None
         } else {
+            // The previous version may itself be stuck at a gate before which none of its instances may start.
             previous.filter(|it| !it.awaits_dependencies_or_before_deploy())
         };
         let mut decision = match launchable_previous {
@@ -41,6 +51,7 @@ impl<'a> Reconciler<'_, 'a> {
                 AppDecision::without_kills(self.demand_for_previous(previous, newest, &counted))
             }
         };
+        // An app with a single instance kills an instance that it has given up on, once the replacement is running.
         decision
             .kills
             .extend(self.replaced_single_instances(newest, active));
@@ -73,11 +84,14 @@ impl<'a> Reconciler<'_, 'a> {
     }
 }
 
-/// Whether an instance of the newest configuration shows that a change has begun. The app then no longer waits,
-/// even if an app of an earlier step loses an instance.
+/// Whether an app's change has begun, so that the app no longer waits, even if an app of an earlier step loses an
+/// instance. The evidence is an instance that runs the newest version's configuration (its settings, apart from those
+/// that need no restart, such as the count).
 pub(super) fn has_begun(change: &AppChange, newest: &Definition, counted: &[&Instance]) -> bool {
-    // Scaling keeps the configuration, so such instances may be older than the change.
-    let is_plain_scaling =
-        change.action == Action::Scale && !newest.app.every_agent && !newest.progress.is_at_gate();
-    !is_plain_scaling && counted.iter().any(|it| it.runs_config_of(newest))
+    // Scaling keeps the configuration, so the instances from before such a change would be false evidence.
+    let is_more_than_scaling = change.action != Action::Scale;
+    // Two kinds of app need not wait for their scaling step. An `everyAgent` app takes its count from its agents and
+    // not from the change. A version at a gate is still being rolled out, so the rule of that gate must decide.
+    let may_scale_early = newest.app.every_agent || newest.progress.is_at_gate();
+    (is_more_than_scaling || may_scale_early) && counted.iter().any(|it| it.runs_config_of(newest))
 }

@@ -3,6 +3,18 @@
 //! The *target agents* are those that should have an instance. An instance is *outdated* if it has another configuration
 //! than the one that is rolled out.
 //!
+//! Each step starts from the app's *coverage*, which compares its instances with the target agents:
+//!
+//! | field | meaning |
+//! |---|---|
+//! | `lacking` | the target agents without an instance |
+//! | `can_launch` | whether one of those agents has room for an instance |
+//! | `n_unavailable` | the number of target agents on which no instance serves, although one should soon |
+//! | `outdated` | the outdated instances that may be serving, and can be replaced in place |
+//! | `broken` | the outdated instances that do not serve |
+//! | `surplus` | the unwanted instances, such as a second one on an agent |
+//! | `drained` | the instances on draining agents that have no other work left |
+//!
 //! A serving instance stops only once the planner has found resources for its successor. So outdated instances stop one
 //! after another, while as many successors may be starting as the upgrade strategy allows.
 
@@ -39,15 +51,18 @@ impl<'a> Reconciler<'_, 'a> {
         let coverage = self.coverage(definition, &targets, active);
         // If this definition may not be launched, nothing is killed to make way for it.
         let refusal = self.launch_refusal(definition);
-        let is_on_no_target = !targets.is_empty() && coverage.lacking.len() >= targets.len();
-        let do_targets_serve = coverage.n_unavailable == 0 && !is_on_no_target;
 
+        // First choose the instances that are killed immediately.
         let mut kills = coverage.drained;
         if may_replace && refusal.is_none() {
             // Outdated instances that do not serve can all go at the same time.
             kills.extend(coverage.broken);
             // A surplus instance, such as one on an agent that the constraints no longer match, may be all that
-            // serves. So it stays until the instances on the target agents serve.
+            // serves. So it stays until the instances on the target agents serve. `n_unavailable` alone does not show
+            // that: it normally leaves out agents that are too full for an instance, so it is also 0 if all are full.
+            let has_instance_on_target = coverage.lacking.len() < targets.len();
+            let do_targets_serve =
+                coverage.n_unavailable == 0 && (has_instance_on_target || targets.is_empty());
             kills.extend(
                 coverage
                     .surplus
@@ -55,7 +70,9 @@ impl<'a> Reconciler<'_, 'a> {
                     .filter(|it| do_targets_serve || self.is_known_to_be_down(it)),
             );
         }
-        // Launches and kills go before the stop of the next outdated instance.
+
+        // Then choose the demand: either to stop the next outdated instance, or to launch the missing ones. The stop
+        // waits until no launch or kill is possible.
         let has_other_steps = coverage.can_launch || !kills.is_empty();
         let unavailable_max = targets.len() - definition.app.upgrade_bounds().healthy_min;
         let may_stop = may_replace && !has_other_steps && coverage.n_unavailable < unavailable_max;

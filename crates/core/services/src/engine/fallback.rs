@@ -22,31 +22,44 @@ impl<'a> Reconciler<'_, 'a> {
         counted: &[&'a Instance],
         decision: &mut AppDecision<'a>,
     ) {
+        // Both lookups describe the same fallback. `old` is the definition of the old version, with the number of
+        // instances at which it is kept. `fallback_record` is the stored record from which `old` is derived, and is
+        // needed here only to know when the upgrade began.
         let Some(old) = self.service.fallback() else {
             return;
         };
-        let Some(fallback) = newest.progress.fallback else {
+        let Some(fallback_record) = newest.progress.fallback else {
             return;
         };
         let healthy_min = newest.app.upgrade_bounds().healthy_min;
         let n_wanted = healthy_min.min(old.app.instances as usize);
         let n_kept = n_old_after_kills(newest, counted, &decision.kills);
-        let n_missing = n_wanted.saturating_sub(n_kept);
+        let n_lacking_after_kills = n_wanted.saturating_sub(n_kept);
         // A task's generation is the cluster's launch counter at its launch. An old instance that was launched after
         // the upgrade began is itself a replacement, and killing it would only call for another.
         let is_launched_during_upgrade = |instance: &Instance| {
             instance.runs_config_of(&old)
-                && instance.task.generation.0 > fallback.generation_at_upgrade
+                && instance.task.generation.0 > fallback_record.generation_at_upgrade
         };
-        let n_spared = cancel_kills(&mut decision.kills, is_launched_during_upgrade, n_missing);
-        let n_lacking = n_missing - n_spared;
+        let n_spared = cancel_kills(
+            &mut decision.kills,
+            is_launched_during_upgrade,
+            n_lacking_after_kills,
+        );
+        // The instances that are still lacking after those kills were cancelled have to be launched.
+        let n_lacking = n_lacking_after_kills - n_spared;
         if n_lacking > 0 {
             self.request_old_instances(newest, &old, counted, n_lacking, decision);
         }
     }
 
-    /// Adds the demand for the old version, which takes free slots before the newest version does. If 2 old instances
-    /// are lacking and only one more instance may exist, the old version gets that slot, and the newest none.
+    /// Adds the demand for the old version, and divides two things between it and the demand for the newest version:
+    ///
+    /// * The free slots go to the old version first. If 2 old instances are lacking and only one more instance may
+    ///   exist, the old version gets that slot, and the newest none.
+    /// * The resources of ended old instances, which a launch needs in a full cluster, can be inherited by only one
+    ///   demand. The newest version gets one try with them, since it may be the fix for the crash. After that, they go
+    ///   to the old version.
     fn request_old_instances(
         &self,
         newest: &Definition,
@@ -57,8 +70,7 @@ impl<'a> Reconciler<'_, 'a> {
     ) {
         let n_free_slots = self.free_slots(newest, counted);
         let n_old_slots = n_lacking.min(n_free_slots);
-        // In a full cluster, a launch needs the resources of an old instance that has ended, and only one of the two
-        // demands can inherit them. The newest version gets one try, since it may be the fix for the crash.
+        // A demand with a `hold` launches nothing for now, so it does not compete with the old version.
         let newest_demand = decision.demand.as_mut().filter(|it| it.hold.is_none());
         let newest_can_launch = newest_demand.is_some();
         let old_inherits_room = self.was_tried(newest) || !newest_can_launch;
@@ -83,7 +95,8 @@ impl<'a> Reconciler<'_, 'a> {
 
     /// Whether an instance of the newest configuration exists or has failed.
     fn was_tried(&self, newest: &Definition) -> bool {
-        if self.service.failures().is_some() {
+        let has_newest_config_failed = self.service.failures().is_some();
+        if has_newest_config_failed {
             return true;
         }
         let mut instances = self.service.instances.values();
@@ -95,6 +108,8 @@ impl<'a> Reconciler<'_, 'a> {
 fn n_old_after_kills(newest: &Definition, counted: &[&Instance], kills: &[&Instance]) -> usize {
     let is_old = |instance: &Instance| !instance.runs_config_of(newest);
     let old = counted.iter().filter(|it| is_old(it));
+    // An old instance that is unreachable may be among the kills, but it is not in `counted` and so must not be
+    // subtracted.
     let killed = kills
         .iter()
         .filter(|it| is_old(it) && it.is_live_and_reachable());

@@ -19,7 +19,8 @@ pub(super) fn free_slots(
     let app = &definition.app;
     let instances = service.instances.values().filter(|it| scope.contains(it));
     let n_existing = if app.waits_for_unreachable() {
-        // The only instance of such an app must never run twice, so it keeps its slot however long it is unreachable.
+        // This is a single-instance app without timeouts for unreachable agents. Its instance must never run twice, so
+        // it keeps its slot however long it is unreachable.
         instances.filter(|it| !it.task.is_terminal()).count()
     } else {
         // A reachable instance takes a slot until it ends, even while it is being killed.
@@ -35,16 +36,20 @@ pub(super) fn free_slots(
     n_slots.saturating_sub(n_existing)
 }
 
-/// One extra slot for each instance that a scale-down has left in its shutdown delay. After a scale-down from 10 to 2,
-/// those 8 would otherwise fill all slots, and neither of the 2 could be replaced if it crashed.
+/// Returns one extra slot for each instance that a scale-down has left in its *shutdown delay*, the time between its
+/// withdrawal from load balancers and its SIGTERM. After a scale-down from 10 to 2, those 8 would otherwise fill all
+/// slots, and neither of the 2 could be replaced if it crashed.
 fn n_extra_slots_after_scale_down(definition: &Definition, service: &Service) -> usize {
     let app = &definition.app;
+    // An extra slot lets a new instance start beside one that is leaving. A single-instance app forbids that, and with
+    // persistent volumes the new instance may need the volumes that the leaving one still uses.
     if app.shutdown_delay_seconds.is_none()
         || app.is_single_instance()
         || app.has_persistent_volumes()
     {
         return 0;
     }
+    // `signal_at` is the time of the delayed SIGTERM, and is set only during the delay.
     let in_shutdown_delay = service
         .instances()
         .filter(|it| it.task.signal_at().is_some());

@@ -1,7 +1,12 @@
-//! The rules for an upgrade that waits for dependencies or `beforeDeploy`, or tries its first instances as canaries.
+//! The engine's decisions about which instances to launch and kill while the upgrade of an app is at a gate.
+//!
+//! A *gate* is a step that the newest version must pass before it replaces the old version. There are three: the wait
+//! for the apps that it depends on, its `beforeDeploy` command (which runs once, such as a migration), and the trial of
+//! a few new instances, the *canaries*, beside the old ones.
 //!
 //! During that time the old version is kept running. So the app has up to two *demands*, or requests to launch
-//! instances: `demand` for the newest version, and `fallback` for the old version.
+//! instances: `demand` for the newest version, and `fallback` for the old version. The *hold* of a demand is the reason
+//! why its instances may not be launched yet.
 
 use std::sync::Arc;
 
@@ -12,7 +17,7 @@ use crate::progress::awaited_dependency;
 use crate::{Definition, Instance};
 
 impl<'a> Reconciler<'_, 'a> {
-    /// While the newest version may not start, the old one is kept running as if there were no other.
+    /// Keeps the old version running while the newest version waits for its dependencies or for `beforeDeploy`.
     pub(super) fn decide_while_start_is_blocked(
         &self,
         newest: &Arc<Definition>,
@@ -23,9 +28,11 @@ impl<'a> Reconciler<'_, 'a> {
         if let Some(demand) = &mut decision.fallback
             && newest.app.waits_for_unreachable()
         {
-            // The newest version allows a single instance, and no second one even while that is unreachable.
-            // The old version may be laxer, so its launches are held to the same bound.
-            demand.count = demand.count.min(self.free_slots(newest, active));
+            // `waits_for_unreachable` means that the app's only instance must never run twice, so it is not replaced
+            // while its agent is unreachable. The old version may lack this setting, and would otherwise launch a
+            // second instance.
+            let n_further_instances_allowed = self.free_slots(newest, active);
+            demand.count = demand.count.min(n_further_instances_allowed);
         }
         // A demand with this hold launches nothing. It shows users what the newest version waits for.
         decision.demand = self.demand_if_any(newest, newest.app.instances as usize, Some(hold));
@@ -84,19 +91,22 @@ impl<'a> Reconciler<'_, 'a> {
     pub(super) fn gate_hold(&self, newest: &Definition) -> LaunchHold {
         let id = &self.service.id;
         let waits_for_dependencies = newest.progress.awaits_dependencies_since.is_some();
-        // An app waits either for an earlier step of its deployment, or for a dependency that has yet to pass
-        // its own canary or `beforeDeploy`.
         let awaited_app = match self.directives.dependency_waits.get(id) {
+            // A running deployment makes the app wait for an app in one of its earlier steps.
             Some(wait) => Some(wait.awaited_app),
+            // The version itself records that it waits, but not for which app. Look for a dependency that is at a gate
+            // or is still being deployed.
             None if waits_for_dependencies => awaited_dependency(self.inputs.catalog, id),
             None => None,
         };
+        // A version is halted when its wait for dependencies cannot end until a user applies the app again.
         let is_halted = newest.progress.halt_reason.is_some();
         match awaited_app {
-            // A halted version waits for a user, and no longer for the other app. It has no hold of its own: the
-            // status message for `BeforeDeploy` also reports halts.
+            // Reporting the dependency would wrongly suggest that the wait ends when that app is ready. Despite its
+            // name, the hold `BeforeDeploy` shows users the general `Service::gate_message`, which explains the halt.
             Some(_) if is_halted => LaunchHold::BeforeDeploy,
             Some(app) => LaunchHold::Dependency(app.clone()),
+            // No other app is awaited, so the app's own command is what remains.
             None => LaunchHold::BeforeDeploy,
         }
     }

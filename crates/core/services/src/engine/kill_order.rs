@@ -30,7 +30,10 @@ pub(super) fn sort_best_first(
     });
 }
 
-/// Among `to_move`, the instances on draining agents, puts one last whose replacement is already among `current`.
+/// Finds an instance in `to_move` whose replacement has already been launched, and moves it to the end.
+///
+/// Both lists hold instances with the app's current configuration. `to_move` has those that must leave draining agents,
+/// and `current` has the others, including the replacements.
 ///
 /// Replacements are placed as if all of `to_move` were gone. With one instance allowed per rack, a replacement may thus
 /// start in the rack of an old instance. That one then violates the constraint, which is how it is recognized here.
@@ -51,6 +54,7 @@ pub(super) fn put_replaced_last(
             .is_some()
     };
     if let Some(index) = to_move.iter().rposition(is_replaced) {
+        // The instance at `index` goes to the end, and the others keep their order.
         to_move[index..].rotate_left(1);
     }
 }

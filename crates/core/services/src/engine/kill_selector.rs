@@ -42,12 +42,14 @@ impl<'a> KillSelector<'_, 'a> {
                 continue;
             }
             let is_surplus = n_active - self.kills.len() > wanted;
-            // For example, a database is scaled from two instances to one while the agent of the other instance is
-            // disconnected. That instance may be dead, with outdated data in its volume, so the healthy one stays until
-            // the agent attaches or is marked unreachable.
+            let removes_surplus_with_volume = app.has_persistent_volumes() && is_surplus;
+            // An app with volumes must not give up a healthy instance in favour of one whose status is untrusted. For
+            // example, a database is scaled from two instances to one while the agent of one instance is disconnected.
+            // That instance may be dead, with outdated data in its volume, so the healthy one stays until the agent
+            // attaches or is marked unreachable.
             let would_keep_untrusted =
                 has_untrusted_status && is_healthy && n_other_healthy < wanted;
-            if app.has_persistent_volumes() && is_surplus && would_keep_untrusted {
+            if removes_surplus_with_volume && would_keep_untrusted {
                 break;
             }
             if stops_before_successor && may_serve && !is_surplus {
@@ -59,8 +61,8 @@ impl<'a> KillSelector<'_, 'a> {
         }
     }
 
-    /// Selects the instances on draining agents that have been replaced. An app that allows no extra instance gets a
-    /// predecessor instead.
+    /// Selects among the instances that must move off draining agents. Each is killed once it has a replacement. If the
+    /// app allows no extra instance, no replacement can start first, so one instance becomes the `predecessor`.
     ///
     /// `n_current` counts the instances with the configuration that is rolled out. `has_exact_count` is whether the app
     /// has exactly as many tasks as it wants instances.

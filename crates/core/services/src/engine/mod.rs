@@ -111,18 +111,27 @@ impl Engine {
         // The tracker is put back at the end. A panic thus leaves an empty one, which the next round rebuilds.
         let mut apps = std::mem::take(&mut self.apps);
         let index = apps.update(catalog, inputs.versions_max);
-        // A round decides only on the apps that are unsettled: not as their definitions and deployments ask.
+
+        // Step 1: find the *unsettled* apps, which differ from what their definitions and deployments require. The
+        // *directives* are the instructions of the running deployments, such as which apps wait and which tasks to
+        // kill.
         let directives = DeploymentDirectives::from_catalog(catalog);
         let unsettled = unsettled_services(catalog, index, &directives);
         self.backoffs
             .count_new_failures(catalog, &unsettled, framework, inputs.now);
         self.stop_skipping_changed_apps(catalog);
+
+        // Step 2: decide on each unsettled app. This also replaces `self.queue` with the new demands. `due_writes` has
+        // the documents, such as the progress of a rollout, that must be stored before anything else is done for an
+        // app.
         let RoundDecisions {
             mut kills,
             volumes_to_destroy,
             due_writes,
         } = self.decide_apps(inputs, &directives, &unsettled);
 
+        // Step 3: request offers in the roles that need them, and use the present offers to destroy volumes and to
+        // launch instances.
         let mut calls = roles::calls(index, framework, &self.queue, &volumes_to_destroy);
         // `SetRoles` rescinds the offers of removed roles, so no offer is answered in the same round.
         let changes_roles = matches!(calls[..], [Call::SetRoles { .. }]);
@@ -133,6 +142,8 @@ impl Engine {
                 .for_each(|set| placement.destroy(set));
             calls.extend(self.launch_on_offers(placement));
         }
+
+        // Step 4: add the stops, kills and acknowledgements.
         let mut stops: Vec<StopPermission> = self
             .allowed_stops(inputs)
             .take(STOPS_MAX)
@@ -141,11 +152,15 @@ impl Engine {
         // A claim must be written in the same log entry as its kill. A stop without one is a plain kill.
         let unclaimed = stops.extract_if(.., |it| it.claim.is_none());
         kills.extend(unclaimed.map(|it| Call::Kill(it.task)));
-        self.waiting = Some(Arc::new(self.waiting_apps(inputs, volumes_to_destroy)));
         calls.extend(kills.into_iter().take(ROUND_MAX));
         let awaits_document_writes = |app: &PathId| due_writes.contains_key(app);
         calls.extend(acknowledgements(catalog, awaits_document_writes));
 
+        // Step 5: publish the demands for the planner.
+        self.waiting = Some(Arc::new(self.waiting_apps(inputs, volumes_to_destroy)));
+
+        // Step 6: assemble the round, postpone the kills that must wait, and add the writes that clean up deployments
+        // and old versions.
         let mut round = Round {
             calls,
             stops,
@@ -205,12 +220,14 @@ impl Engine {
 
     /// Launches the demands on the offers that were made for their apps, and returns the answers to the offers.
     fn launch_on_offers(&mut self, mut placement: Placement<'_>) -> Vec<Call> {
-        for (index, owner) in placement.apps() {
+        for (index_in_placement, owner) in placement.apps() {
             let Some(demand) = self.queue.get(&owner) else {
                 continue;
             };
             self.current_app = Some(demand.definition.app.id.clone());
-            for task in placement.launch(index, demand, self.seed, &mut self.n_launches) {
+            for task in
+                placement.launch(index_in_placement, demand, self.seed, &mut self.n_launches)
+            {
                 self.backoffs
                     .record_launch(task, Arc::clone(&demand.definition));
             }
@@ -238,7 +255,7 @@ impl Engine {
         Some(id)
     }
 
-    /// The apps that are skipped because they caused a panic.
+    /// Returns the apps that [`Self::set_culprit_aside`] has set aside after a panic, and that rounds still skip.
     #[must_use]
     pub fn set_aside(&self) -> BTreeSet<PathId> {
         self.apps_skipped_after_panic.keys().cloned().collect()

@@ -1,4 +1,9 @@
-//! The construction of a `Demand`, an app's request to launch instances, with the persistent volumes that they may use.
+//! The construction of a `Demand`, which is an app's request to launch instances, and the check whether the app may
+//! launch them.
+//!
+//! The service engine builds a demand when it finds that an app lacks instances. The demand may carry a *hold*, which
+//! is a reason why the launches have to wait. It also lists the existing volumes that the new instances can reuse. A
+//! *volume set* consists of all persistent volumes of one instance.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,10 +36,12 @@ impl Reconciler<'_, '_> {
         hold: Option<LaunchHold>,
     ) -> Demand {
         let service = self.service;
-        let usable = |set: &&Arc<VolumeSet>| {
+        // New instances can use only the volume sets that the app still owns. That excludes the sets of wiped
+        // instances, whose volumes a user has ordered to be destroyed.
+        let is_owned_by_app = |set: &&Arc<VolumeSet>| {
             service.ownership(set, &self.directives.wiped_instances) == Ownership::Owned
         };
-        let n_volumes = service.volumes.values().filter(usable).count();
+        let n_owned_sets = service.volumes.values().filter(is_owned_by_app).count();
         Demand {
             definition: Arc::clone(definition),
             count,
@@ -44,8 +51,8 @@ impl Reconciler<'_, '_> {
             inherits_resources_of: InstanceScope::All,
             only_on_agents: None,
             default_roles: self.inputs.default_roles,
-            idle_volumes: resumable_volumes(service, definition, usable),
-            n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
+            idle_volumes: resumable_volumes(service, definition, is_owned_by_app),
+            n_new_volumes: (definition.app.instances as usize).saturating_sub(n_owned_sets),
             returning_volumes: Vec::new(),
             n_lacking: count,
             vacancies: Vec::new(),
@@ -58,7 +65,9 @@ impl Reconciler<'_, '_> {
         }
     }
 
-    /// The reason why no instance of a definition may be launched, if any.
+    /// Returns the hold that prevents all launches of this definition, if there is one. The definition is refused if it
+    /// is invalid, unsupported or not authorized. Otherwise it may still have to wait for its dependencies or for its
+    /// `beforeDeploy` step; both waits are reported as `BeforeDeploy`.
     pub(super) fn launch_refusal(&self, definition: &Definition) -> Option<LaunchHold> {
         if let Err(error) = definition.constraints() {
             return Some(LaunchHold::Refused(error.to_string()));
@@ -75,19 +84,20 @@ impl Reconciler<'_, '_> {
     }
 }
 
-/// The idle volumes on which new instances start. An app of 3 instances with 1 volume in use and 4 idle ones gets the
-/// first 2 by `resumption_rank`. A volume is in use until the end of its task is acknowledged.
+/// Returns the idle volume sets on which new instances start. For example, if an app of 3 instances has 1 set in use
+/// and 4 idle sets, these are the first 2 idle sets in the order of `resumption_rank`. A set is in use until the end of
+/// its task is acknowledged.
 fn resumable_volumes(
     service: &Service,
     definition: &Definition,
-    usable: impl Fn(&&Arc<VolumeSet>) -> bool,
+    is_owned_by_app: impl Fn(&&Arc<VolumeSet>) -> bool,
 ) -> Vec<Arc<VolumeSet>> {
     let instance_ids: BTreeSet<&str> = service.instances.keys().map(instance_id_of_task).collect();
-    let sets = service.volumes.values().filter(usable).cloned();
+    let sets = service.volumes.values().filter(is_owned_by_app).cloned();
     let (used, mut idle): (Vec<_>, Vec<_>) =
         sets.partition(|it| instance_ids.contains(it.instance.as_str()));
     idle.sort_by_cached_key(|it| service.resumption_rank(it));
-    let n_lacking = (definition.app.instances as usize).saturating_sub(used.len());
-    idle.truncate(n_lacking);
+    let n_sets_needed = (definition.app.instances as usize).saturating_sub(used.len());
+    idle.truncate(n_sets_needed);
     idle
 }

@@ -1,8 +1,12 @@
-//! The launch of instances on the offers that the planner has made for their apps, and the resulting ACCEPT and DECLINE
-//! calls.
+//! The service engine's use of the offers that the planner has made for apps.
 //!
-//! An app's *demand* is the instances that it lacks. Its *shape* is what one of them needs of an agent, and a *fit* is the
-//! resources, ports and volumes that are chosen for it from one offer.
+//! In each of its rounds, the engine collects the offers in a `Placement`, launches instances and destroys volumes on
+//! them, and turns the result into ACCEPT and DECLINE calls. A round is kept small, so that other writes do not wait
+//! long behind it: `ROUND_MAX` limits both the offers that it takes and the operations that it plans, and
+//! `TASK_BYTES_MAX` limits the total size of its tasks.
+//!
+//! An app's *demand* is the instances that it lacks. Its *shape* is what one of them needs of an agent, and a *fit*
+//! is the resources, ports and volumes that are chosen for one instance from one offer.
 
 use prost::Message as _;
 use regency_planner::{Fit, Owner, VolumeChoice};
@@ -21,7 +25,7 @@ use crate::instance::{instance_id, task_id};
 use crate::task_info::InstanceLaunch;
 use crate::volume::{self, VolumeSet};
 
-/// The launch number in the id of a new instance's task.
+/// A task's id consists of the id of its instance and a *launch number*. A new instance starts with this number.
 const FIRST_LAUNCH: u64 = 1;
 
 /// The offers for one app.
@@ -64,6 +68,8 @@ impl<'a> Placement<'a> {
             n_offers += ids.len();
             by_app.push(AppOffers {
                 owner: owner.clone(),
+                // Offers of the same agent and role are merged. Those of an agent that is not attached to this leader
+                // count as empty, because the agent may have failed.
                 offered: offers::merge(
                     &catalog.state,
                     &catalog.hosts,
@@ -103,23 +109,28 @@ impl<'a> Placement<'a> {
     }
 
     /// Launches as many instances of `demand` as the app's offers hold, and returns the ids of their tasks. The ids
-    /// of new instances are derived from `seed` and the counter `n_launches`, which each launch increments.
+    /// of new instances are derived from `seed` and `uuid_counter`, which each launch increments.
+    ///
+    /// It sweeps over the offers until a sweep launches nothing. Each sweep puts at most one instance on each offer,
+    /// because a GROUP_BY constraint, which spreads instances evenly, may admit a second one on an agent only after
+    /// another agent got one.
     pub(super) fn launch(
         &mut self,
         app_index: usize,
         demand: &Demand,
         seed: u128,
-        n_launches: &mut u64,
+        uuid_counter: &mut u64,
     ) -> Vec<String> {
         let catalog = self.inputs.catalog;
         let offers = &mut self.by_app[app_index];
-        // While the engine's changes to the app's stored records are uncommitted, the app launches nothing. It keeps
-        // its offers for the round after the commit.
+        // While the engine's changes to the app's stored records are uncommitted, `demand.n_launchable()` is 0, so
+        // the loop below launches nothing. The app then keeps its offers for the round after the commit.
         offers.keeps_unused = demand.awaits_document_writes;
         let mut shape = demand.launch_shape(catalog, self.inputs.region);
+        // An instance that returns to its volumes needs a launch number that it has never had. `generation`
+        // counts all launches in the cluster, so it provides one.
+        let relaunch_number = catalog.state.counters().generation + 1;
         let mut tasks = Vec::new();
-        // Each sweep puts at most one instance on each offer, because a GROUP_BY constraint, which spreads instances
-        // evenly, may admit a second one on an agent only after another agent got one.
         loop {
             let n_before_sweep = tasks.len();
             let role = &demand.definition.app.role;
@@ -128,37 +139,37 @@ impl<'a> Placement<'a> {
                 .iter_mut()
                 .filter(|it| it.accept.role == *role)
             {
-                // A further task on an offer that has launches adds no operation, so `ROUND_MAX` does not stop it.
-                // What an ACCEPT leaves unused is given up, and the planner would have to offer it again.
+                // A further task on an offer that already has launches adds no operation, so `ROUND_MAX` does not
+                // stop it. Otherwise the ACCEPT would give up the rest of the offer, and the planner would have to
+                // offer it again.
                 let has_launches = !offered.accept.tasks.is_empty();
                 let exceeds_operations = self.n_operations >= ROUND_MAX && !has_launches;
-                if self.bytes >= TASK_BYTES_MAX || exceeds_operations {
+                let is_round_full = self.bytes >= TASK_BYTES_MAX || exceeds_operations;
+                if is_round_full {
                     offers.keeps_unused = true;
                     continue;
                 }
                 let is_wanted = tasks.len() < demand.n_launchable();
-                // Only an app with `everyAgent` can lack a free slot: it has at most one on each agent.
+                // An app with `everyAgent` may run only one instance on each agent, and `has_free_slot` checks whether
+                // it may start that instance here. For any other app it is always true.
                 if !is_wanted || !shape.has_free_slot(&offered.agent.id) {
                     continue;
                 }
-                let uuid = derived_uuid(seed, *n_launches);
+                let uuid = derived_uuid(seed, *uuid_counter);
                 let port_seed = xxh3_64(uuid.as_bytes());
                 let Ok(fit) = shape.fit(offered.agent, offered.host, &offered.free, port_seed)
                 else {
                     continue;
                 };
                 shape.record_placed_task(offered.agent, offered.host, &fit.total());
-                // `generation` counts all launches in the cluster, so this is greater than at any earlier launch of
-                // the same instance.
-                let launch_number = catalog.state.counters().generation + 1;
-                let task = launch_on(offered, demand, fit, &uuid, launch_number);
+                let task = launch_on(offered, demand, fit, &uuid, relaunch_number);
                 self.bytes += task.encoded_len();
                 if !has_launches {
                     self.n_operations += 1;
                 }
                 tasks.push(task.task_id.value.clone());
                 offered.accept.tasks.push(task);
-                *n_launches += 1;
+                *uuid_counter += 1;
             }
             if tasks.len() == n_before_sweep {
                 return tasks;
@@ -186,18 +197,19 @@ impl<'a> Placement<'a> {
 
 /// Takes the resources of `fit` out of an offer, and returns the task that uses them.
 ///
-/// A new instance gets its id from `uuid`. One that returns to its volumes keeps its id, and `launch_number` makes the id
-/// of its task unique.
+/// A new instance gets its id from `uuid`. An instance that returns to its volumes keeps its id, and
+/// `relaunch_number` makes the id of its new task unique.
 fn launch_on(
     offered: &mut MergedOffer<'_>,
     demand: &Demand,
     fit: Fit,
     uuid: &str,
-    launch_number: u64,
+    relaunch_number: u64,
 ) -> regency_wire::v1::TaskInfo {
     let definition = &*demand.definition;
     let instance = instance_id(&definition.app.id, uuid);
     let (task, volumes) = match &fit.volumes {
+        // The tasks of `everyAgent` apps are recognized by this suffix, which has the launch number 0.
         VolumeChoice::None if definition.app.every_agent => {
             (instance + TASK_ID_SUFFIX, Resources::new())
         }
@@ -208,7 +220,7 @@ fn launch_on(
                 .iter()
                 .find(|it| it.resources == *volumes);
             let set = set.expect("a shape has only the idle volumes of its demand");
-            (task_id(&set.instance, launch_number), volumes.clone())
+            (task_id(&set.instance, relaunch_number), volumes.clone())
         }
         VolumeChoice::New(_) => {
             let volumes = volume::new_volumes(definition, &instance, &ResourceKey::new("disk"));

@@ -1,7 +1,10 @@
-//! The input of the planner for all apps: the instances to launch, in one queue (*lane*) for each demand, and the
-//! volumes to destroy.
+//! The conversion of what apps are waiting for into the input of the planner, which finds room for them on agents.
 //!
-//! It is made from the service engine's last round, and from a catalog that may be newer than that round.
+//! The service engine works in rounds. Each round yields the volumes to destroy and a list of *demands*, each of which
+//! stands for instances that one app lacks. The planner receives each demand as a queue, called a *lane*.
+//!
+//! The cluster may have changed since the last round, so the input also lets the planner keep room for instances that
+//! the engine has not requested yet.
 
 use std::cell::LazyCell;
 
@@ -42,6 +45,7 @@ pub fn demands<'a>(
         lanes: lanes.collect(),
         volumes: volumes.collect(),
         new_agents: waiting.on_new_agents(catalog),
+        // By comparing this with the current state, the planner finds the instances that have ended since the round.
         state_seen_by_engine: Some(&waiting.state_seen_by_engine),
     })
 }
@@ -49,6 +53,7 @@ pub fn demands<'a>(
 impl WaitingApps {
     /// An app with `everyAgent` runs one instance on each matching agent. Returns the instances that the engine will
     /// request in its next round, on agents that have joined or begun to match since its last one.
+    /// The planner withholds their resources; otherwise other work could fill such an agent first.
     fn on_new_agents<'a>(&self, catalog: &'a Catalog) -> Vec<NewAgentDemand<'a>> {
         let mut demands = Vec::new();
         for (id, earlier_targets) in &self.target_agents {
@@ -58,6 +63,8 @@ impl WaitingApps {
             let Some(definition) = service.definition() else {
                 continue;
             };
+            // The shape is what an instance needs of an agent: resources, constraints, ports and volumes. With
+            // `everyAgent`, it does not depend on where the app's other instances run.
             let shape = LazyCell::new(|| {
                 shape::ignoring_other_instances(catalog, definition, self.default_roles)
             });

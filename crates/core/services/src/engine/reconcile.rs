@@ -69,14 +69,14 @@ impl<'a> Reconciler<'_, 'a> {
     /// out.
     fn decide_by_phase(&self, active: &[&'a Instance]) -> AppDecision<'a> {
         let service = self.service;
-        let dependency_wait = self.directives.dependency_waits.get(&service.id);
+        let step_wait = self.directives.dependency_waits.get(&service.id);
         // The reason, if any, to leave the app as it is because the cluster was restored from a backup.
         let restore_hold = self.restore_hold();
         let Some(newest) = service.definition() else {
             // An app also lacks a definition if that is unreadable, or missing from a restored backup. Its instances
             // then keep running: only a recorded deletion kills them.
             let is_deletion_due = service.deletion_version().is_some()
-                && dependency_wait.is_none()
+                && step_wait.is_none()
                 && restore_hold.is_none();
             return if is_deletion_due {
                 self.kill_deleted_instances(active)
@@ -89,12 +89,14 @@ impl<'a> Reconciler<'_, 'a> {
             let demand = self.demand_during_restore_hold(newest, &counted, reason);
             return AppDecision::without_kills(demand);
         }
+        // There are two kinds of wait. The first is stored with the version: it may not start until its dependencies
+        // have passed their `beforeDeploy` commands and canaries, and its own `beforeDeploy` has succeeded.
         if newest.awaits_dependencies_or_before_deploy() {
             return self.decide_while_start_is_blocked(newest, active, self.gate_hold(newest));
         }
-        // A deployment of several apps changes them in steps, dependencies first. Once this app's rollout has begun,
-        // it continues, even if an app of an earlier step loses an instance.
-        if let Some(wait) = dependency_wait
+        // The second comes from a deployment of several apps, which changes them in steps, dependencies first. Once
+        // this app's rollout has begun, it continues, even if an app of an earlier step loses an instance.
+        if let Some(wait) = step_wait
             && !has_begun(wait.change, newest, &counted)
         {
             return self.decide_before_its_step(newest, active, wait.change, wait.awaited_app);
@@ -103,7 +105,8 @@ impl<'a> Reconciler<'_, 'a> {
             return self.decide_during_canary(newest, active);
         }
         let mut decision = self.roll_out(newest, active, InstanceScope::All);
-        // If too few instances would be healthy during the upgrade, those of the old version are kept or relaunched.
+        // If the upgrade would leave too few healthy instances, lost instances of the old version are replaced by
+        // others of that same version. This may also cancel kills that the rollout has just chosen.
         self.replace_old_instances(newest, &counted, &mut decision);
         decision
     }
@@ -119,7 +122,16 @@ impl<'a> Reconciler<'_, 'a> {
         }
     }
 
-    /// Takes one step of the rolling update that brings the instances in `scope` to `definition`.
+    /// Takes one step of the rolling update that brings the instances in `scope` to `definition`. The scope is normally
+    /// all instances. While an upgrade is paused, as at a canary, the old and the new version are each rolled out
+    /// separately over their own instances.
+    ///
+    /// `rollout::next_step` chooses the kills and the number of launches. This function gathers its inputs, and turns
+    /// its result into a demand. For example, if an app lacks 5 instances of `definition` (`n_lacking`) and its upgrade
+    /// strategy allows 2 more to exist (`n_free_slots`), the step launches 2, and the demand records that 5 are
+    /// lacking.
+    ///
+    /// A step may also name a *predecessor*: an instance that must stop before its successor can start.
     pub(super) fn roll_out(
         &self,
         definition: &Arc<Definition>,
@@ -144,17 +156,20 @@ impl<'a> Reconciler<'_, 'a> {
             decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));
             return decision;
         }
-        // The number of further instances that may exist beside the present ones.
-        let n_free_slots = free_slots(definition, self.service, &counted, scope);
 
-        let n_tasks = self
+        // Gather the inputs of the step.
+        let n_free_slots = free_slots(definition, self.service, &counted, scope);
+        // Unlike `counted`, this includes the tasks that are ending or were given up.
+        let n_tasks_in_scope = self
             .service
             .instances
             .values()
             .filter(|it| scope.contains(it))
             .count();
-        // Only with the exact count may an instance on a draining agent be stopped before its successor starts.
-        let has_exact_count = n_tasks == definition.app.instances as usize;
+        // An instance on a draining agent may have to stop before its successor starts, which leaves the app one short.
+        // That is allowed only while the app has exactly its number of tasks, so that no other replacement is under
+        // way.
+        let has_exact_count = n_tasks_in_scope == definition.app.instances as usize;
         let step_inputs = rollout::StepInputs {
             definition,
             n_free_slots,
@@ -164,16 +179,18 @@ impl<'a> Reconciler<'_, 'a> {
         };
         let step = rollout::next_step(step_inputs, counted);
         decision.kills.extend(step.kills);
-        // A predecessor is an instance that must stop before its successor starts. While there is one, only the
-        // launches of this step count as lacking; otherwise also the instances that wait for a free slot.
-        let n_to_come = match step.predecessor {
+
+        // Turn the step into a demand. The planner keeps the resources of ending instances for this many successors.
+        let n_successors = match step.predecessor {
+            // The predecessor's own successor is counted only once the predecessor has stopped.
             Some(_) => step.n_launches,
+            // This includes the instances that the upgrade strategy does not allow to launch yet.
             None => step.n_launches.max(n_lacking),
         };
         // A predecessor needs a demand even without a launch, so that the planner finds resources for its successor.
-        if n_to_come > 0 || step.predecessor.is_some() {
+        if n_successors > 0 || step.predecessor.is_some() {
             decision.demand = Some(Demand {
-                n_lacking: n_to_come,
+                n_lacking: n_successors,
                 inherits_resources_of: scope,
                 predecessor: step.predecessor.map(|it| Arc::clone(&it.task)),
                 ..self.new_demand(definition, step.n_launches, None)

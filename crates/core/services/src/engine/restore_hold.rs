@@ -33,14 +33,18 @@ impl Reconciler<'_, '_> {
         instances: &[&Instance],
         reason: String,
     ) -> Option<Demand> {
-        let may_launch = !self.directives.awaits_agents_after_restore && !newest.app.every_agent;
+        // The reported number is incomplete while agents have yet to report. It does not apply to an app with
+        // `everyAgent`, whose number of instances follows from its agents.
+        let may_keep_reported_count =
+            !self.directives.awaits_agents_after_restore && !newest.app.every_agent;
         let n_reported = match self.service.backup_contradiction() {
-            Some(Contradiction::MoreInstances(n_reported)) if may_launch => n_reported,
+            Some(Contradiction::MoreInstances(n_reported)) if may_keep_reported_count => n_reported,
             _ => {
                 let hold = Some(LaunchHold::Refused(reason));
                 return self.demand_if_any(newest, n_lacking(newest, instances), hold);
             }
         };
+        // A single-instance app must never run twice, however many instances the agents have reported.
         let n_wanted = if newest.app.is_single_instance() {
             1
         } else {
@@ -48,7 +52,8 @@ impl Reconciler<'_, '_> {
         };
         let definition = newest.with_instances(n_wanted);
         let n_ended = (n_wanted as usize).saturating_sub(instances.len());
-        // An instance that is being killed keeps its slot until it ends, so its replacement may have to wait.
+        // The upgrade strategy limits how many instances may exist at a time, and each takes one of these *slots*. An
+        // instance that is being killed keeps its slot until it ends, so its replacement may have to wait.
         let n_free_slots = self.free_slots(&definition, instances);
         self.demand_if_any(
             &definition,

@@ -12,6 +12,9 @@
 //!
 //! An instance is *current* if it has the configuration that is rolled out, and otherwise outdated. A *free slot* is
 //! the upgrade strategy's permission for one more instance to exist.
+//!
+//! This file counts the launches, and lists the instances that should go, in order. `KillSelector` then decides which
+//! of those can go in this step without violating `minimumHealthCapacity`.
 
 use super::kill_order::{keep_groups_even, put_replaced_last, sort_best_first};
 use super::kill_selector::KillSelector;
@@ -56,6 +59,9 @@ pub(super) fn next_step<'a>(
     } = inputs;
     let app = &definition.app;
     let wanted = app.instances as usize;
+
+    // Step 1: count the healthy instances. An instance is *serving* according to its last reported status, but counts
+    // as *healthy* only if that status can be relied on.
     let is_healthy =
         |it: &Instance| it.is_serving() && has_trusted_status(it) && !agent_just_returned(it);
     let n_healthy = active.iter().filter(|it| is_healthy(it)).count();
@@ -64,30 +70,39 @@ pub(super) fn next_step<'a>(
         .iter()
         .any(|it| it.is_serving() && !has_trusted_status(it));
 
+    // Step 2: divide the instances into those that are outdated, must move or stay, and count the launches.
     sort_best_first(definition, &mut active, agent_just_returned);
     let (mut current, outdated): (Vec<_>, Vec<_>) = active
         .into_iter()
         .partition(|it| it.runs_config_of(definition));
-    // Instances on draining agents must move, unless persistent volumes tie them there.
+    let n_current = current.len();
+    // Each current instance either moves or stays. Those on draining agents must move, unless persistent volumes tie
+    // them there.
     let mut to_move: Vec<_> = current
         .extract_if(.., |it| {
             it.is_on_draining_agent && !app.has_persistent_volumes()
         })
         .collect();
-    let n_current = current.len() + to_move.len();
-    if n_current > wanted && !app.constraints.is_empty() {
-        // Kills are chosen from the end. Under constraints, the instance to kill is the one whose place (such as its
-        // rack) the replacement has taken.
-        put_replaced_last(definition, &current, &mut to_move);
-    }
+    let mut staying = current;
     let n_launches = n_launches_needed(wanted, n_current, &to_move).min(n_free_slots);
-    if current.len() > wanted {
-        // The surplus is cut from the end, so this order leaves the rest evenly spread under GROUP_BY.
-        keep_groups_even(definition, &mut current);
-    }
-    let surplus = current.into_iter().skip(wanted);
 
-    // An instance may have become healthy during a partition, and its agent reports that only after its return.
+    // Step 3: order the candidates for kills. They are taken from the end of each list, so the instances that should go
+    // first are put last.
+    if n_current > wanted && !app.constraints.is_empty() {
+        // The extra instance may be the replacement of one that moves. Under constraints, the instance to kill is the
+        // one whose place (such as its rack) the replacement has taken.
+        put_replaced_last(definition, &staying, &mut to_move);
+    }
+    if staying.len() > wanted {
+        // There are too many instances even without those that move. In this order, the instances that remain are
+        // evenly spread under a GROUP_BY constraint.
+        keep_groups_even(definition, &mut staying);
+    }
+    let surplus = staying.into_iter().skip(wanted);
+
+    // Step 4: choose the kills. While healthy instances are scarce, the selector also spares those that merely *may
+    // serve*. For example, an instance may have become healthy during a partition, which its agent reports only after
+    // its return.
     let may_serve = |it: &Instance| it.may_serve() || agent_just_returned(it);
     let mut selector = KillSelector {
         definition,
@@ -97,12 +112,17 @@ pub(super) fn next_step<'a>(
         kills: Vec::new(),
         predecessor: None,
     };
+    // Surplus and outdated instances go as long as enough healthy ones remain. From `n_active` the selector knows
+    // whether an instance needs a successor. The flag keeps an app with volumes from giving up a healthy instance in
+    // favour of one that may be dead.
     let unwanted_worst_first = surplus.chain(outdated).rev();
     selector.select_unwanted(
         unwanted_worst_first,
         n_active,
         has_untrusted_serving_instance,
     );
+    // An instance on a draining agent can go once it has a replacement, that is, when `n_current` exceeds `wanted`. If
+    // the app allows no extra instance, it can become the `predecessor` instead.
     selector.select_moved(to_move.into_iter().rev(), n_current, has_exact_count);
     RolloutStep {
         kills: selector.kills,

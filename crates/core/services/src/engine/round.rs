@@ -19,7 +19,7 @@ pub struct RoundInputs<'a> {
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
     /// Whether the author of a definition may still run it, or why not.
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
-    /// The apps that the planner has made the offers for, and the instances that it allows to stop.
+    /// The planner's decisions: which app each outstanding offer is meant for, and which instances may be stopped.
     pub assignments: &'a Assignments,
     /// The region of the masters.
     pub region: Option<&'a str>,
@@ -29,14 +29,14 @@ pub struct RoundInputs<'a> {
     pub versions_max: usize,
     /// Cluster time.
     pub now: ClusterTime,
-    /// The wall clock, as the next entry will have it.
+    /// The time on the leader's wall clock, which also gives log entries their timestamps.
     pub wall: WallTime,
 }
 
 /// The calls and writes that one round decided on.
 #[derive(Debug, Default)]
 pub struct Round {
-    /// Calls of the framework.
+    /// The scheduler calls, such as ACCEPT and DECLINE, that the engine makes as a built-in Mesos framework.
     pub calls: Vec<Call>,
     /// Kills that are each committed in one `Transaction` with the claim for a successor.
     pub stops: Vec<StopPermission>,

@@ -1,9 +1,14 @@
 //! Vacancies: the resources that an app's ending instances free on their agents.
 //!
-//! In each round, the service engine makes a `Demand` for an app: its request to launch instances. The demand names the
-//! app's vacancies, and the planner keeps these for the app, so that nothing takes them before the successors launch.
-//! An ended task leaves the state once it is acknowledged, so a demand inherits the unfilled vacancies of the round
-//! before.
+//! In each round, the service engine makes a `Demand` for an app: its request to launch instances. The demand names
+//! the app's vacancies, and the planner keeps these for the app, so that nothing takes them before the successors
+//! launch. It also names the persistent volumes that the ending instances will leave to their successors.
+//!
+//! An ended task leaves the replicated state once its last update is acknowledged, which may be before its successor
+//! launches. Each demand therefore carries over the unfilled vacancies of the previous round's demand.
+//!
+//! The engine does not track which launch fills which vacancy. It assumes that launches fill the list from the front,
+//! where the carried-over vacancies are. A list that is too long is also shortened from the front.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +33,8 @@ const CHOICES_PER_INSTANCE: usize = 4;
 pub(super) struct Vacancy {
     pub(super) task: Arc<Task>,
     expires_at: ClusterTime,
-    /// Whether this round is the first to list the vacancy.
+    /// Whether this round is the first to list the vacancy. The planner has not seen such a vacancy yet, so the
+    /// launches of this round cannot fill it.
     is_new: bool,
 }
 
@@ -59,7 +65,7 @@ impl Demand {
         self.shape_digest = self.compute_shape_digest(service);
     }
 
-    /// The vacancies inherited from `previous`, then those of the instances that are ending.
+    /// The vacancies carried over from `previous`, then those of the instances that are ending.
     fn all_vacancies(
         &self,
         inputs: RoundInputs<'_>,
@@ -67,7 +73,7 @@ impl Demand {
         previous: Option<&Self>,
     ) -> Vec<Vacancy> {
         let mut vacancies =
-            previous.map_or_else(Vec::new, |it| it.vacancies_to_inherit(inputs, service));
+            previous.map_or_else(Vec::new, |it| vacancies_to_carry_over(it, inputs, service));
         // A generation is the unique number of a task's launch.
         let known_generations: BTreeSet<_> = previous
             .iter()
@@ -75,7 +81,8 @@ impl Demand {
             .map(|it| it.task.generation)
             .collect();
         for instance in service.instances.values() {
-            // During an upgrade each version may have a demand, with its own share of the instances.
+            // During an upgrade, the old and the new version may each have a demand. `inherits_resources_of` selects
+            // the instances that leave their resources to this one.
             if is_ending(instance) && self.inherits_resources_of.contains(instance) {
                 vacancies.push(Vacancy {
                     task: Arc::clone(&instance.task),
@@ -87,21 +94,8 @@ impl Demand {
         vacancies
     }
 
-    /// The vacancies that pass to the next round: those that are unfilled and unexpired, and whose tasks have left the
-    /// state.
-    fn vacancies_to_inherit(&self, inputs: RoundInputs<'_>, service: &Service) -> Vec<Vacancy> {
-        let n_launched = self.n_launched_since(inputs.catalog);
-        self.open_vacancies(n_launched)
-            .filter(|it| inputs.now < it.expires_at)
-            .filter(|it| !service.instances.contains_key(&it.task.key.task))
-            .map(|it| Vacancy {
-                is_new: false,
-                ..it.clone()
-            })
-            .collect()
-    }
-
-    /// The volumes that the tasks of the vacancies, and the instance that is stopped next, will leave to their successors.
+    /// The persistent volumes that are about to become free for successors: those of the vacancies, and those of
+    /// `self.predecessor`, the serving instance that is stopped next.
     fn volumes_of_ending_tasks(
         &self,
         directives: &DeploymentDirectives<'_>,
@@ -109,37 +103,62 @@ impl Demand {
     ) -> Vec<Arc<VolumeSet>> {
         let vacating = self.vacancies.iter().map(|it| &it.task);
         let tasks = vacating.chain(&self.predecessor);
-        // Tasks that have left the state are skipped: if a successor needs their volumes, `idle_volumes` has them.
+        // Once a task has left the state, its volumes are already free, so only the tasks in the state matter here.
         let tasks = tasks.filter(|it| service.instances.contains_key(&it.key.task));
         let instance_ids: Vec<&str> = tasks.map(|it| instance_id_of_task(&it.key.task)).collect();
-        // The app no longer owns the volumes that a user has ordered to be destroyed.
         let sets = service.volumes.values().filter(|set| {
-            instance_ids.contains(&set.instance.as_str())
-                && !self.idle_volumes.contains(set)
+            let belongs_to_ending_instance = instance_ids.contains(&set.instance.as_str());
+            // The demand lists free volumes separately, and must not name a volume twice.
+            let is_listed_as_free = || self.idle_volumes.contains(set);
+            // A user can kill an instance and have its volumes destroyed (wiped). The app then no longer owns them.
+            belongs_to_ending_instance
+                && !is_listed_as_free()
                 && service.ownership(set, &directives.wiped_instances) == Ownership::Owned
         });
         sets.cloned().collect()
     }
 
-    /// The vacancies that remain after `n_launched` launches, each of which is taken to have filled one. A vacancy with
-    /// `is_new` always remains: the planner did not know it yet when it made the offers for those launches.
+    /// Returns the vacancies that remain after `n_launched` launches. Each launch is assumed to have filled the first
+    /// remaining vacancy that the planner knew, so new vacancies always remain.
     pub(super) fn open_vacancies(&self, n_launched: usize) -> impl Iterator<Item = &Vacancy> {
-        let earlier = self.vacancies.iter().filter(|it| !it.is_new);
+        let known_to_planner = self.vacancies.iter().filter(|it| !it.is_new);
         // An app with `everyAgent` names its agents. Its launch on one agent fills no vacancy on another.
         let n_filled = if self.only_on_agents.is_some() {
             0
         } else {
             n_launched
         };
-        earlier
+        known_to_planner
             .skip(n_filled)
             .chain(self.vacancies.iter().filter(|it| it.is_new))
     }
 }
 
-/// Whether an instance has ended, or is being killed on an agent that is not unreachable.
+/// Returns the vacancies of the previous round's demand that are neither filled nor expired, and whose tasks have left
+/// the state. Tasks that are still in the state need not be carried over, because `all_vacancies` finds them again.
+fn vacancies_to_carry_over(
+    previous: &Demand,
+    inputs: RoundInputs<'_>,
+    service: &Service,
+) -> Vec<Vacancy> {
+    // These are the instances that were launched since that demand was made.
+    let n_launched = previous.n_launched_since(inputs.catalog);
+    previous
+        .open_vacancies(n_launched)
+        .filter(|it| inputs.now < it.expires_at)
+        .filter(|it| !service.instances.contains_key(&it.task.key.task))
+        .map(|it| Vacancy {
+            is_new: false,
+            ..it.clone()
+        })
+        .collect()
+}
+
+/// Whether an instance has ended, or is being killed on a reachable agent.
 fn is_ending(instance: &Instance) -> bool {
-    instance.task.is_terminal() || (instance.is_live_and_reachable() && !instance.is_active())
+    // An instance is live until its task ends, but active only until its kill begins.
+    let is_being_killed = instance.is_live_and_reachable() && !instance.is_active();
+    instance.task.is_terminal() || is_being_killed
 }
 
 /// Up to `n_max` of the vacancies. Those on active agents are preferred, and then those later in the list.

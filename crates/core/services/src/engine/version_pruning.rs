@@ -23,7 +23,8 @@ pub(super) fn versions_pruned_for_room<'a>(
     if !pruned.is_empty() {
         return pruned;
     }
-    // Pruning begins at 75% and goes down to 73%, so that the next change does not cause another search.
+    // The engine calls this function when the store is more than 75% full (`StoreUsage::is_tight`). The target is
+    // slightly lower; otherwise the next change would cause another search.
     let target = catalog.store_capacity().size.fraction(73, 100);
     let mut used = catalog.store_usage().total();
     let is_short_of_documents = used.documents > target.documents;
@@ -39,8 +40,9 @@ pub(super) fn versions_pruned_for_room<'a>(
 
 /// The spare versions of all apps, in the order of pruning.
 ///
-/// Three spare versions of 10 kB have the ranks 30, 20 and 10 kB, from the oldest. So their app loses two of them before
-/// another app loses its only spare version of 15 kB.
+/// The *rank* of a version is the space that it takes together with the newer spare versions of its app. The highest
+/// rank is pruned first. For example, three spare versions of 10 kB have the ranks 30, 20 and 10 kB, from the oldest.
+/// So their app loses two of them before another app loses its only spare version of 15 kB.
 fn spare_versions<'a>(
     inputs: RoundInputs<'_>,
     index: &'a AppIndex,
@@ -56,6 +58,7 @@ fn spare_versions<'a>(
     {
         let service = &catalog.services[id];
         let last_good = service.last_good_version(inputs.wall);
+        // With a limit of one, every version except the newest is spare, unless the app still needs it.
         let versions_max = 1;
         // The last good version stays as the target of a rollback, with all after it.
         let spare_newest_first = versions_beyond_limits(service, versions_max)
@@ -108,8 +111,8 @@ fn versions_of_deleted_apps<'a>(
     versions
 }
 
-/// Whether old versions of an app may be pruned. The store prunes first for the authors who use more than their
-/// share of it. One such author among the app's versions is enough.
+/// Whether old versions of an app may be pruned. This is the case if the author of any of its versions uses more than
+/// an equal share of the store, or if the store is almost completely full.
 fn may_be_pruned(catalog: &Catalog, app: &PathId, capacity: Capacity) -> bool {
     let usage = catalog.store_usage();
     let mut versions = catalog.services[app]

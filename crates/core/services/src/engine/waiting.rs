@@ -18,6 +18,7 @@ use crate::{AcceptedRoles, Catalog, PathId, shape};
 #[derive(Debug, Clone, Default)]
 pub struct WaitingApps {
     pub(super) demands: Vec<Demand>,
+    /// The engine can destroy a volume only through an offer of it, so these also wait for the planner.
     pub(super) volumes_to_destroy: Vec<Arc<VolumeSet>>,
     /// The replicated state from which the round computed `demands`.
     pub(super) state_seen_by_engine: State,
@@ -32,7 +33,7 @@ pub struct WaitingApps {
 struct DemandSummary {
     /// A hash of what an instance needs of an agent.
     digest: u128,
-    /// The instances for which it asks for offers now.
+    /// The number of instances for which offers are requested now. It is 0 during a hold.
     n_requested: usize,
     /// All missing instances, including those that cannot be launched yet.
     n_lacking: usize,
@@ -46,6 +47,7 @@ struct DemandSummary {
 impl WaitingApps {
     /// The demands that wait to launch instances. The others only keep the resources of ending instances.
     pub fn queue(&self) -> impl Iterator<Item = &Demand> {
+        // `n_wanted` is the number of instances that users and the scaler see as waiting, even during a hold.
         self.demands.iter().filter(|it| it.n_wanted() > 0)
     }
 

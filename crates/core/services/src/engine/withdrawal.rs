@@ -74,12 +74,17 @@ fn is_delay_cut_short(inputs: RoundInputs<'_>, task: &TaskId, signal_at: Cluster
         return false;
     };
     let delay = DurationMs::from_secs(newest.app.shutdown_delay_seconds.unwrap_or(0).into());
-    // `inputs.now` can be earlier than the entry that withdrew the instance, and an unchanged delay would then look
-    // lowered. The time of the state is never earlier than that entry.
-    let now = inputs.now.max(inputs.catalog.newest_state.now());
-    // More time remains than the whole new delay.
-    let is_lowered = now + delay < signal_at;
-    // A version is the wall-clock time at which it was written.
+
+    // The delay was lowered if more time remains than the whole new delay. This is measured in cluster time, the clock
+    // of the replicated log, because `signal_at` is.
+    //
+    // `inputs.now` may have been read before the instance was withdrawn, so it is advanced to the time of the newest
+    // state. Otherwise an unchanged delay could look lowered.
+    let cluster_now = inputs.now.max(inputs.catalog.newest_state.now());
+    let is_lowered = cluster_now + delay < signal_at;
+
+    // The new delay counts from when the version was written. That is a wall-clock time, so the wall clock is used
+    // here.
     let Version(written_at) = newest.version;
     let has_new_delay_passed = || written_at.0 + delay.0 <= inputs.wall.0;
     is_lowered && has_new_delay_passed()

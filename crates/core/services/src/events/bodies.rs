@@ -1,4 +1,8 @@
-//! The JSON of the events that every instance causes. Each master writes them, so they are not built as a `Value` first.
+//! The JSON bodies of the events about app instances, which masters send to the clients of Marathon's event stream,
+//! `/v2/events`. The field names are Marathon's, in which a *run spec* is an app and a *slave* is an agent.
+//!
+//! These events are frequent, since every instance causes them, and each master encodes them itself. They are therefore
+//! structs that serialize directly, which is cheaper than building a `serde_json::Value` as the rarer events do.
 
 use regency_types::{AgentId, TaskId};
 use serde::Serialize;
@@ -6,7 +10,7 @@ use serde::Serialize;
 use crate::view::bodies::IpAddress;
 use crate::{PathId, Version};
 
-/// Any event.
+/// The envelope of every event in the stream, which adds the event's type and time to its own `fields`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct MarathonEvent<T> {
@@ -16,6 +20,7 @@ pub(super) struct MarathonEvent<T> {
     pub(super) timestamp: String,
 }
 
+/// The fields of `status_update_event`, which reports the Mesos state of an instance's task, such as `TASK_RUNNING`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct StatusUpdate<'a> {
@@ -30,6 +35,7 @@ pub(super) struct StatusUpdate<'a> {
     pub(super) ip_addresses: Vec<IpAddress<'a>>,
 }
 
+/// The fields of `instance_changed_event`, which reports an instance's new state as a `condition`, such as `Running`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct InstanceChange<'a> {
@@ -41,6 +47,7 @@ pub(super) struct InstanceChange<'a> {
     pub(super) host: &'a str,
 }
 
+/// The fields of `health_status_changed_event`, which reports that an instance has become healthy or unhealthy.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct HealthStatusChange<'a> {
@@ -50,6 +57,8 @@ pub(super) struct HealthStatusChange<'a> {
     pub(super) alive: bool,
 }
 
+/// The fields of `instance_health_changed_event`. It has the same content as [`HealthStatusChange`] under other field
+/// names. Marathon's API has both events, so both are sent for each change of health.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct InstanceHealthChange<'a> {

@@ -1,5 +1,8 @@
 //! The Marathon events about a deployment: its start, the apps and groups that it changes, its steps and its end.
 //!
+//! After a change of the state, a master derives these events by comparing the catalog of apps with the one before the
+//! change. A deployment changes its apps in *steps*, which run one after another.
+//!
 //! The *identities* of an event are the users and roles of its apps. ACLs decide by them who receives the event.
 
 use std::cell::LazyCell;
@@ -22,10 +25,14 @@ impl EventCollector<'_> {
             .changes
             .chunk_by(|a, b| a.step == b.step)
             .collect();
+        // Steps are numbered from 0, so the number of the current step is also the count of finished steps. There is no
+        // current step once all are finished.
         let n_finished_steps =
             |catalog: &Catalog| deployment.current_step(catalog).unwrap_or(steps.len());
+        // Computed only when needed, because a deployment that has made no progress has no events.
         let identities = LazyCell::new(|| run_as_of_apps(catalog, apps()));
-        // Adds nothing for a step beyond the last one.
+        // Adds one event about a step, or nothing for a step beyond the last one. The collector is a parameter, because
+        // otherwise the closure would keep `self` borrowed between its calls.
         let add_step_event = |events: &mut Self, kind, step: usize| {
             if let Some(changes) = steps.get(step) {
                 let plan = view::deployment::plan(deployment);
@@ -33,6 +40,7 @@ impl EventCollector<'_> {
                 events.add_for_identities(kind, identities.clone(), fields);
             }
         };
+
         let is_new = !before.deployments.contains_key(&deployment.id);
         if is_new {
             for change in &deployment.changes {
@@ -41,8 +49,10 @@ impl EventCollector<'_> {
             self.add_group_changes(deployment, &identities);
             add_step_event(self, STEP_STARTED, 0);
         }
+
         let n_steps_finished_before = if is_new { 0 } else { n_finished_steps(before) };
         let Some(end) = &deployment.end else {
+            // The deployment is still running. Each step that has finished since `before` starts the next one.
             for step in n_steps_finished_before..n_finished_steps(catalog) {
                 self.add_apps_terminated_in_step(deployment, step);
                 add_step_event(self, "deployment_step_success", step);
@@ -50,6 +60,7 @@ impl EventCollector<'_> {
             }
             return;
         };
+
         let mut fields = json!({"id": deployment.id, "plan": view::deployment::plan(deployment)});
         if let Some(reason) = &end.failure {
             let failed_step = n_steps_finished_before;
@@ -57,6 +68,8 @@ impl EventCollector<'_> {
             fields["reason"] = json!(reason);
             self.add("deployment_failed", apps(), fields);
         } else {
+            // The leader records the success in a separate write, after it has seen the last step finish. The event for
+            // that step therefore came from an earlier comparison.
             self.add("deployment_success", apps(), fields);
         }
     }

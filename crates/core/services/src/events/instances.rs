@@ -77,14 +77,18 @@ impl EventCollector<'_> {
         self.add("instance_health_changed_event", [app], fields);
     }
 
-    /// Adds the end of an instance that has left the state. Its last status and the acknowledgement of that may have
-    /// been applied together, so that no catalog has shown it as ended.
+    /// Adds the events for the end of an instance whose task has left the state. Its last status and the
+    /// acknowledgement of that status may have been applied together, in which case its end has not been reported yet.
+    /// The status is therefore looked up in the history of completed tasks.
     pub(super) fn add_instance_removal(&mut self, old: &Instance) {
         let catalog = self.catalog;
         match catalog.state.find_completed_task(&old.task) {
             Some(ended) => self.add_instance_change(Some(old), &old.updated(&ended)),
+            // The end was already reported when the task became terminal.
             None if old.state().is_terminal() => {}
             None => {
+                // The history is bounded, and no longer has the task. `final_state_of` still returns `Killed` if the
+                // whole framework was removed; otherwise it is unknown how the task ended.
                 let state = catalog.state.final_state_of(&old.task);
                 self.add_state_change(old, state.unwrap_or(TaskState::Gone));
             }

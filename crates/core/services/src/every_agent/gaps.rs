@@ -1,5 +1,11 @@
-//! The *gaps* of an app with `everyAgent`: the agents that should have exactly one serving, up-to-date instance, and do
-//! not.
+//! The search for agents on which an app with `everyAgent` does not run as it should.
+//!
+//! Such an app should have exactly one serving, up-to-date instance on each of its *target agents*. A *gap* is a target
+//! agent for which that is not true. The gaps show whether the app serves everywhere it can, and are used to explain to
+//! the user why it cannot start elsewhere.
+//!
+//! The *shape* of an instance describes what it needs from an agent. A `Mismatch` is the first of those needs that an
+//! agent does not meet.
 
 use regency_resources::role;
 use regency_types::AgentId;
@@ -12,14 +18,18 @@ use crate::{AcceptedRoles, Catalog, Definition, Instance, Service, shape};
 /// Most agents that a message names.
 const NAMES_MAX: usize = 5;
 
-/// Marks a gap whose cause is the quota limit of the app's pool. `Mismatch` has no variant for that, so this borrows
-/// the lowest one, which sorts such agents after all others.
+/// The cause of a gap where another instance would exceed the quota limit of the app's pool (its top-level role).
+///
+/// `Mismatch` describes single agents, and has no variant for a quota. Its lowest variant serves as a placeholder, so
+/// that these agents are listed after all others. The user never sees the variant's usual meaning, because
+/// `agents_without_room` has its own text for this cause.
 const AT_POOL_LIMIT: Mismatch = Mismatch::NoInstanceWanted;
 
 /// A target agent whose instance is missing, outdated, not serving, or not the only one.
 struct Gap<'a> {
     agent: &'a AgentId,
-    /// Why the newest configuration cannot start there, if it has no instance there and no room for one.
+    /// Why an instance of the newest configuration cannot start on the agent, either as its first instance or in place
+    /// of an outdated one. `None` if a lack of room is not the cause of the gap.
     mismatch: Option<Mismatch>,
 }
 
@@ -29,8 +39,8 @@ impl Service {
     pub(crate) fn serves_where_it_fits(&self, catalog: &Catalog, definition: &Definition) -> bool {
         let gaps = self.gaps(catalog, definition);
         let serves_somewhere = gaps.len() < self.target_agents.len();
-        let no_gap_has_room = gaps.iter().all(|gap| gap.mismatch.is_some());
-        gaps.is_empty() || (serves_somewhere && no_gap_has_room)
+        let all_gaps_lack_room = gaps.iter().all(|gap| gap.mismatch.is_some());
+        gaps.is_empty() || (serves_somewhere && all_gaps_lack_room)
     }
 
     /// The agents that have no room for its newest configuration, in words.
@@ -68,10 +78,11 @@ impl Service {
         ))
     }
 
+    /// Returns the gaps of this app. `definition` is its newest configuration.
     fn gaps(&self, catalog: &Catalog, definition: &Definition) -> Vec<Gap<'_>> {
         let shape = shape::ignoring_other_instances(catalog, definition, AcceptedRoles::Any);
         let by_agent = self.instances_by_agent();
-        let exceeds_limit = catalog.exceeds_pool_limit_test(&shape);
+        let would_exceed_pool_limit = catalog.exceeds_pool_limit_test(&shape);
         let gaps = self.target_agents.iter().filter_map(|agent| {
             let instances = by_agent.get(agent).map_or(&[][..], Vec::as_slice);
             let is_covered =
@@ -79,16 +90,17 @@ impl Service {
             if is_covered {
                 return None;
             }
-            let obstacle = |replaced: Option<&Instance>| {
-                if exceeds_limit(replaced) {
+            // `replaced` is the instance that the new one would replace. Its resources count as free in both checks.
+            let obstacle_to_launch = |replaced: Option<&Instance>| {
+                if would_exceed_pool_limit(replaced) {
                     Some(AT_POOL_LIMIT)
                 } else {
                     catalog.fit_on_agent(&shape, agent, replaced).err()
                 }
             };
             let mismatch = match instances {
-                [] => obstacle(None),
-                [old] if !old.runs_config_of(definition) => obstacle(Some(*old)),
+                [] => obstacle_to_launch(None),
+                [old] if !old.runs_config_of(definition) => obstacle_to_launch(Some(*old)),
                 // Room is not the problem: the instance does not serve yet, or there are several.
                 _ => None,
             };

@@ -8,8 +8,8 @@ use regency_types::{ClusterTime, DurationMs, TaskState};
 
 use crate::{Catalog, Definition, Service, Status};
 
-/// Maximum time that a new deployment may leave its app without a serving instance.
-const START_TIME: DurationMs = DurationMs::from_secs(60);
+/// The time that a new deployment or a newly launched instance gets to begin serving, before it counts as a problem.
+const START_GRACE_PERIOD: DurationMs = DurationMs::from_secs(60);
 
 /// Characters of a task's message that are shown.
 const CAUSE_MAX: usize = 200;
@@ -47,7 +47,14 @@ pub(super) fn down_message(service: &Service, definition: &Definition) -> String
     format!("app {} has no instance that serves; {reason}", service.id)
 }
 
-/// An app that serves with too few instances, while no deployment, hold or crash loop accounts for that.
+/// The message for an app that serves, but not as it should. There are three cases, which are checked in this order:
+///
+/// 1. The app should run on every agent, and some agents have no room for it.
+/// 2. It has enough instances, but an unhealthy one holds up the drain of an agent.
+/// 3. It has too few instances of its newest version, even with those that are still starting.
+///
+/// The last two are not reported if the status of the app already explains them: it is being deployed, keeps failing,
+/// or is held for an operator's decision after a restore from a backup.
 pub(super) fn degraded_message(
     catalog: &Catalog,
     service: &Service,
@@ -56,14 +63,15 @@ pub(super) fn degraded_message(
     let id = &service.id;
     let wanted = service.definition()?.app.instances as usize;
     let counts = service.counts();
-    // An app that should run on every agent is degraded if some have no room for it. Other apps yield `None` here.
+    // Case 1. `agents_without_room` is `None` unless the app should run on every agent.
     if let Some(shortage) = service
         .agents_without_room(catalog)
         .filter(|_| counts.serving > 0)
     {
         return Some(format!("app {id}: {shortage}"));
     }
-    let is_complete = counts.up_to_date >= wanted && counts.unhealthy == 0;
+    let n_serving_newest = counts.up_to_date;
+    let is_complete = n_serving_newest >= wanted && counts.unhealthy == 0;
     let has_other_cause = || {
         let status = service.status(catalog.state.wall());
         matches!(status, Status::Held | Status::Failing | Status::Deploying)
@@ -72,8 +80,8 @@ pub(super) fn degraded_message(
     if counts.serving == 0 || is_complete || has_other_cause() {
         return None;
     }
-    if counts.up_to_date >= wanted {
-        // Enough instances serve, but one is unhealthy. That is a problem only if it holds up the drain of an agent.
+    if n_serving_newest >= wanted {
+        // Case 2. Enough instances serve, so the app is incomplete only because an instance is unhealthy.
         return (counts.on_draining_agents > 0).then(|| {
             format!(
                 "app {id} cannot leave an evacuated agent while an instance fails its health \
@@ -81,18 +89,18 @@ pub(super) fn degraded_message(
             )
         });
     }
+    // Case 3.
     let n_starting = service
         .instances()
         .filter(|it| it.is_live_and_reachable() && !it.is_serving())
-        .filter(|it| now.since(it.task.launched) < START_TIME)
+        .filter(|it| now.since(it.task.launched) < START_GRACE_PERIOD)
         .count();
-    (counts.up_to_date + n_starting < wanted).then(|| {
+    (n_serving_newest + n_starting < wanted).then(|| {
         let reason = service
             .obstacle()
             .unwrap_or_else(|| format!("see 'regency service status {id}'"));
         format!(
-            "app {id} serves with {} of {wanted} instances of its newest version; {reason}",
-            counts.up_to_date
+            "app {id} serves with {n_serving_newest} of {wanted} instances of its newest version; {reason}"
         )
     })
 }
@@ -100,9 +108,11 @@ pub(super) fn degraded_message(
 /// An app that waits at a gate although its deployment has ended, or that lacks old instances while it waits.
 pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<String> {
     let id = &service.id;
+    // An app without any serving instance is reported as down instead.
+    let has_serving_instance = service.counts().serving > 0;
     let newest = service
         .definition()
-        .filter(|it| it.progress.is_at_gate() && service.counts().serving > 0)?;
+        .filter(|it| it.progress.is_at_gate() && has_serving_instance)?;
     if service.deployment.is_none() && !service.has_failed_gate() {
         let gate = service
             .gate_message()
@@ -121,6 +131,7 @@ fn old_version_shortage_message(
     now: ClusterTime,
 ) -> Option<String> {
     let id = &service.id;
+    // The fallback is the old version, with the number of instances that it is to keep during the upgrade.
     let old = service.fallback()?;
     if !newest.progress.awaits_user_decision() || old.app.every_agent {
         return None;
@@ -129,17 +140,22 @@ fn old_version_shortage_message(
         .instances()
         .filter(|it| !it.runs_config_of(newest) && it.is_live_and_reachable());
     let n_old = live_and_reachable
-        .filter(|it| it.is_serving() || now.since(it.task.launched) < START_TIME)
+        .filter(|it| it.is_serving() || now.since(it.task.launched) < START_GRACE_PERIOD)
         .count();
     let wanted = old.app.instances;
-    (n_old < wanted as usize).then(|| format!("app {id} serves with {n_old} of {wanted} instances of its old version; see 'regency service status {id}'"))
+    (n_old < wanted as usize).then(|| {
+        format!(
+            "app {id} serves with {n_old} of {wanted} instances of its old version; \
+             see 'regency service status {id}'"
+        )
+    })
 }
 
 /// Whether the deployment of an app has only just begun, and none of its instances is unreachable.
 pub(super) fn is_starting(catalog: &Catalog, service: &Service, now: ClusterTime) -> bool {
     let id = service.deployment.as_ref();
     let deployment = id.and_then(|id| catalog.deployments.get(id));
-    let is_recent = deployment.is_some_and(|it| now.since(it.began) < START_TIME);
+    let is_recent = deployment.is_some_and(|it| now.since(it.began) < START_GRACE_PERIOD);
     is_recent
         && service
             .instances()

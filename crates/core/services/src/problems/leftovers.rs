@@ -1,8 +1,11 @@
-//! The messages about orphans, and about volumes that are lost or not yet destroyed. `None` means that an app has no
-//! such problem.
+//! The messages that operators see in the cluster's list of problems when an app has left instances or volumes behind,
+//! or has lost a volume. Each function returns `None` if the app does not have its problem.
 //!
 //! An *orphan* is an instance or a volume that no defined app owns. `wiped` names the instances whose volumes a running
 //! request destroys.
+//!
+//! The persistent volumes of one instance form a *volume set*, which the messages simply call a volume. An app's
+//! *ledger* is the stored list of the volumes that its instances return to, and of those that were lost.
 
 use regency_api::short_id;
 
@@ -26,8 +29,9 @@ pub(crate) fn orphan_message(
         ));
     }
     let mut orphans = service.volume_ownership(wiped);
-    orphans.retain(|(set, ownership)| {
-        *ownership == Ownership::Orphan && rights.may_view(service.volume_run_as(set).as_ref())
+    orphans.retain(|(volume_set, ownership)| {
+        *ownership == Ownership::Orphan
+            && rights.may_view(service.volume_run_as(volume_set).as_ref())
     });
     let (first, _) = orphans.first()?;
     let remedy = match service.definition() {
@@ -53,33 +57,35 @@ pub(super) fn undestroyed_message(
     wiped: &WipedInstances<'_>,
     rights: &dyn Rights,
 ) -> Option<String> {
-    let set = service.idle_volumes().find(|set| {
-        let agent = catalog.state.agent(&set.agent);
+    let volume_set = service.idle_volumes().find(|volume_set| {
+        let agent = catalog.state.agent(&volume_set.agent);
         let is_agent_out_of_use = agent.is_some_and(|it| !it.is_active());
         is_agent_out_of_use
-            && service.ownership(set, wiped) == Ownership::ToBeDestroyed
-            && rights.may_view(service.volume_run_as(set).as_ref())
+            && service.ownership(volume_set, wiped) == Ownership::ToBeDestroyed
+            && rights.may_view(service.volume_run_as(volume_set).as_ref())
     })?;
     Some(format!(
         "the volume {} of app {} is not destroyed yet, because its agent is out of use; bring that back or reactivate it, or run 'regency agents gone {}'",
-        set.describe(),
+        volume_set.describe(),
         service.id,
-        set.hostname
+        volume_set.hostname
     ))
 }
 
-/// An app that has lost a volume, or the record of which volume it used last.
+/// The message about the first lost volume of an app or, if it has none, about the loss of the record of which volume
+/// it used last.
 pub(super) fn lost_volume_message(service: &Service) -> Option<String> {
     let id = &service.id;
     let Some(lost) = service.ledger.lost.first() else {
+        // No volume is lost. But if the order of their use had to be guessed, the app may run on outdated data.
         return service.ledger.is_order_guessed.then(|| format!(
             "app {id} has more volumes than instances, and the record of the one that it used last was lost; check its data, and destroy the spare ones of 'regency volume list'"
         ));
     };
     let name = short_id::task(&lost.instance);
     let host = &lost.hostname;
-    let mut sets = service.volumes.values();
-    let is_back = sets.any(|it| it.instance == lost.instance && it.has_data());
+    let mut volume_sets = service.volumes.values();
+    let is_back = volume_sets.any(|it| it.instance == lost.instance && it.has_data());
     Some(if is_back {
         format!(
             "the lost volume {name} of app {id} is back on {host}, and not in use; copy its data, or wipe the instance that replaced it"

@@ -1,14 +1,23 @@
-//! The gates with which a new version begins: an upgrade gets `beforeDeploy` and a canary, scaling keeps the gates that
-//! the app has reached, and a rollback adds none.
+//! The initial [`Progress`] of an app's new version, which is computed when a request stores that version.
 //!
-//! A *gate* is a step that a new version passes before it replaces the old one: the wait for the apps that it depends
-//! on, its `beforeDeploy` job, and its canary. A *configuration* is shared by the versions that need no restart between
-//! them. The *fallback* is the old version, whose failed instances are still replaced during the upgrade.
+//! Each change of an app makes a new *version*. Versions that can keep the same instances, as after scaling, share one
+//! *configuration*, which is identified by the first version that had it.
+//!
+//! The progress lists the *gates* that a version must pass before it replaces the old instances: the wait for the apps
+//! that it depends on, its `beforeDeploy` job, and its *canary*, a few new instances beside the old ones. The wait for
+//! dependencies is *halted* if it cannot end until a user applies the app again. The progress also names the
+//! *fallback*: the old version, whose failed instances are still replaced during the upgrade.
+//!
+//! There are three cases:
+//!
+//! - Scaling or a restart keeps the gates that the previous version had yet to pass.
+//! - An upgrade begins before all of its gates.
+//! - A rollback has no gates, unless it returns to a configuration that was never allowed to start.
 
 use regency_state::FEATURE_LEVEL_APPLICATIONS;
 use regency_types::ClusterTime;
 
-use super::old_version::fallback;
+use super::old_version;
 use super::{BeforeDeployPhase, CanaryPhase, Progress};
 use crate::app::App;
 use crate::revision::Revision;
@@ -18,7 +27,7 @@ use crate::{Catalog, Definition, Service, Version};
 pub(crate) struct NewVersion<'a> {
     pub(crate) app: &'a App,
     pub(crate) version: Version,
-    /// The first version with the same configuration; `version` itself if the configuration is new.
+    /// The id of its configuration. It equals `version` if the configuration is new.
     pub(crate) config: Version,
     /// Whether the request gives `beforeDeploy`, which runs that job again if it has failed.
     pub(crate) gives_before_deploy: bool,
@@ -28,6 +37,7 @@ pub(crate) struct NewVersion<'a> {
 }
 
 impl NewVersion<'_> {
+    /// Returns the progress to store with this version.
     pub(crate) fn progress(&self, catalog: &Catalog) -> Progress {
         // Gates exist only from this feature level on.
         if catalog.feature_level < FEATURE_LEVEL_APPLICATIONS {
@@ -35,12 +45,12 @@ impl NewVersion<'_> {
         }
         let service = catalog.service(&self.app.id);
         let is_new_config = self.config == self.version;
-        // A restart is a new configuration with the same content as the one before.
+        // A restart gets a new configuration id so that all instances are replaced, although their settings are
+        // unchanged.
         let is_restart = |before: &Definition| is_new_config && before.app.has_config_of(self.app);
+        let keeps_instances = |before: &Definition| before.config == self.config;
         let mut progress = match service.and_then(Service::definition) {
-            Some(before) if before.config == self.config || is_restart(before) => {
-                self.continued(before)
-            }
+            Some(before) if keeps_instances(before) || is_restart(before) => self.continued(before),
             _ if is_new_config => self.upgrade(catalog, service),
             // The version returns to an earlier configuration.
             _ => service
@@ -69,7 +79,8 @@ impl NewVersion<'_> {
         if is_scaled && let Some(fallback) = &mut progress.fallback {
             fallback.instances = self.app.instances;
         }
-        // The deadlines start again with this version, so earlier pauses no longer extend them.
+        // Time spent waiting at gates extends the deadlines of a rollout. Those deadlines start again with this
+        // version, so earlier pauses are forgotten, and a pause that is still going on counts only from `continued_at`.
         Progress {
             paused_ms: 0,
             continued_at: progress.is_at_gate().then_some(self.now),
@@ -79,26 +90,34 @@ impl NewVersion<'_> {
 
     /// A new configuration begins before all of its gates. It inherits the previous version's wait for dependencies.
     fn upgrade(&self, catalog: &Catalog, service: Option<&Service>) -> Progress {
-        let fallback = service.and_then(|it| fallback(self.app, catalog, it));
-        let old = fallback.and_then(|it| service?.version(it.version));
-        let can_run_beside_old =
-            old.is_some_and(|it| !it.app.is_single_instance() && !it.app.every_agent);
+        // Find the old version that could be the fallback, since a canary needs one to run beside. It need not be the
+        // previous version: if that one never started, an older one still runs.
+        let possible_fallback = service.and_then(|it| old_version::fallback(self.app, catalog, it));
+        let fallback_definition = possible_fallback.and_then(|it| service?.version(it.version));
+        let can_run_beside_old = fallback_definition
+            .is_some_and(|it| !it.app.is_single_instance() && !it.app.every_agent);
         let has_canary = self.app.canary.is_some() && can_run_beside_old;
-        let previous = service.and_then(Service::definition).map(|it| &it.progress);
-        let was_waiting = previous.is_some_and(|it| it.awaits_dependencies_since.is_some());
+
+        // Set up the gates.
+        let previous_progress = service.and_then(Service::definition).map(|it| &it.progress);
+        let was_waiting =
+            previous_progress.is_some_and(|it| it.awaits_dependencies_since.is_some());
         let has_before_deploy = self.app.before_deploy.is_some();
         let mut progress = Progress {
             before_deploy: has_before_deploy.then_some(BeforeDeployPhase::Due { since: self.now }),
             canary: has_canary.then_some(CanaryPhase::Starting),
             awaits_dependencies_since: was_waiting.then_some(self.now),
-            halt_reason: previous.and_then(|it| it.halt_reason.clone()),
+            halt_reason: previous_progress.and_then(|it| it.halt_reason.clone()),
             ..Progress::default()
         };
-        // The old version is the fallback while the new one waits at a gate. If the two can run side by side, it may
-        // also be that without a gate, until an instance of the new one serves.
-        if let Some(fallback) = fallback {
-            let is_needed_without_gate =
-                || old.is_some_and(|old| fallback.outlasts_gates(&old.app, self.app));
+
+        // Now that the gates are known, decide whether the fallback is needed. It is kept while the new version waits
+        // at a gate. If the two versions can run side by side, it may also be kept without a gate, until an instance of
+        // the new version serves.
+        if let Some(fallback) = possible_fallback {
+            let is_needed_without_gate = || {
+                fallback_definition.is_some_and(|old| fallback.outlasts_gates(&old.app, self.app))
+            };
             if progress.is_at_gate() || is_needed_without_gate() {
                 progress.fallback = Some(fallback);
             }
@@ -131,15 +150,14 @@ impl NewVersion<'_> {
                 },
                 phase => phase,
             });
-        let awaits_dependencies_since =
-            earlier.progress.awaits_dependencies_since.map(|_| self.now);
+        let was_waiting = earlier.progress.awaits_dependencies_since.is_some();
         Some(Progress {
-            awaits_dependencies_since,
-            halt_reason: awaits_dependencies_since.map(|_| {
+            awaits_dependencies_since: was_waiting.then_some(self.now),
+            halt_reason: was_waiting.then(|| {
                 "its dependencies had not passed their gates when it was replaced".to_owned()
             }),
             before_deploy,
-            fallback: fallback(self.app, catalog, service),
+            fallback: old_version::fallback(self.app, catalog, service),
             ..Progress::default()
         })
     }

@@ -1,10 +1,15 @@
-//! The progress of a rollout: the gates that a new configuration has yet to pass, and the old version that serves meanwhile.
+//! The progress of a *rollout*, in which an app's instances are replaced with those of a new configuration.
 //!
-//! It is stored with the newest version, and is the only part of a version that is rewritten. A configuration waits
-//! for the gates of its dependencies, passes `beforeDeploy` and its canary, and then keeps its fallback until one of its instances serves.
+//! Before any old instance is stopped, the new configuration passes up to three *gates*, in this order:
 //!
-//! A *gate* is one of these three steps. `beforeDeploy` is a command that runs once, such as a migration. A *canary* is
-//! a few new instances beside the old ones. The *fallback* is the old version, whose failed instances are still replaced.
+//! 1. It waits for the rollouts of the apps that it depends on.
+//! 2. It runs `beforeDeploy`, a command that must succeed once, such as a migration.
+//! 3. It starts a *canary*, a few new instances beside the old ones, and waits until that is promoted.
+//!
+//! The *fallback* is the old version, whose failed instances are still replaced during the rollout. It is kept until
+//! the gates are passed and an instance of the new configuration serves.
+//!
+//! The progress is stored with the app's newest version, and is the only part of a version that is rewritten.
 
 mod gate_message;
 mod initial;
@@ -43,8 +48,8 @@ pub(crate) struct Progress {
     /// The total length of the pauses that have ended. A rollout pauses while it waits for dependencies, while
     /// `beforeDeploy` runs, and while its canary serves. Its deadlines do not count that time.
     pub(crate) paused_ms: u64,
-    /// The time at which the app was last changed, such as scaled, while at a gate. Deadlines start again then, so
-    /// only the part of a pause after this time extends them.
+    /// The time at which a new version of the app, such as one that only scales it, continued this rollout at a gate.
+    /// The deadlines start again with that version, so only the part of a pause after this time extends them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) continued_at: Option<ClusterTime>,
 }

@@ -1,8 +1,12 @@
 //! The *fallback* of an upgrade: the old version, whose failed instances are still replaced until the new version takes
 //! over.
 //!
+//! When a request upgrades an app, the free function `fallback` chooses the old version and its instance count. That
+//! choice is stored with the new version. During the upgrade, the methods of `Service` read it to find the definition
+//! with which old instances are launched, and the version whose names and routes are published.
+//!
 //! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
-//! command, or a canary.
+//! command, or a canary. A *single-instance* app is one that must never run two instances at the same time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,25 +24,30 @@ pub(crate) struct Fallback {
     pub(crate) instances: u32,
     /// Whether the old version served when the upgrade began. If not, it is kept only until the last gate is passed.
     pub(crate) has_served: bool,
-    /// The state's launch counter when the upgrade began. Old instances with a higher one are replacements.
+    /// The cluster's counter of task launches when the upgrade began. An instance of the old version whose task has a
+    /// higher generation was launched during the upgrade, as a replacement.
     #[serde(rename = "generation")]
     pub(crate) generation_at_upgrade: u64,
 }
 
 impl Service {
-    /// The old version with the count at which it is kept.
+    /// The definition of the stored fallback, with the number of instances to keep running; `None` without a fallback.
+    ///
+    /// This method only reads the choice that the free function `fallback` made when the upgrade was requested.
     #[must_use]
     pub fn fallback(&self) -> Option<Arc<Definition>> {
         let newest = self.definition()?;
         let fallback = newest.progress.fallback?;
         let old = self.version(fallback.version)?;
-        // If the upgrade also lowers the count of a single-instance app, or of one with volumes, the lower count
-        // applies to the old version too: such an app must never run more instances than requested.
-        let forbids_extra_instances =
+        let is_count_a_hard_limit =
             newest.app.is_single_instance() || newest.app.has_persistent_volumes();
         let count = if old.app.is_single_instance() {
+            // Scaling during the upgrade may have raised the stored count, but the old version still allows only one
+            // instance.
             fallback.instances.min(1)
-        } else if forbids_extra_instances {
+        } else if is_count_a_hard_limit {
+            // Such an app must never run more instances than requested. So if the upgrade lowers the count, the lower
+            // count applies to the old version too.
             fallback.instances.min(newest.app.instances)
         } else {
             fallback.instances
@@ -65,7 +74,8 @@ impl Service {
     }
 }
 
-/// The fallback for an upgrade to `app`. An upgrade that follows an unfinished one keeps the fallback of that one.
+/// Chooses the fallback for an upgrade of `service` to `app`. If the previous upgrade is unfinished, its fallback is
+/// kept.
 pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Option<Fallback> {
     // No fallback while a restore is being checked against the agents: the version in the backup may be older than the
     // app's data.
@@ -92,8 +102,14 @@ pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Optio
     (fallback.instances > 0).then_some(fallback)
 }
 
-/// The version that really runs, or `newest` if nothing runs. If version 2 never started and version 1 still serves,
-/// an upgrade to version 3 must fall back to 1. `None` if only older versions run that may not be launched again.
+/// The version that runs before an upgrade, which need not be `newest`, the last one stored. If version 2 never started
+/// and version 1 still serves, an upgrade to version 3 must fall back to 1.
+///
+/// The result is the first of these that applies, or else `None`:
+///
+/// 1. The most recent version that serves, if it differs from `newest` and may be launched again.
+/// 2. `newest`, if it has an active instance (serving or not), or if no version has one.
+/// 3. The most recent older version that has an active instance and may be launched again.
 ///
 /// Versions are compared by `config`, because scaling makes a new version that keeps the same instances.
 fn running_version<'a>(service: &'a Service, newest: &'a Definition) -> Option<&'a Definition> {
@@ -104,7 +120,6 @@ fn running_version<'a>(service: &'a Service, newest: &'a Definition) -> Option<&
     {
         return Some(version);
     }
-    // Otherwise an instance that does not serve is enough, and the newest version with one wins.
     let active_configs: BTreeSet<Version> = service
         .instances()
         .filter(|it| it.is_active())

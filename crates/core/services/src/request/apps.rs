@@ -1,6 +1,6 @@
-//! Marathon requests on apps: create, update, restart.
+//! The handling of Marathon requests that create, update, roll back or restart apps, and the checks of their app ids.
 //!
-//! Each method adds its changes to the `Draft` of the request.
+//! Nothing is stored here. Each method adds its changes to a `Draft`, which collects the changes of one request.
 
 use std::collections::BTreeSet;
 
@@ -64,18 +64,23 @@ fn refuse_reserved_names(id: &PathId) -> Result<(), Error> {
     }
 }
 
-/// Refuses a count that `autoscale` or `everyAgent` would ignore. `app` is `base` with the `fields` of the request.
+/// Refuses a request that sets `instances` although `autoscale` or `everyAgent` decides the number of instances.
+///
+/// `app` is the result of applying the `fields` of the request to the stored app `base`.
 fn refuse_ignored_count(
     app: &App,
     base: Option<&App>,
     fields: &Map<String, Value>,
 ) -> Result<(), Error> {
+    // Case 1: the request only changes the count. `refuse_manual_scaling` lets that pass unless the app has one of the
+    // two settings. A body with `autoscale` is exempt, because `instances` is then just the initial count.
     let only_scales =
         base.is_some_and(|base| base.instances != app.instances && base.has_config_of(app));
     if only_scales && !fields.contains_key("autoscale") {
         refuse_manual_scaling(app)?;
     }
-    // In the response to a GET, `instances` is the number of agents. A client may send that back.
+    // Case 2: the body has both `everyAgent` and `instances`, which contradict each other. But the response to a GET
+    // has both too, and a client may send it back. Such a body is recognized by its `version`.
     let is_echoed = fields.contains_key("version");
     let sets_every_agent = app.every_agent && fields.contains_key("everyAgent");
     if sets_every_agent && fields.contains_key("instances") && !is_echoed {
@@ -129,6 +134,9 @@ impl Draft<'_> {
     }
 
     /// Creates, updates or rolls back one app. Paths in `body` are relative to `group`.
+    ///
+    /// A body that names only a version is a rollback to that version. Any other body is parsed into a new version of
+    /// the app, and `update` decides whether omitted fields keep their stored values.
     pub(super) fn put_app(
         &mut self,
         id: &PathId,
@@ -149,6 +157,7 @@ impl Draft<'_> {
                 self.context.rights,
             )?);
         }
+
         // The app that supplies the fields which the body leaves out.
         let base = match (update, self.catalog.definition(id)) {
             (UpdateMode::Patch, None) => {
@@ -163,12 +172,16 @@ impl Draft<'_> {
             ..self.context.defaults
         };
         self.note_given_fields(id, &fields, base);
+        // Marathon's clients do not know the fields that Regency adds to an app. If the body omits them, they are
+        // copied from the stored app; otherwise each update from such a client would remove them.
         let body =
             &app::with_non_marathon_fields(body, self.catalog.definition(id).map(|it| &it.app));
         let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         refuse_ignored_count(&app, base, &fields)?;
-        // After a restore from a backup, the stored definition may be outdated. A request confirms the app as current
-        // only if its body defines all of it, since a partial update would keep outdated fields.
+
+        // After a restore from a backup, the stored definition may be outdated. The user confirms the app by sending
+        // its complete definition; a partial update does not count, since it would keep outdated fields. To find out
+        // whether the body is complete, it is parsed again without `base`, and the two results are compared.
         let is_complete_definition = || {
             let mut patterns = PatternBudget::default();
             app::read(id, group, body, None, defaults, &mut patterns)
@@ -177,7 +190,10 @@ impl Draft<'_> {
         if self.is_in_doubt_after_restore(id) && (base.is_none() || is_complete_definition()) {
             self.apps_confirmed_after_restore.insert(id.clone());
         }
-        if self.catalog.definition(id).is_none() {
+
+        let is_new_app = self.catalog.definition(id).is_none();
+        if is_new_app {
+            // A new app inside another principal's group must not keep that principal from changing the group.
             self.check_foreign_groups(&app)?;
         }
         let forced_config = None;
@@ -200,7 +216,14 @@ impl Draft<'_> {
         self.with_service_ports(from_body_alone) == self.with_service_ports(merged.clone())
     }
 
-    /// Notes which fields the request gives, as opposed to those kept from `base`. Without a base it gives the whole app.
+    /// Records whether the request sends three fields that have an effect even if their value is unchanged.
+    ///
+    /// An app declares its routes in `labels`. Sending that field may make this caller their author, and the rights of
+    /// the author decide which routes are published. Sending `dependencies` resumes a halted wait for those
+    /// dependencies. A request without a `base` replaces the whole app, so it counts as sending both fields.
+    ///
+    /// Sending `beforeDeploy` retries that command if it has failed. The body must name this field, because it is not
+    /// one of Marathon's, and so even a replacement keeps its stored value.
     fn note_given_fields(&mut self, id: &PathId, fields: &Map<String, Value>, base: Option<&App>) {
         if base.is_none() || fields.contains_key("labels") {
             self.apps_with_given_labels.insert(id.clone());

@@ -1,6 +1,9 @@
-//! The authorization of a request's changes to apps and deployments.
+//! The authorization of a request's changes to apps and deployments, and the role that a group enforces on its apps.
 //!
-//! A `Draft` collects the changes of one request. `RunAs` is what the ACLs check of an app, such as its user and role.
+//! A `Draft` collects the changes of one request, and makes these checks as it adds each change. The ACLs are checked
+//! against the *identity* of an app (`RunAs`), which includes its user, role and secrets. To *run* an app, the caller
+//! needs the rights to its whole identity. To *stop* it, the caller needs no right to the secrets, so `for_stopping`
+//! leaves them out.
 
 use super::draft::Draft;
 use crate::app::App;
@@ -10,12 +13,14 @@ impl Draft<'_> {
     /// Checks that the caller may run apps with this identity. `None` requires the rights of an administrator.
     pub(super) fn authorize(&self, app: Option<&RunAs>) -> Result<(), Error> {
         self.context.rights.authorize(app)?;
-        // A request that passes no check at all writes nothing, so an empty one cannot get around the ACLs.
+        // The draft is written only if this flag is set. Otherwise a caller without rights could cause a write with an
+        // empty request, for which no check is ever made.
         self.is_authorized.set(true);
         Ok(())
     }
 
-    /// Checks that the caller may stop the existing app with this id, and adds the id to the request's scope.
+    /// Checks that the caller may stop the app with this id, if it exists. Also adds the id to the deployment's
+    /// *scope*: the apps and groups that the request names, whether it changes them or not.
     pub(super) fn authorize_and_add_to_scope(&mut self, id: &PathId) -> Result<(), Error> {
         self.deployment.scope.insert(id.clone());
         let Some(service) = self.catalog.services.get(id) else {
@@ -31,16 +36,18 @@ impl Draft<'_> {
             Some(it) => self.authorize(Some(&it.app.run_as().for_stopping())),
             // The user and role of an unreadable definition are unknown, so only an administrator may stop the app.
             None if service.is_unreadable() => self.authorize(None),
+            // An app without a definition may still have active instances, its orphans. Each has its own identity.
             None => service
                 .orphans()
                 .try_for_each(|it| self.authorize(Some(&it.run_as()))),
         }
     }
 
-    /// Checks that the caller may run the new definition and those that it replaces, and that its group allows its role.
-    /// Scaling to 0 needs only the right to stop the app.
+    /// Checks that the caller may run the new definition and those that it replaces, and that the app's group allows
+    /// its role.
     pub(super) fn authorize_definition(&self, app: &App) -> Result<(), Error> {
         let before = self.catalog.definition(&app.id);
+        // Scaling to 0 needs only the right to stop the app, which `authorize_and_add_to_scope` has already checked.
         let is_suspension = before.is_some_and(|old| only_scales_to_zero(&old.app, app));
         if !is_suspension {
             self.authorize_replaced_versions(&app.id)?;
@@ -92,6 +99,7 @@ impl Draft<'_> {
             .get(&top)
             .copied()
             .unwrap_or_else(stored);
+        // The role is the group's name: for a top-level group such as `/shop`, this only removes the leading slash.
         is_enforced.then(|| top.with_underscores())
     }
 

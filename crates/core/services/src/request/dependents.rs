@@ -33,7 +33,8 @@ impl Draft<'_> {
             apps: &self.apps,
             groups: &self.groups,
         };
-        // `config` is the version that introduced the configuration. After scaling or a rollback it is an earlier one.
+        // `config` is the version that introduced a definition's configuration. It equals `version` after an upgrade,
+        // and is an earlier version after scaling or a rollback.
         let upgraded = self
             .apps
             .values()
@@ -69,6 +70,7 @@ impl Draft<'_> {
                 return false;
             };
             let is_deleted = after.is_none();
+            // A rollback returns to a configuration that an earlier version introduced.
             let is_rolled_back = after.as_ref().is_some_and(|it| it.config < before.config);
             is_deleted || is_rolled_back
         };
@@ -82,6 +84,7 @@ impl Draft<'_> {
                     .definition(id)
                     .is_some_and(|it| it.progress.awaits_dependencies_since.is_some())
         };
+        // `blocked_apps` also contains apps that only wait for their own `beforeDeploy` command.
         let waiting: Vec<&PathId> = catalog.blocked_apps.iter().filter(is_waiting).collect();
         let given_up_dependency = DependencyGraph::from_catalog(catalog)
             .find_dependencies(waiting.iter().copied(), is_given_up)?;
@@ -105,6 +108,7 @@ impl Draft<'_> {
                 continue;
             }
             let event = if is_removed { "removed" } else { "rolled back" };
+            // The reason is stored with the app, and quotes at most 100 characters of the dependency's id.
             let progress = Progress {
                 halt_reason: Some(format!(
                     "its dependency {:.100} was {event} at a gate",

@@ -1,7 +1,12 @@
-//! The host names and routes that the apps of a request get.
+//! The decision on which host names and routes an app gets, made when a request creates a version of the app.
 //!
 //! An app *claims* host names, routes and virtual IPs (VIPs) by its id and labels. A name that has another owner is
-//! *withheld*. The *grant*, stored with the version, records the withheld names and the rights of the routes' author.
+//! *withheld*. The principal who wrote the routes is their *author*, and the *route rights* say whether the ACLs let
+//! the author publish routes for other hosts than its own. The *grant*, stored with the version, records the withheld
+//! names, the author and the route rights.
+//!
+//! Routes keep their author's rights as long as they do not change. Otherwise an administrator who only scales an app,
+//! rolls it back or applies an export of it would enable routes that the author may not publish.
 //!
 //! A `Draft` collects the changes of one request. Versions that need no restart between them, as after scaling, share a
 //! *configuration*, which is identified by the first of them.
@@ -15,42 +20,57 @@ use crate::app::App;
 use crate::discovery::NameGrant;
 
 impl Draft<'_> {
-    /// Claims the host names, routes and VIPs of an app, and withholds those of other owners. Scaling and rollbacks keep the
-    /// rights of the labels' author, so that an administrator's request does not widen them.
+    /// Claims the names of an app, and returns the grant for its new version, whose configuration is `config`. Returns
+    /// `None` if that version needs no grant.
+    ///
+    /// The author and the route rights come from the first of these cases that applies:
+    ///
+    /// 1. The request omits the labels and keeps the configuration, as scaling does. The current grant stays.
+    /// 2. The request omits the labels, and a stored version has the same ones, as in a rollback. Its rights are kept.
+    /// 3. The request contains the labels, or no stored version has them. `route_rights` decides.
     pub(super) fn grant_names(&mut self, app: &App, config: Version) -> Option<NameGrant> {
-        // A caller who sends the labels is their author, so the app's stored versions pass on no rights here.
-        let service = if self.apps_with_given_labels.contains(&app.id) {
+        let service_to_inherit_from = if self.apps_with_given_labels.contains(&app.id) {
             None
         } else {
             self.catalog.service(&app.id)
         };
-        // A change within the configuration, such as scaling, keeps the whole grant.
-        if let Some(before) = service
+        // Case 1: the configuration is unchanged.
+        if let Some(before) = service_to_inherit_from
             .and_then(|it| it.definition())
             .filter(|it| it.app.has_config_of(app))
         {
             return before.names.clone();
         }
-        let versions = service
+
+        // Look for the stored version of case 2. One with the same configuration is preferred, and then the newest.
+        let versions = service_to_inherit_from
             .iter()
             .flat_map(|it| it.history.values())
             .filter_map(|it| it.definition());
-        // Other changes, such as a rollback, keep the rights of the newest version with the same labels. One of the
-        // same configuration is preferred.
-        let earlier = versions
+        let version_with_same_labels = versions
             .filter(|it| it.app.labels == app.labels)
-            .max_by_key(|it| (it.config == config, it.version));
-        let withheld = self.claim_names(app)?;
-        let rights = match earlier {
+            .max_by_key(|it| {
+                let has_same_config = it.config == config;
+                (has_same_config, it.version)
+            });
+
+        // The names are claimed in both remaining cases. If the app turns out to need no grant, this returns early.
+        let withheld = self.claim_names_for_grant(app)?;
+        let grant_with_rights = match version_with_same_labels {
             Some(version) => version.names.clone().unwrap_or_default(),
             None => self.route_rights(app),
         };
-        Some(NameGrant { withheld, ..rights })
+        Some(NameGrant {
+            withheld,
+            ..grant_with_rights
+        })
     }
 
-    /// Enters the app's names into the draft, and returns those that are withheld. `None` if there is no need to store
-    /// a grant: the app has no routes, gets all its names, and is published without problems whatever its rights.
-    fn claim_names(&mut self, app: &App) -> Option<BTreeSet<String>> {
+    /// Enters the app's names into the draft. If the app needs a grant, returns the withheld names, which may be none.
+    ///
+    /// An app needs a grant if it has routes, if one of its names is withheld, or if its route rights could make a
+    /// difference. For any other app the result is `None`.
+    fn claim_names_for_grant(&mut self, app: &App) -> Option<BTreeSet<String>> {
         let id = app.id.as_str();
         let routing = Arc::new(app.routing());
         let mut withheld = self
@@ -66,14 +86,15 @@ impl Draft<'_> {
         ));
         self.names
             .insert(id, app.name_owner(), Arc::clone(&routing), withheld.clone());
-        // Publishing is tried with the least rights. If that has no problems, the author's rights do not matter.
+        // `publish` changes nothing: it computes what would be published of the app, and lists the problems. If there
+        // are none even with the least route rights, the author's rights do not matter.
         let may_route_all = false;
         let has_problems = || !self.names.publish(id, may_route_all).problems.is_empty();
         let needs_grant = routing.is_routed() || !withheld.is_empty() || has_problems();
         needs_grant.then_some(withheld)
     }
 
-    /// Routes keep the rights of their author when another principal applies them unchanged, as from an export.
+    /// Chooses the author and route rights for labels that do not come from a stored version.
     fn route_rights(&self, app: &App) -> NameGrant {
         let rights = self.context.rights;
         let caller = if rights.has_acls() {
@@ -83,12 +104,15 @@ impl Draft<'_> {
         };
         let is_by_other_principal =
             |grant: &NameGrant| grant.author.is_some() && grant.author != caller;
-        let unchanged = self
+        let version_with_same_routes = self
             .catalog
             .definition(&app.id)
             .filter(|it| app.has_routes_of(&it.app));
-        match unchanged.and_then(|it| it.names.as_ref()) {
+        match version_with_same_routes.and_then(|it| it.names.as_ref()) {
+            // The caller only repeats the routes that another principal wrote, so they keep that author and its rights.
             Some(grant) if is_by_other_principal(grant) => grant.clone(),
+            // The routes are new, changed, without an author, or the caller's own. They get the caller's present
+            // rights.
             _ => NameGrant {
                 author: caller,
                 may_route_all: rights.may_route_all(),

@@ -1,7 +1,13 @@
-//! The rights to add apps to a group, and to change a group that has apps.
+//! The authorization of requests that add an app to a group or change a group.
 //!
-//! To change a group, a caller needs the rights for all apps in it. If anyone could add an app to Alice's group, an
-//! app that she may not stop would lock her out of it.
+//! An authorized change of a group is also recorded here, in the `Draft` that collects what one request will write. The
+//! draft's `deployment` is the stored record of the request itself.
+//!
+//! ACLs apply to an app's `RunAs`: its user, its roles, and its use of volumes and secrets. Stopping an app requires
+//! the same rights as running it, except those to its secrets.
+//!
+//! To change a group, a caller needs the rights for all apps in it. Adding apps to another principal's group is
+//! therefore restricted. Otherwise anyone could lock Alice out of her group by adding an app that she may not stop.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +24,17 @@ impl Draft<'_> {
     pub(super) fn check_foreign_groups(&mut self, app: &App) -> Result<(), Error> {
         let catalog = self.catalog;
         let rights = self.context.rights;
-        let run_as = app.run_as().for_stopping();
+        let needed_to_stop_app = app.run_as().for_stopping();
         for id in app.id.ancestors().filter(|it| !it.is_root()) {
             let author = catalog.groups.get(&id).and_then(|it| it.author.as_deref());
             let is_foreign = author.is_some() && author != rights.principal();
-            // An earlier app of this request may have passed the checks below for the same group.
+            // `shared_groups` caches the result of the checks below, so that a request with many apps makes them only
+            // once for each group.
             let is_already_allowed = self.shared_groups.contains(&id);
             if !is_foreign || is_already_allowed {
                 continue;
             }
-            let author_may_remove_app = rights.is_allowed_to(author, &run_as);
+            let author_may_remove_app = rights.is_allowed_to(author, &needed_to_stop_app);
             if author_may_remove_app {
                 continue;
             }
@@ -35,7 +42,8 @@ impl Draft<'_> {
                 .services_within(&id)
                 .filter_map(|it| it.definition());
             let has_own_app = members.any(|member| {
-                rights.is_allowed_to(rights.principal(), &member.app.run_as().for_stopping())
+                let needed_to_stop_member = member.app.run_as().for_stopping();
+                rights.is_allowed_to(rights.principal(), &needed_to_stop_member)
             });
             let is_administrator = || rights.authorize(ADMINISTRATOR_ONLY).is_ok();
             if !has_own_app && !is_administrator() {
@@ -61,9 +69,10 @@ impl Draft<'_> {
         })
     }
 
-    /// Sets the settings of a group, or removes its document. The caller must be allowed to change all apps in
-    /// it. An empty group belongs to its author and to administrators.
+    /// Authorizes and records new settings of a group or, if `group` is `None`, the removal of its document. The caller
+    /// must be allowed to change all apps in it. Only its author and administrators may change an empty group.
     pub(super) fn set_group(&mut self, id: &PathId, group: Option<Group>) -> Result<(), Error> {
+        // The scope lists all apps and groups that the request names, even those that it leaves unchanged.
         self.deployment.scope.insert(id.clone());
         let before = self.catalog.groups.get(id);
         let settings = |it: &Group| (it.dependencies.clone(), it.enforce_role);
@@ -95,8 +104,11 @@ impl Draft<'_> {
         if needs_administrator {
             self.authorize(ADMINISTRATOR_ONLY)?;
         }
-        // The caller's own empty group needed no check above, but a request is written only if it counts as authorized.
+        // A draft is written only if some call of `authorize` has set this flag. Changing the caller's own empty group
+        // is allowed without such a call, so the flag must be set here.
         self.is_authorized.set(true);
+
+        // The deployment keeps the previous settings, so that a rollback can restore them.
         self.deployment.groups.insert(id.clone(), before.cloned());
         self.groups.insert(id.clone(), group);
         self.check_write_count()

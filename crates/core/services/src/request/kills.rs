@@ -1,7 +1,11 @@
 //! The request that kills tasks of apps.
 //!
-//! The kills are stored in the request's deployment, and the engine carries them out. To *wipe* an instance also
-//! destroys its persistent volumes.
+//! The `Draft`, which collects the changes of one request, records the kills in the request's deployment, and the
+//! engine carries them out later. To *wipe* an instance also destroys its persistent volumes.
+//!
+//! Volumes outlive their task, so a request may also name an ended task whose volumes are *idle*, which means that no
+//! task uses them. An app does not *own* every volume that is recorded under its id: some may be left from an earlier
+//! app with that id, or be in another role. A wipe applies only to volumes that the app owns.
 
 use std::collections::BTreeMap;
 
@@ -86,20 +90,20 @@ impl Draft<'_> {
     fn existing_tasks(&self, ids: Vec<TaskId>) -> Vec<(PathId, TaskId)> {
         let catalog = self.catalog;
         // An instance keeps its volumes after its task has ended. The task's id still names the instance, and so its app.
-        let mut volume_owners = BTreeMap::new();
+        let mut apps_by_instance = BTreeMap::new();
         for service in catalog.services.values() {
             for set in service.volumes.values() {
-                volume_owners.insert(set.instance.as_str(), service);
+                apps_by_instance.insert(set.instance.as_str(), service);
             }
         }
         let mut tasks = Vec::new();
         for task in ids {
             if let Some(instance) = catalog.instances.get(&task) {
                 tasks.push((instance.app().clone(), task));
-            } else if let Some(owner) = volume_owners.get(instance_id_of_task(&task)) {
-                let has_volumes_in_app_role = owner.volumes_of(&task).is_some();
-                if has_volumes_in_app_role && can_be_killed(owner, &task) {
-                    tasks.push((owner.id.clone(), task));
+            } else if let Some(service) = apps_by_instance.get(instance_id_of_task(&task)) {
+                let has_volumes_in_app_role = service.volumes_of(&task).is_some();
+                if has_volumes_in_app_role && can_be_killed(service, &task) {
+                    tasks.push((service.id.clone(), task));
                 }
             }
         }
@@ -127,23 +131,26 @@ fn tasks_on_host(service: &Service, host: Option<&str>, mode: KillMode) -> Vec<(
         .collect()
 }
 
-/// Whether volumes are recorded for the task's instance, but the app owns none of them. They may be left from an
-/// earlier app with the same id, or be in another role.
+/// Whether volumes are recorded for the task's instance, but the app owns none of them.
 fn has_only_unowned_volumes(service: &Service, task: &TaskId) -> bool {
     let instance = instance_id_of_task(task);
     let mut sets = service
         .volumes
         .values()
         .filter(|set| set.instance == instance);
-    service.knows_volume(instance) && !sets.any(|set| service.owns_volumes(set))
+    // This includes volumes that are reserved for another role, and volumes that are recorded as lost.
+    let has_recorded_volumes = service.knows_volume(instance);
+    has_recorded_volumes && !sets.any(|set| service.owns_volumes(set))
 }
 
 /// Whether an app has this task, or volumes of its instance that no task uses.
 fn can_be_killed(service: &Service, task: &TaskId) -> bool {
     let instance = service.instances.get(task);
-    // A task on an unreachable agent counts only while it is active, that is, until it is first killed.
-    let has_task = instance.is_some_and(|it| it.is_live_and_reachable() || it.is_active());
-    has_task
+    // A task that has not ended can always be killed once. The kill can be repeated only while its agent is reachable.
+    let allows_first_kill = instance.is_some_and(|it| it.is_active());
+    let allows_repeated_kill = instance.is_some_and(|it| it.is_live_and_reachable());
+    allows_first_kill
+        || allows_repeated_kill
         || service
             .idle_volumes()
             .any(|set| set.instance == instance_id_of_task(task))

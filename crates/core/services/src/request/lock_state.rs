@@ -1,4 +1,8 @@
-//! The state of a running deployment's lock on its apps, which decides whether a request to change them needs `force`.
+//! The state of a running deployment's lock on its apps.
+//!
+//! When a request changes a locked app, the leader computes this state. The module `locks` then uses it to refuse the
+//! request, to end the deployment, or to *take the app over*. After a takeover, the request's own deployment locks the
+//! app, and the earlier deployment waits for its result.
 //!
 //! A *gate* is a step that a new version passes before it replaces the old one: its dependencies, its `beforeDeploy`
 //! command or its canary.
@@ -12,9 +16,13 @@ pub(super) enum LockState {
     NeedsForce,
     /// None of its apps needs the lock any more (see `needs_lock`). Without `force`, the request takes them over.
     NoLongerNeeded,
-    /// It is paused at a failed `beforeDeploy` or at a canary. Only a further request ends that, so it needs no `force`.
+    /// The deployment is paused at a gate (see `is_paused_at_gate`), and the request interrupts no rollout that is making
+    /// progress. The request needs no `force`, because a further request is the way out of a failed `beforeDeploy` or a
+    /// canary.
     AtGate {
-        /// Whether it has unfinished apps that the request leaves alone, or an earlier deployment waits for it.
+        /// Whether ending the deployment would affect more than the request's apps, which is a reason to keep it
+        /// running. That is so if it has unfinished apps that the request leaves alone, or if an earlier deployment
+        /// waits for it and would fail with it.
         has_other_apps: bool,
     },
 }
@@ -27,6 +35,7 @@ impl Draft<'_> {
     /// replacing, it needs `force`.
     pub(super) fn lock_of(&self, deployment: &Deployment) -> LockState {
         let catalog = self.catalog;
+        // `own_changes` has only the apps that the deployment still locks, and so none that were taken over.
         let unfinished: Vec<&PathId> = deployment
             .own_changes()
             .filter(|change| needs_lock(catalog, change))
@@ -35,7 +44,7 @@ impl Draft<'_> {
         if unfinished.is_empty() {
             return LockState::NoLongerNeeded;
         }
-        let waiting = deployment.waiting_apps(catalog);
+        // Here the apps that were taken over count too, because the deployment still waits for them.
         let has_paused_app = deployment
             .changes
             .iter()
@@ -43,17 +52,21 @@ impl Draft<'_> {
         if !has_paused_app {
             return LockState::NeedsForce;
         }
+
+        // Without `force`, the request may change an unfinished app only if that app is blocked: it is paused itself,
+        // or it waits for a paused app that the request changes too.
+        let waiting = deployment.waiting_apps(catalog);
         let is_in_request = |app: &PathId| self.apps.contains_key(app);
         let waits_for_paused_app_in_request = |app: &PathId| {
             waiting.get(app).is_some_and(|wait| {
                 self.is_paused_at_gate(wait.awaited_app) && is_in_request(wait.awaited_app)
             })
         };
-        let interrupts_rollout = unfinished.iter().any(|&app| {
-            is_in_request(app)
-                && !self.is_paused_at_gate(app)
-                && !waits_for_paused_app_in_request(app)
-        });
+        let is_blocked =
+            |app: &PathId| self.is_paused_at_gate(app) || waits_for_paused_app_in_request(app);
+        let interrupts_rollout = unfinished
+            .iter()
+            .any(|&app| is_in_request(app) && !is_blocked(app));
         if interrupts_rollout {
             return LockState::NeedsForce;
         }
@@ -64,8 +77,11 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether an app waits for a user's decision or for its dependencies. For a request with `force`, a gate that
-    /// is still in progress counts too, such as a running `beforeDeploy`.
+    /// Whether an app waits for a user's decision or for its dependencies.
+    ///
+    /// For a request with `force`, a gate that is still in progress counts too, such as a running `beforeDeploy`. Such
+    /// a request passes the lock in any state. But `AtGate` keeps the deployment running for its other apps, which
+    /// could otherwise start without waiting for this one.
     fn is_paused_at_gate(&self, app: &PathId) -> bool {
         let Some(definition) = self.catalog.definition(app) else {
             return false;

@@ -10,6 +10,8 @@ use crate::{Error, PathId};
 impl Draft<'_> {
     pub(super) fn promote(&mut self, id: &PathId) -> Result<(), Error> {
         let (service, definition) = self.catalog.app(id, self.context.rights)?;
+        // The first check covers stopping the app. A promotion also starts instances, so the second check requires the
+        // rights to run it.
         self.authorize_and_add_to_scope(id)?;
         self.authorize(Some(&definition.app.run_as()))?;
         let refuse =
@@ -27,6 +29,8 @@ impl Draft<'_> {
             return refuse(reason);
         }
         let n_serving = service.counts().up_to_date;
+        // `n_canaries()` is capped by the app's instance count, and may be 0. Without `force`, at least one new
+        // instance must serve.
         let n_canaries = definition.app.n_canaries().max(1);
         if n_serving < n_canaries as usize && !self.context.force {
             return refuse(format!(
@@ -34,8 +38,9 @@ impl Draft<'_> {
             ));
         }
         let mut progress = definition.progress.with_canary(None, self.context.now);
-        // A forced promotion may come before any new instance serves. An old version that served then stays the
-        // fallback. In all other cases the fallback ends with this write, which saves the engine a write of its own.
+        // A forced promotion may come before any new instance serves. In that case the old version remains the
+        // fallback, provided that it was serving when the upgrade began. In all other cases the fallback ends with this
+        // write, which saves the engine a write of its own.
         let is_new_version_unproven = phase == CanaryPhase::Starting && n_serving == 0;
         let has_old_version_served = progress.fallback.is_some_and(|it| it.has_served);
         let keeps_fallback = is_new_version_unproven && has_old_version_served;

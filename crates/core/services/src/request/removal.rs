@@ -1,5 +1,8 @@
 //! The requests that delete an app or destroy a volume.
 //!
+//! The leader collects the changes of one request in a `Draft`, and then stores them together with a deployment that
+//! carries them out.
+//!
 //! Data is destroyed only if a request names what it removes. An app that is deleted as a side effect, such as by
 //! leaving it out of its group, leaves its volumes behind.
 
@@ -22,44 +25,58 @@ impl Draft<'_> {
         self.delete(id)
     }
 
-    /// Deletes what is left of an app without a definition, but keeps its volumes. If an app was created after a backup,
-    /// for example, the restored cluster lacks its definition while agents still run its instances, as *orphans*.
-    /// Fails with `unknown_app` if nothing is left that the caller may see.
+    /// Deletes what is left of an app without a definition, but keeps its volumes. There are two cases, both of which
+    /// can follow the restore of a backup:
+    ///
+    /// - The app has *orphans*: active instances that no stored deletion applies to. For example, the app was created
+    ///   after the backup was taken.
+    /// - The backup has the app as deleted, so its earlier instances are not orphans. But the reports of the agents
+    ///   contradict the backup, for example because the deletion was rolled back later. The app is then *held*: it is
+    ///   left alone until a user defines or deletes it again.
+    ///
+    /// Fails with `unknown_app` if neither case applies, or if the caller may not see the app.
     fn delete_undefined_app(&mut self, id: &PathId, unknown_app: Error) -> Result<(), Error> {
         let rights = self.context.rights;
-        let undefined = self
+        let undefined_app = self
             .catalog
             .services
             .get(id)
             .filter(|it| it.definition().is_none());
-        // The ACLs need the identity that the app runs as, which normally comes from its definition.
-        let orphan_run_as = undefined.and_then(|it| Some(it.orphans().next()?.run_as()));
-        let run_as_if_backup_is_outdated = || {
-            let service = undefined.filter(|it| it.backup_contradiction().is_some())?;
+        // The ACLs need the identity that the app runs as, which normally comes from its definition. Here it is taken
+        // from one of the orphans.
+        let orphan_run_as = undefined_app.and_then(|it| Some(it.orphans().next()?.run_as()));
+        // For a held app without orphans, the ACLs check the identity that the app last ran as.
+        let held_app_run_as = || {
+            let service = undefined_app.filter(|it| it.backup_contradiction().is_some())?;
             service.run_as()
         };
         let run_as = orphan_run_as
-            .or_else(run_as_if_backup_is_outdated)
+            .or_else(held_app_run_as)
             .filter(|it| rights.may_view(Some(it)))
             .ok_or(unknown_app)?;
         self.authorize(Some(&run_as.for_stopping()))?;
+        // The check above covers one identity. Instances can differ in theirs, so this call checks each of them.
         self.authorize_and_add_to_scope(id)?;
+        // An entry without a definition records the deletion.
         self.apps.insert(id.clone(), None);
         Ok(())
     }
 
     /// The document that records the deletion of an app, with the volumes that it destroys.
     pub(super) fn deletion(&self, id: &PathId) -> Deletion {
-        let service = self
+        // This is `None` if the request keeps the data, so that the deletion lists no volumes.
+        let app_losing_volumes = self
             .catalog
             .services
             .get(id)
             .filter(|_| self.destroys_volumes);
-        let owned = service
-            .into_iter()
-            .flat_map(|it| it.volumes.values().filter(|set| it.owns_volumes(set)));
+        let destroyed_volumes = app_losing_volumes.into_iter().flat_map(|app| {
+            app.volumes
+                .values()
+                .filter(|volumes| app.owns_volumes(volumes))
+        });
         Deletion {
-            destroys: owned.map(|it| it.instance.clone()).collect(),
+            destroys: destroyed_volumes.map(|it| it.instance.clone()).collect(),
             keeps_data: !self.destroys_volumes,
         }
     }
@@ -98,11 +115,14 @@ impl Draft<'_> {
         // Volumes are destroyed by a deployment that kills their instance with `wipes_volumes`. Its list of kills takes
         // task ids, but only the instance's id within them selects the volumes, so any launch number will do.
         let first_launch = 1;
-        let task = TaskId::new(task_id(&found.volume.name, first_launch))
+        // A volume is named after its instance.
+        let instance_id = &found.volume.name;
+        let task = TaskId::new(task_id(instance_id, first_launch))
             .map_err(|error| Error::invalid("volume", error.to_string()))?;
         self.deployment.scope.insert(app.clone());
         self.deployment.kills.insert(app.clone(), [task].into());
         self.deployment.wipes_volumes = true;
+        // Clients do not see this request as a deployment. It is stored as one so that the next leader can finish it.
         self.deployment.is_exposed_to_clients = false;
         Ok(())
     }
@@ -111,6 +131,7 @@ impl Draft<'_> {
     pub(super) fn delete(&mut self, id: &PathId) -> Result<(), Error> {
         if self.catalog.definition(id).is_some() {
             self.authorize_and_add_to_scope(id)?;
+            // Release the host names and routes that the app has claimed.
             self.names.remove(id.as_str());
             self.apps.insert(id.clone(), None);
         }

@@ -1,20 +1,25 @@
 //! The recognition of a retried request, which must not take effect twice.
 //!
-//! Every request is recorded as a `Deployment`. Here `first` is the record of an earlier request with the same content.
+//! Every request is recorded as a `Deployment`, with a digest that covers its content and the client's idempotency key,
+//! if there is one. Before the leader plans a request, it looks for earlier records with the same digest. This module
+//! decides whether the new request is a retry of such a record, which is called `first` throughout.
 
 use super::Context;
 use super::draft::Draft;
 use crate::deployment::DEPLOYMENT_RETENTION;
 use crate::{Catalog, Deployment, PathId};
 
-/// Whether a request is a retry of an equal one. Equality is not enough, since a user may restart an app twice. A retry
-/// also has the same idempotency key or request id, or follows a leader that may have died before it answered.
+/// Whether the request that is being planned in `draft` is a retry of `first`. Equal content is not enough, since a
+/// user may restart an app twice on purpose.
 pub(super) fn is_retry_of(first: &Deployment, draft: &Draft<'_>) -> bool {
     let context = draft.context;
+    // The master that receives a request gives it an id, and uses that id in all of its attempts to deliver it. An
+    // equal id therefore proves a retry.
     if context.request_id.is_some() && first.request_id.as_deref() == context.request_id {
         return true;
     }
-    // The key is part of the digest by which `first` was found, so both requests have the same.
+    // A retry by the client gets a new id, so it can only be inferred. If this request has an idempotency key, then
+    // `first` had the same key, because their digests are equal.
     let has_same_key = context.idempotency_key.is_some();
     let may_be_retry = has_same_key || may_be_resent_after_failover(first, draft);
     may_be_retry && is_still_current(first, draft.catalog, context)
@@ -23,7 +28,8 @@ pub(super) fn is_retry_of(first: &Deployment, draft: &Draft<'_>) -> bool {
 /// Whether a client may be sending `first` again because an earlier leader died before it answered.
 fn may_be_resent_after_failover(first: &Deployment, draft: &Draft<'_>) -> bool {
     let has_leader_changed = first.term < draft.deployment.term;
-    // If a rollout has failed, as in its `beforeDeploy`, a user sends the same request on purpose to run it again.
+    // A rollout has "failed a gate" if it is halted or its `beforeDeploy` command has failed. A user then sends the
+    // same request on purpose, to run the rollout again.
     let has_failed_rollout = |change: &crate::AppChange| {
         draft
             .catalog
@@ -51,22 +57,26 @@ fn is_still_current(first: &Deployment, catalog: &Catalog, context: Context<'_>)
 
 /// Whether no request after `first` has changed anything at or below `path`.
 fn is_unchanged_since(first: &Deployment, catalog: &Catalog, path: &PathId) -> bool {
-    let mut newest_revisions = catalog
-        .services_within(path)
-        .filter_map(|it| it.history.get_max());
-    // Deployments are searched too: the versions of a deleted app may be removed before the record of its deletion is.
-    let mut later = catalog
-        .deployments
-        .values()
-        .filter(|it| it.version > first.version);
-    // After a restore, agents may run something else than the backup says. A request that the backup lacks may then
-    // have changed the app.
+    // After a restore, agents may run something other than what the backup says. A request that the backup lacks may
+    // then have changed the app.
     let agrees_with_agents = catalog
         .services_within(path)
         .all(|it| it.backup_contradiction().is_none());
-    agrees_with_agents
-        && newest_revisions.all(|(version, _)| *version <= first.version)
-        && !later.any(|deployment| changes_path(deployment, path))
+    let has_later_version = || {
+        catalog
+            .services_within(path)
+            .filter_map(|it| it.history.get_max())
+            .any(|(version, _)| *version > first.version)
+    };
+    // Deployments are searched too: the versions of a deleted app may be removed before the record of its deletion is.
+    let has_later_deployment = || {
+        catalog
+            .deployments
+            .values()
+            .filter(|it| it.version > first.version)
+            .any(|deployment| changes_path(deployment, path))
+    };
+    agrees_with_agents && !has_later_version() && !has_later_deployment()
 }
 
 /// Whether a deployment changes an app or a group at or below `path`.

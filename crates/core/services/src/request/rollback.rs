@@ -68,11 +68,13 @@ impl<'a> Draft<'a> {
             app.instances = instances;
         }
         self.add_version(app, Some(config))?;
-        // Undoing a deletion continues the earlier app, so that it owns its volumes again.
+        // If the app has been deleted, `add_version` has just put it into `self.apps` as a new app. (An entry of `None`
+        // there would mean a deletion.) It has to continue the earlier app instead: volumes are matched to their app by
+        // `created`, so it would otherwise not own them. Its version numbers continue as well.
         let undoes_deletion = self.catalog.definition(id).is_none();
         if undoes_deletion && let Some(Some(restored)) = self.apps.get_mut(id) {
             restored.created = earlier.created;
-            restored.number = earlier.number.map(|it| it + 1);
+            restored.number = earlier.number.map(|version_number| version_number + 1);
         }
         Ok(())
     }
@@ -98,9 +100,11 @@ impl<'a> Draft<'a> {
     /// was scaled from 3 to 5 during the pause, a rollback keeps 5. `None` if there is no such upgrade.
     fn count_during_paused_upgrade_from(&self, earlier: &Definition) -> Option<u32> {
         let newest = self.catalog.definition(&earlier.app.id)?;
+        // The fallback is the old version that keeps running during an upgrade.
         let serving = newest.progress.fallback?;
-        (newest.progress.is_at_gate() && serving.version == earlier.version)
-            .then_some(serving.instances)
+        // A gate is a step that the upgrade waits for: dependencies, `beforeDeploy`, or the promotion of a canary.
+        let is_paused = newest.progress.is_at_gate();
+        (is_paused && serving.version == earlier.version).then_some(serving.instances)
     }
 
     /// Ends a deployment unfinished. An automatic rollback records its own reason in place of `reason`.

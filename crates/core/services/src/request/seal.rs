@@ -1,8 +1,15 @@
-//! The last stage of a Marathon request: checks the draft as a whole (paths, locks, size limits) and turns it into
-//! document writes.
+//! The last stage of a Marathon request, in which the master checks the request's changes as a whole (paths, locks,
+//! size limits) and turns them into document writes.
 //!
-//! The `Draft` holds the apps and groups that the request changes, where `None` is a deletion. Its *predecessors* are
-//! running deployments from which it takes apps over.
+//! The `Draft` holds the apps and groups that the request changes, where `None` is a deletion, and the new deployment
+//! that carries out those changes. Its `progress_writes` change rollouts in progress without making a new version: they
+//! promote a canary, or halt an app that waits for a dependency.
+//!
+//! A running deployment locks its apps, and a request can affect it in two ways:
+//!
+//! - An *abandoned* deployment is given up, and ends as failed.
+//! - A *predecessor* keeps running, but the new deployment takes over some of its apps. Once it has no apps left it is
+//!   *handed over*, and only waits for the deployments that took them.
 
 use std::collections::BTreeMap;
 
@@ -19,21 +26,26 @@ impl Draft<'_> {
         self.check_paths()?;
         self.roll_back_or_halt_dependents()?;
         self.make_dependents_wait()?;
+        // Sort the changes into steps, so that each app starts in a later step than its dependencies.
         self.deployment.changes = dependencies::changes(&self)?;
-        // Without this flag an app waits for all apps of earlier steps, the only order that older masters know. A
-        // deployment of one step has nothing to wait for, and needs no flag.
+        // Let each app wait only for its own dependencies, if all masters support that. Otherwise it waits for all apps
+        // of earlier steps. In a deployment of one step no app waits, so the setting is left off.
         self.deployment.apps_await_only_own_dependencies = self.deployment.n_steps() > 1
             && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;
         self.take_locks()?;
-        if !self.is_authorized.get() {
-            // A failed authorization has already returned an error. Here the request touched no app or group, so no
-            // right was checked at all. A caller without rights must not cause a write.
+        // Each check of the caller's rights either sets `is_authorized` or ends the request with an error. So if the
+        // flag is unset here, the request touched no app or group, and nothing was checked.
+        let is_empty_request = !self.is_authorized.get();
+        if is_empty_request {
+            // It succeeds without writes. Otherwise a caller without any rights could cause a write.
             return Ok(Plan {
                 deployment: self.deployment,
                 writes: Vec::new(),
             });
         }
         self.check_deployment_slot()?;
+        // Upstreams are the apps that an app calls. Each is bound to a fixed port, and the table of ports is stored
+        // too.
         let port_writes = self.bind_upstreams()?;
         let mut writes = self.writes();
         writes.extend(port_writes);
@@ -62,6 +74,8 @@ impl Draft<'_> {
         if changes_nothing {
             return false;
         }
+        // Only definitions and groups can add anything. Every other change, such as a kill or the promotion of a
+        // canary, counts as a reduction: both lists are then empty, and `all` is true of an empty list.
         let mut new_definitions = self.apps.values().flatten();
         let only_removes_groups = || self.groups.values().all(Option::is_none);
         new_definitions.all(is_scaled_down) && only_removes_groups()

@@ -1,7 +1,13 @@
-//! The limits on the size of a request.
+//! The size limits that the leader checks before it accepts a request to change apps or groups.
 //!
-//! A request writes one document for each app, group and deployment that it changes, all in one Raft log *entry*. So
-//! there are three limits: for each document, for the entry, and for the whole document store.
+//! A request writes one document for each app, group and deployment that it changes, all in one Raft log *entry*. A
+//! `Draft` collects these changes. There are limits for the size of each document, for the size of the entry and its
+//! number of writes, and for the whole document store. Some limits grow with the cluster's *feature level*, which can
+//! rise once all masters are upgraded.
+//!
+//! Each version of an app is a separate document, which is rewritten as its rollout progresses. Deleting an app also
+//! writes a version, which lists the instances whose volumes are to be destroyed. A deployment is one document, which
+//! is rewritten when the deployment ends.
 
 use regency_state::DocumentWrite;
 use regency_state::bounds::DocumentLimits;
@@ -35,17 +41,15 @@ impl Draft<'_> {
             let Some((max, advice)) = self.document_limit_and_advice(write) else {
                 continue;
             };
-            if document::size(write) > max - RESERVED_BYTES {
-                return too_large(
-                    &write.key,
-                    document::size(write),
-                    max - RESERVED_BYTES,
-                    advice,
-                );
+            let usable_bytes = max - RESERVED_BYTES;
+            if document::size(write) > usable_bytes {
+                return too_large(&write.key, document::size(write), usable_bytes, advice);
             }
         }
         let bytes: usize = writes.iter().map(document::size).sum();
         let overhead = ENTRY_OVERHEAD_BYTES + writes.len() * WRITE_OVERHEAD_BYTES;
+        // Two limits apply to the entry. The replicated state limits the sum of its documents, and this master limits
+        // the size of a whole proposal, which includes the overhead.
         let entry_max = limits
             .entry_bytes
             .min(self.context.entry_bytes_max.saturating_sub(overhead));
@@ -56,17 +60,25 @@ impl Draft<'_> {
         self.check_store_capacity(StoreSize::new(writes.len(), bytes))
     }
 
-    /// The most bytes of a written document, and the advice if it has more; `None` if its size is not checked.
+    /// Returns the size limit of a written document, from which the caller subtracts `RESERVED_BYTES`, and the advice
+    /// for a user who exceeds it.
+    ///
+    /// Returns `None` for a write that may use those reserved bytes. Such a write is not checked here, because it would
+    /// otherwise be refused for using the space that an earlier request left free for it.
     fn document_limit_and_advice(&self, write: &DocumentWrite) -> Option<(usize, &'static str)> {
         let is_rewrite = write.expected_version.is_some();
+        // `self.apps` has the new definition of each changed app, which is `None` if the app is deleted.
         let is_deleted = |id: &PathId| matches!(self.apps.get(id), Some(None));
+        // The order matters: the arms above `is_rewrite` apply to both new and rewritten documents, and the arms below
+        // it only to new ones.
         match DocumentKey::parse(&write.key) {
-            // The end of a deployment goes into the `RESERVED_BYTES` that its own request left free.
+            // This request ends an earlier deployment, and records that end in the reserved bytes.
             Some(DocumentKey::Deployment(id))
                 if self.abandoned_deployments.contains_key(id.as_str()) =>
             {
                 None
             }
+            // A deployment grows with the number of apps that it changes.
             Some(DocumentKey::Deployment(_)) => Some((
                 self.limits().document_bytes,
                 self.advice("split the request"),
@@ -78,27 +90,35 @@ impl Draft<'_> {
             )),
             // A rewrite, such as that for the progress of a rollout, may use the `RESERVED_BYTES`.
             _ if is_rewrite => None,
-            // The progress that this version inherits may already fill a part of `RESERVED_BYTES`.
+            // This new version inherits the progress of a rollout, which may already use the reserved bytes.
             Some(DocumentKey::App(id, _)) if self.continues_rollout(&id) => None,
-            // Other new documents, such as a version of an app, keep the limit of the first feature level at all levels.
+            // Any other new document, such as a version of an app, has the same limit at all feature levels.
             _ => Some((DocumentLimits::FIRST.document_bytes, "make it smaller")),
         }
     }
 
-    /// Checks that the document store can grow by `growth`. Reductions and rollbacks may fill it up to its
-    /// `removal_limit`.
+    /// Checks that the document store can grow by `growth`.
+    ///
+    /// The request is accepted if the store then stays within one of three bounds:
+    ///
+    /// - `limit` applies to every request.
+    /// - `limit` plus `capacity.reserve` applies if another *owner* (the principal to which documents are charged) uses
+    ///   more of the store than the caller. Otherwise one owner could fill the store and block all others.
+    /// - `capacity.removal_limit` applies to rollbacks and to *reductions*: requests that only stop, scale down or
+    ///   remove something, or promote a canary. Users must be able to clean up a full store, which also takes writes.
     fn check_store_capacity(&self, growth: StoreSize) -> Result<(), Error> {
         let capacity = self.catalog.store_capacity();
-        // Requests may fill 30/32 of the store. The rest is for recording the ends of deployments.
+        // Ordinary requests may fill 30/32 of the store. The rest is for cleaning up and for the ends of deployments.
         let limit = capacity.size.fraction(30, 32);
         let owner = Owner::new(self.context.rights.principal());
         let before = self.catalog.store_usage();
         let mut after = before.clone();
         after.add(owner.clone(), growth);
-        let is_exempt =
+        let has_higher_limit =
             self.is_reduction() || self.is_rollback || self.auto_rollback_reason.is_some();
-        let fits_as_exempt = || is_exempt && !after.total().exceeds(capacity.removal_limit);
-        if after.is_admitted(&owner, limit, capacity) || fits_as_exempt() {
+        let fits_higher_limit =
+            || has_higher_limit && !after.total().exceeds(capacity.removal_limit);
+        if after.is_admitted(&owner, limit, capacity) || fits_higher_limit() {
             return Ok(());
         }
         Err(Error::Forbidden(format!(
@@ -113,7 +133,8 @@ impl Draft<'_> {
     /// Checks that the number of writes fits in one entry.
     pub(super) fn check_write_count(&self) -> Result<(), Error> {
         let max = self.limits().writes - RESERVED_WRITES;
-        // The request rewrites each deployment that it ends or takes apps from. `RESERVED_WRITES` covers one of them.
+        // The request rewrites each earlier deployment that it ends (`abandoned_deployments`) or takes apps from
+        // (`predecessors`). One such write is already deducted from `max` by `RESERVED_WRITES`, so it is not counted.
         let n_superseded = self.abandoned_deployments.len() + self.predecessors.len();
         let n_further_deployments = n_superseded.saturating_sub(1);
         let n_writes = self.apps.len()

@@ -11,11 +11,17 @@ use super::Draft;
 use crate::{Definition, Error, PathId};
 
 impl Draft<'_> {
-    /// Gives the upstreams of all new definitions their ports. It comes last, since a target may be in the same request.
+    /// Binds the upstreams of all definitions in the request, and returns the writes to the table of stable ports. This
+    /// is the last step of a request, because the same request may also define a called app.
+    ///
+    /// A stable port is tied to the role of the called app. Otherwise another team could receive the connections by
+    /// creating an app with the same id.
     pub(super) fn bind_upstreams(&mut self) -> Result<Vec<DocumentWrite>, Error> {
         let state = &self.catalog.newest_state;
         let rights = self.context.rights;
+        // Reading the table decodes the documents of all ports, so it is put off until a definition needs it.
         let mut table = None;
+        // One result for each definition. They are stored in a second loop, because the first one reads `self.apps`.
         let mut bound = Vec::new();
         for definition in self.apps.values().flatten() {
             let app = &definition.app;
@@ -23,8 +29,8 @@ impl Draft<'_> {
                 bound.push(upstreams);
                 continue;
             }
-            // A stable port is tied to the role of the called app, so that another team cannot take over that app's id.
-            // If the called app does not exist, the role is that of the earlier binding or, with ACLs, the caller's.
+            // If the called app does not exist, an upstream that was bound before keeps its role. A new upstream gets
+            // the role of the calling app if the cluster has ACLs, and no role yet otherwise.
             let bound_before = self.catalog.definition(&app.id).map(|it| &it.upstreams);
             let calling_role = rights.has_acls().then_some(app.role.as_str());
             let role_of_target = |target: &str| {

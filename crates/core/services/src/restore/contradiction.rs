@@ -3,6 +3,10 @@
 //!
 //! A `RestoreReview` has the app's version, configuration and number of instances in the backup. `awaits_agents` is
 //! true while the cluster still waits for agents to report their tasks.
+//!
+//! A *former instance* is one that was launched before the restore. The review's `agent_boot_ids` records agents on
+//! which the app ran in the backup, each with the boot id that it had then. That map is cleared once a running
+//! instance proves that the app was not stopped after the backup.
 
 use regency_state::State;
 use regency_types::AgentId;
@@ -74,8 +78,9 @@ impl RestoreReview {
             && self.have_all_instances_ended(state, service, has_volumes)
     }
 
-    /// The review of a removed app is deleted when its last instance and volume are gone. So if the review outlasts
-    /// the wait for agents, they still have some.
+    /// The contradiction for an app without a definition, such as one that the backup has as removed. The review of a
+    /// removed app is deleted when its last instance and volume are gone. So if the review still exists after the
+    /// wait for agents, the agents still have instances or volumes of the app.
     fn contradiction_of_undefined_app(
         &self,
         service: &Service,
@@ -98,10 +103,12 @@ impl RestoreReview {
         has_too_many && newer.any(Instance::is_active)
     }
 
-    /// Whether an instance of the backup should still run. `agent_boot_ids` has the agents of those instances, until
-    /// one is found running. A reboot of an agent excuses the end of its instances, except in an app with volumes.
+    /// Whether an instance of the backup should still be running, unless a user has stopped the app. If all of its
+    /// agents have rebooted, that explains why the instances have ended. This explanation is not accepted for an app
+    /// with volumes. Otherwise the backup's version could start on data that a newer version has written.
     fn expects_running_instances(&self, state: &State, has_volumes: bool) -> bool {
         if has_volumes {
+            // The map has entries if the app ran in the backup, and no running instance has been reported since.
             return !self.agent_boot_ids.is_empty();
         }
         self.agent_boot_ids
@@ -115,15 +122,20 @@ impl RestoreReview {
         service: &Service,
         has_volumes: bool,
     ) -> bool {
-        let is_unreported =
+        let awaits_report =
             |agent: &AgentId| state.agent(agent).is_some_and(|it| it.awaits_inventory);
-        // With volumes, once one agent has reported, the instances on unreported agents count as ended. Otherwise an
-        // absent agent would prevent the hold, and the backup's version would start on the data of the others.
-        let has_any_agent_reported = || !self.agent_boot_ids.keys().all(is_unreported);
-        let ignores_unreported = has_volumes && has_any_agent_reported();
+        // An instance on an agent that has not reported yet normally counts as running, which prevents the hold. For an
+        // app with volumes that is unsafe: the backup's version would start on the data of the agents that have
+        // reported. So once any of its agents has reported, such an app counts the unreported instances as ended.
+        let has_any_agent_reported = || {
+            self.agent_boot_ids
+                .keys()
+                .any(|agent| !awaits_report(agent))
+        };
+        let counts_unreported_as_ended = has_volumes && has_any_agent_reported();
         service.instances.values().all(|instance| {
             instance.task.is_terminal()
-                || (ignores_unreported && is_unreported(&instance.task.agent))
+                || (counts_unreported_as_ended && awaits_report(&instance.task.agent))
         })
     }
 
@@ -150,7 +162,9 @@ impl RestoreReview {
         current.filter(|it| is_reported_active(state, it)).count() as u32
     }
 
-    /// The instances that were launched before the restore: those known only from agents, and those of the backup.
+    /// Returns the instances that were launched before the restore. An *adopted* task is missing from the backup, and
+    /// known only from its agent's report. The tasks of the backup are recognized by their *generation*, the number
+    /// that counts all launches in the cluster.
     fn former_instances<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Instance> {
         let instances = service.instances.values().map(|it| &**it);
         instances

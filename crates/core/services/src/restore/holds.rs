@@ -1,8 +1,12 @@
 //! The holds of apps after a restore, and their release by a user.
 //!
-//! The *review* of an app compares the backup with what the agents report. If they contradict each other, the app is
-//! *held*: the engine leaves it as it is until a user decides. An app is also held while an agent runs an
-//! incompatible instance of another app that had the same id.
+//! After the cluster is restored from a backup, each app gets a *review*: a stored comparison of the backup with what
+//! the agents report. While an app is *held*, the services engine leaves it as it is until a user decides. An app is
+//! held for one of two reasons:
+//!
+//! - The agents contradict the backup. A user can *release* the app, which removes its review.
+//! - An agent runs a *conflicting orphan*, an incompatible instance of another app that had the same id. A release does
+//!   not end this hold.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +17,7 @@ use super::Contradiction;
 use crate::document::DocumentKey;
 use crate::{Catalog, Error, PathId, Service};
 
-/// The apps that the agents contradict.
+/// The apps that are held because the agents contradict the backup. Holds for conflicting orphans are not included.
 #[must_use]
 pub fn held_apps(catalog: &Catalog) -> Vec<PathId> {
     let held = catalog
@@ -58,13 +62,13 @@ impl Service {
         review.contradiction.filter(|_| !review.is_superseded(self))
     }
 
-    /// Whether the review needs the engine even if the app has all its instances: it is undecided, holds the app, or
-    /// has become obsolete.
+    /// Whether the app has an unfinished review: one that still waits for a running instance, has found a
+    /// contradiction, or is superseded but has not been removed yet.
     pub(crate) fn is_under_restore_review(&self) -> bool {
         let review = self.review.as_ref();
         review.is_some_and(|review| {
-            // If no instance is reported, the boot ids of its agents tell a reboot from an app that was stopped after
-            // the backup. A running instance settles that question, and clears them.
+            // A review keeps the boot ids of the app's agents until an instance is found running. Until then, it is
+            // possible that the app was stopped after the backup was taken.
             let awaits_running_instance = !review.agent_boot_ids.is_empty();
             awaits_running_instance || review.contradiction.is_some() || review.is_superseded(self)
         })

@@ -1,7 +1,8 @@
 //! A definition: one stored version of an app.
 //!
-//! Versions that need no restart between them, as after scaling, share a *configuration*, which is identified by the
-//! first of them.
+//! Every change of an app stores a new definition. Its *version* is the time of that change. Some changes, such as
+//! scaling, leave the running instances as they are. Versions that differ only by such changes share a *configuration*,
+//! which is identified by the first of those versions.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -23,13 +24,13 @@ pub struct Definition {
     pub app: App,
     /// The time of the change.
     pub version: Version,
-    /// The version that introduced this configuration. Instances launched with another are replaced.
-    /// Scaling keeps it, and a rollback returns to it, so that what still runs is not restarted.
+    /// The id of its configuration, which is the version that introduced it. Instances of another configuration are
+    /// replaced. Scaling keeps this id and a rollback restores the earlier one, so matching instances keep running.
     pub config: Version,
     /// The version that created the app.
     pub created: Version,
     /// Its number among the app's versions; see [`crate::Service::version_number`].
-    /// Earlier releases lack and ignore this field and the next two.
+    /// `None` if an earlier release wrote it. Those also lack and ignore `previous_outcome` and `rollback_reason`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) number: Option<u32>,
     /// The outcome of the version that it replaced.
@@ -45,8 +46,11 @@ pub struct Definition {
     /// The ports of other apps that its tasks connect to. Versions of one configuration have the same.
     #[serde(default, skip_serializing_if = "BoundUpstreams::is_empty")]
     pub upstreams: BoundUpstreams,
-    /// The result of checking the host names that the app asks for: which had another owner, and whether the user was
-    /// allowed to publish any route. `None` if it has no routes and got all its names, or an earlier release wrote it.
+    /// What was decided about the app's host names when it was applied: which names were withheld because they had
+    /// another owner, and whether the user was allowed to publish any route.
+    ///
+    /// `None` if there was nothing to record, because the app got all its names and has no routes. It is also `None`
+    /// in definitions that an earlier release wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) names: Option<NameGrant>,
     /// The steps that its rollout has yet to pass, such as `beforeDeploy` or a canary.
@@ -58,18 +62,22 @@ pub struct Definition {
     /// Size of its document.
     #[serde(skip)]
     pub(crate) bytes: usize,
-    /// Its compiled constraints. This field and the next three are computed at their first use.
+    /// The cache of [`Self::constraints`].
     #[serde(skip)]
     pub(crate) compiled: OnceLock<Result<Vec<Constraint>, ConstraintError>>,
+    /// The cache of [`Self::selector_constraints`].
     #[serde(skip)]
     pub(crate) selectors: OnceLock<Vec<Constraint>>,
+    /// The cache of [`Self::config_digest`].
     #[serde(skip)]
     pub(crate) digest: OnceLock<u64>,
+    /// A cache of the features that an agent must support to run the app's tasks, filled by the code that reads it.
     #[serde(skip)]
     pub(crate) abilities: OnceLock<BTreeSet<regency_wire::abilities::Ability>>,
 }
 
 impl Definition {
+    /// A hash of those fields of the app whose change restarts its instances.
     pub(crate) fn config_digest(&self) -> u64 {
         *self.digest.get_or_init(|| self.app.config_digest())
     }

@@ -8,9 +8,13 @@ use regency_workload::template::file_extension;
 
 use crate::app::{App, Member};
 
+/// The positions of cpus and mem in the arrays that `sidecar_amounts` and `instance_amounts` return.
+const CPUS_INDEX: usize = 0;
+const MEM_INDEX: usize = 1;
+
 /// The extension of an app's tasks; `None` if it has neither files nor members.
 pub(super) fn extension(app: &App) -> Option<Box<TaskExtension>> {
-    let member = |member: &Member, is_sidecar, [cpus, mem]: [f64; 2]| task_extension::Member {
+    let to_protobuf = |member: &Member, is_sidecar, [cpus, mem]: [f64; 2]| task_extension::Member {
         name: member.name.clone(),
         sidecar: Some(is_sidecar),
         command: member
@@ -23,11 +27,11 @@ pub(super) fn extension(app: &App) -> Option<Box<TaskExtension>> {
     let steps = app.init.iter().map(|step| {
         let is_sidecar = false;
         let amounts = [step.cpus.unwrap_or(app.cpus), step.mem.unwrap_or(app.mem)];
-        member(step, is_sidecar, amounts)
+        to_protobuf(step, is_sidecar, amounts)
     });
     let sidecars = app.sidecars.iter().map(|sidecar| {
         let is_sidecar = true;
-        member(sidecar, is_sidecar, sidecar.sidecar_amounts())
+        to_protobuf(sidecar, is_sidecar, sidecar.sidecar_amounts())
     });
     let members: Vec<_> = steps.chain(sidecars).collect();
     (!members.is_empty() || !app.files.is_empty()).then(|| {
@@ -43,10 +47,10 @@ pub(super) fn extension(app: &App) -> Option<Box<TaskExtension>> {
 /// The limit of cpus or mem of a whole instance: `main`, the limit of its main task, plus its sidecars. It is at
 /// least what the instance requests, since the masters refuse a lower limit.
 pub(super) fn instance_limit(app: &App, resource: &str, main: f64) -> f64 {
-    // Both lists of amounts begin with `[cpus, mem]`.
+    // The validation of apps allows limits only for cpus and mem.
     let index = match resource {
-        "mem" => 1,
-        _ => 0,
+        "mem" => MEM_INDEX,
+        _ => CPUS_INDEX,
     };
     let sidecars = app.sidecars.iter().map(|it| it.sidecar_amounts()[index]);
     (main + sidecars.sum::<f64>()).max(app.instance_amounts()[index])

@@ -32,13 +32,15 @@ pub(crate) struct InstanceLabels {
     pub(crate) ready_codes: Vec<u16>,
     pub(crate) has_health_check: bool,
     pub(crate) upstreams: BoundUpstreams,
+    /// How long the instance must run before it serves, if the app sets a minimum uptime or is upgraded without
+    /// checks. It is stored in the label `uptime`.
     warm_up_seconds: Option<u16>,
 }
 
 impl InstanceLabels {
+    /// The names and values of the labels for a new instance. Labels with an empty value are left out.
     pub(super) fn labels(launch: &InstanceLaunch<'_>) -> impl Iterator<Item = (String, String)> {
         let definition = launch.definition;
-        let checks = definition.app.readiness_checks.iter();
         let app = &definition.app;
         // The first configuration has the version that created the app.
         let is_upgrade = definition.config != definition.created;
@@ -47,6 +49,10 @@ impl InstanceLabels {
         let warm_up = app
             .min_uptime_seconds()
             .or(is_unchecked_upgrade.then_some(UPGRADE_WARM_UP_SECONDS));
+        let ready_codes = app
+            .readiness_checks
+            .iter()
+            .flat_map(|check| &check.http_status_codes_for_ready);
         let labels = [
             (
                 "uptime",
@@ -58,13 +64,10 @@ impl InstanceLabels {
             ("digest", format!("{:x}", definition.config_digest())),
             ("service_ports", comma_separated(app.service_ports().iter())),
             ("ports", comma_separated(launch.host_ports.iter().flatten())),
-            (
-                "ready",
-                comma_separated(checks.flat_map(|it| &it.http_status_codes_for_ready)),
-            ),
+            ("ready", comma_separated(ready_codes)),
         ];
-        let set = labels.into_iter().filter(|(_, value)| !value.is_empty());
-        set.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value))
+        let non_empty = labels.into_iter().filter(|(_, value)| !value.is_empty());
+        non_empty.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value))
     }
 
     pub(crate) fn has_checks(&self) -> bool {

@@ -22,8 +22,11 @@ pub struct Embed {
     pub last_failure: bool,
     /// `taskStats`, if set. The value is the current time, from which the ages of tasks are computed.
     pub stats: Option<WallTime>,
-    /// `condition`, if set; the value is the current time. Marathon's clients never ask for it, so it also selects the
-    /// other fields that Marathon lacks.
+    /// If set, the JSON includes `condition`, Regency's own report on the app's state. The value is the current time,
+    /// for which that report is computed.
+    ///
+    /// Marathon's clients never request `condition`. A client that does is therefore also sent the other fields that
+    /// Marathon lacks.
     pub condition: Option<WallTime>,
 }
 
@@ -110,6 +113,8 @@ fn definition_body(definition: &Definition) -> AppDefinition<'_> {
 /// Removes the fields that Marathon lacks. With one of them, Marathon's Python client fails to list any app.
 fn without_added_fields(mut app: Value) -> Value {
     if let Some(fields) = app.as_object_mut() {
+        // Marathon lacks `autoscale` too. It is not in the list because, unlike the listed fields, it is not always
+        // kept by an update that omits it.
         for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
             fields.remove(field);
         }
@@ -191,9 +196,11 @@ pub(super) fn readiness(service: &Service) -> Vec<ReadinessResult<'_>> {
         .collect()
 }
 
+/// Marathon's `taskStats`: the counts and ages of an app's instances, in four overlapping groups.
 fn stats(service: &Service, newest: &Definition, now: WallTime) -> Value {
     let mut json = json!({});
-    let mut add = |name: &str, belongs: &dyn Fn(&Instance) -> bool| {
+    // Writes the statistics of the instances that `belongs` selects to `json[name]`. An empty group is left out.
+    let mut add_group = |name: &str, belongs: &dyn Fn(&Instance) -> bool| {
         let members = || service.instances().filter(|it| belongs(it));
         if members().next().is_none() {
             return;
@@ -217,11 +224,11 @@ fn stats(service: &Service, newest: &Definition, now: WallTime) -> Value {
             stats["lifeTime"] = json!({"averageSeconds": average, "medianSeconds": median});
         }
     };
-    add("totalSummary", &|_| true);
-    add("startedAfterLastScaling", &|it| {
+    add_group("totalSummary", &|_| true);
+    add_group("startedAfterLastScaling", &|it| {
         it.version() == newest.version
     });
-    add("withLatestConfig", &|it| it.runs_config_of(newest));
-    add("withOutdatedConfig", &|it| !it.runs_config_of(newest));
+    add_group("withLatestConfig", &|it| it.runs_config_of(newest));
+    add_group("withOutdatedConfig", &|it| !it.runs_config_of(newest));
     json
 }

@@ -21,6 +21,9 @@ use crate::progress::BeforeDeployPhase;
 use crate::volume::WipedInstances;
 use crate::{AcceptedRoles, Catalog, Definition, Deployment, Rights, RunAs};
 
+/// The field path for the error message of `PatternBudget::charge`. A preview discards that message.
+const UNUSED_FIELD_PATH: &str = "";
+
 /// What placement depends on beside the apps.
 #[derive(Clone, Copy)]
 pub struct PlacementContext<'a> {
@@ -34,7 +37,11 @@ pub struct PlacementContext<'a> {
     pub region: Option<&'a str>,
 }
 
-/// The effect of a deployment that leads from `before` to `after`. Its apps are placed in the order of its steps.
+/// Returns a plan for each app of a deployment that leads from the catalog `before` to the catalog `after`. The
+/// rollouts of the apps are simulated in the order of the deployment's steps.
+///
+/// `rights` decides which details the caller may see. `check_launch` checks whether the caller may launch tasks with an
+/// app's user, role and secrets; a denial is reported as the app's obstacle.
 #[must_use]
 pub fn changes(
     [before, after]: [&Catalog; 2],
@@ -56,7 +63,7 @@ pub fn changes(
     // Placements are simulated here, so that each app finds the room that the earlier ones have left.
     let mut trial = Trial::new(cluster);
     let may_see = |rival: Rival<'_>| super::queue::may_see(after, rights, rival);
-    let mut all = Vec::new();
+    let mut plans = Vec::new();
     // These two bound the work for the whole request: comparing fields, and evaluating regular expressions.
     let mut field_budget = FieldBudget::default();
     let mut pattern_budget = PatternBudget::default();
@@ -66,6 +73,7 @@ pub fn changes(
         .iter()
         .filter_map(|it| after.services.get(&it.app))
     {
+        // First describe what changes for this app.
         let old = before.definition(&service.id);
         let new = service.definition();
         let rollout = PlannedRollout::new(after, service, context);
@@ -94,13 +102,20 @@ pub fn changes(
             warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
             volumes: super::volume::changes(service, &wiped, rights),
         };
-        // The patterns in a request's body were already limited when it was read. But scaling or rolling back a group
-        // brings in the constraints of stored apps, so the limit is checked here too.
-        let are_patterns_too_costly =
-            new.is_some_and(|it| pattern_budget.charge(&it.app.constraints, "").is_err());
+
+        // Then simulate its rollout, unless the regular expressions in the constraints exceed their budget. Those in
+        // the request's body were checked when it was read, but scaling or rolling back a group also brings in the
+        // constraints of stored apps.
+        let are_patterns_too_costly = new.is_some_and(|it| {
+            pattern_budget
+                .charge(&it.app.constraints, UNUSED_FIELD_PATH)
+                .is_err()
+        });
         plan.obstacle = if are_patterns_too_costly {
             (plan.starts > 0).then(|| "not tried, because the request is too large".to_owned())
         } else {
+            // Instances need no new persistent volumes if the app owns some for them already, or adopts orphaned ones.
+            // Each entry of `volumes` holds all volumes of one instance.
             let n_owned = service
                 .volumes
                 .values()
@@ -109,12 +124,12 @@ pub fn changes(
             let n_instances_with_volumes = plan.volumes.adopted.len() + n_owned;
             rollout.obstacle(&mut trial, n_instances_with_volumes, &may_see, check_launch)
         };
-        all.push(plan);
+        plans.push(plan);
     }
     if deployment.wipes_volumes {
-        all.extend(wipe_plans(after, deployment, &wiped, rights));
+        plans.extend(wipe_plans(after, deployment, &wiped, rights));
     }
-    all
+    plans
 }
 
 /// The effect of a request that kills instances and wipes (destroys) their volumes. It changes no definition, so each
@@ -166,6 +181,8 @@ fn gates(definition: &Definition) -> Vec<String> {
             definition.app.n_canaries()
         )
     });
+    // `awaits_dependencies_since` is set only while the version waits for its dependencies. A halt reason means that
+    // this wait cannot end by itself.
     let wait = progress
         .awaits_dependencies_since
         .map(|_| match &progress.halt_reason {

@@ -88,7 +88,8 @@ impl<'a> QueueView<'a> {
                     .diagnose(self.catalog, self.region, &mut self.cluster)
                     .cause;
                 let reason = cause.describe(&|rival| may_see(self.catalog, self.rights, rival));
-                // An app that lacks no instance is in the queue only to replace one, which must stop first.
+                // `count` is the number of instances to launch now. It is 0 if the app is in the queue only to replace
+                // an instance that must stop first.
                 let is_only_replacing = demand.count == 0;
                 if is_only_replacing {
                     format!("the old instance keeps running until its successor has room: {reason}")
@@ -111,6 +112,7 @@ impl<'a> QueueView<'a> {
     pub fn item(&mut self, demand: &'a Demand, with_offers: bool) -> Value {
         let reason = self.reason(demand);
         let seconds_left = self.seconds_left(demand);
+        // Each miss consists of the requirement that failed, the agent, and the resources that are free on it.
         let misses = self
             .cluster
             .misses(&demand.shape(self.catalog, self.region));
@@ -125,6 +127,7 @@ impl<'a> QueueView<'a> {
             });
         json!(QueueItem {
             app: app::definition(&demand.definition),
+            // Unlike `demand.count`, this is 1 while a replacement waits for the old instance to stop.
             count: demand.n_wanted(),
             since: timestamp(demand.since),
             delay: LaunchDelay {

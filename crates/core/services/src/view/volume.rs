@@ -2,6 +2,8 @@
 //!
 //! All volumes of one instance (a `VolumeSet`) are listed as one volume. A volume is *idle* if no task uses it, an
 //! *orphan* if no app owns it, and *lost* if it disappeared although no request destroyed it.
+//! A volume is *adoptable* if an app with the same id as its former owner is about to take it over; until then it is
+//! listed as an orphan. An instance is *wiped* if a running deployment kills it and destroys its volumes.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +15,7 @@ use regency_state::model::Agent;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
 use crate::{Catalog, Rights, RunAs, Service};
 
-/// A volume with the labels of an app.
+/// A volume that was created for an app, which may since have been deleted.
 pub(crate) struct AppVolume<'a> {
     pub(crate) service: &'a Service,
     /// The identity that last had the volume. If it is unknown, only a reader of all users' tasks sees the volume.

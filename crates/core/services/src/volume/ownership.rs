@@ -1,8 +1,11 @@
 //! The owner of each volume. The engine, plans, lists and problems all ask here what becomes of one.
 //!
+//! A `VolumeSet` is all persistent volumes of one instance, and its *layout* is their role, paths and sizes. Ownership
+//! is always decided for a whole set, so "a volume" in this file means one set.
+//!
 //! An id can be used by several apps in turn, so a volume is labelled with the version that `created` its app. An app
 //! owns the volumes of its role that have its own `created`, and those that it has *adopted* from another app of its
-//! id. A *set* is all volumes of one instance, and its *layout* is their role, paths and sizes.
+//! id.
 //!
 //! A *wipe* is a request that kills instances and destroys their volumes. An app's *ledger* records its adoptions.
 
@@ -67,7 +70,8 @@ impl Service {
         all
     }
 
-    /// Whether an instance runs on a volume of a later app than the one that the version `created` began.
+    /// Whether a volume has an active instance, and was made for an app that was created after the current app.
+    /// `created` is the version that created the current app.
     ///
     /// Suppose `/db` is backed up, deleted and created again, and then the backup is restored. The first `/db` is back,
     /// and takes over the volumes on which the instances of the second still run, even if it has enough of its own.

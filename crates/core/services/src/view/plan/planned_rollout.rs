@@ -1,7 +1,12 @@
 //! The simulation of one app's rollout, to find the obstacle that would keep its new instances from starting.
 //!
-//! The instances are placed in a `Trial`, the planner's model of the cluster. A `Rival` is other work that competes for
-//! the same resources; an obstacle names it only if the reader may see it.
+//! The preview of a request runs this simulation for each app that the request changes. The instances are placed in a
+//! `Trial`, the planner's model of the cluster. `Trial::preview` places tasks, and returns an explanation only if some
+//! of them do not fit. A `Rival` is other work that competes for the same resources; the explanation names it only if
+//! the client may see it.
+//!
+//! A *volume set* consists of the persistent volumes of one instance. It outlives the instance's task, and the next
+//! task of that instance returns to it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,12 +68,14 @@ impl<'a> PlannedRollout<'a> {
         self.n_wanted - self.kept.len()
     }
 
-    /// Plays the rollout in the trial, and returns what would hold it up. The app owns or adopts the volumes of
-    /// `n_volumes` instances.
+    /// Plays the rollout in the trial, and returns what would hold it up. The stops and placements remain in the trial,
+    /// so they affect the apps that are simulated later.
+    ///
+    /// `n_volume_sets` counts the volume sets that the app owns, and the orphaned ones that it would take over.
     pub(super) fn obstacle(
         &self,
         trial: &mut Trial<'a>,
-        n_volumes: usize,
+        n_volume_sets: usize,
         may_see: &dyn Fn(Rival<'_>) -> bool,
         check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
     ) -> Option<String> {
@@ -78,7 +85,7 @@ impl<'a> PlannedRollout<'a> {
         };
 
         let obstacle_beside_old =
-            self.obstacle_beside_old_instances(trial, new, n_volumes, may_see);
+            self.obstacle_beside_old_instances(trial, new, n_volume_sets, may_see);
 
         // All new instances must be allowed, and must fit once the old ones have stopped.
         self.vacate_stopped(trial);
@@ -90,7 +97,7 @@ impl<'a> PlannedRollout<'a> {
         {
             return Some(denial.to_string());
         }
-        let all_new = self.new_instances(new, self.n_starts(), n_volumes);
+        let all_new = self.new_instances(new, self.n_starts(), n_volume_sets);
         trial.preview(&all_new, may_see).or(obstacle_beside_old)
     }
 
@@ -100,10 +107,10 @@ impl<'a> PlannedRollout<'a> {
         &self,
         trial: &mut Trial<'a>,
         new: &'a Definition,
-        n_volumes: usize,
+        n_volume_sets: usize,
         may_see: &dyn Fn(Rival<'_>) -> bool,
     ) -> Option<String> {
-        let pending = |count: usize| self.new_instances(new, count, n_volumes);
+        let pending = |count: usize| self.new_instances(new, count, n_volume_sets);
         let first_instance_obstacle = if self.must_start_before_stopping(new) {
             trial.preview_and_roll_back(&pending(1), may_see)
         } else {
@@ -113,11 +120,13 @@ impl<'a> PlannedRollout<'a> {
             .and_then(|tasks| trial.preview_and_roll_back(&tasks, may_see))
             .map(|cause| format!("its beforeDeploy has no room: {cause}"));
         let n_new_canaries = (new.app.n_canaries() as usize).saturating_sub(self.kept.len());
+        // `progress.canary` is set only while the app has a canary that is not promoted yet.
         let canary_obstacle = new
             .progress
             .canary
             .and_then(|_| trial.preview_and_roll_back(&pending(n_new_canaries), may_see))
             .map(|cause| format!("the canaries do not fit beside the old instances: {cause}"));
+        // The three tries are independent. Report the obstacle that a real rollout would meet first.
         before_deploy_obstacle.or(canary_obstacle).or_else(|| {
             first_instance_obstacle.map(|cause| format!("{NO_ROOM_BESIDE_OLD}: {cause}"))
         })
@@ -143,16 +152,19 @@ impl<'a> PlannedRollout<'a> {
         &self,
         new: &'a Definition,
         count: usize,
-        n_volumes: usize,
+        n_volume_sets: usize,
     ) -> PendingTasks<'a> {
         let service = self.service;
         let default_roles = self.context.default_roles;
         let region = self.context.region;
-        // This selects only among the instances that already have the new configuration.
+        // Placement constraints take account of the existing instances that already have the new configuration.
+        // `beside_instances` lets its caller leave out instances that will stop, but this simulation counts them all.
         let all_stay = |_: &Instance| true;
         let mut shape = shape::beside_instances(self.catalog, new, default_roles, region, all_stay);
         if let Some(volumes) = &mut shape.volumes {
-            volumes.n_new = self.n_wanted.saturating_sub(n_volumes);
+            // New instances can reuse the volume sets that no kept instance uses. Further sets are created only until
+            // the app has one for each wanted instance.
+            volumes.n_new = self.n_wanted.saturating_sub(n_volume_sets);
             let used: BTreeSet<&str> = self
                 .kept
                 .iter()
@@ -166,6 +178,7 @@ impl<'a> PlannedRollout<'a> {
             volumes.idle = idle.map(|it| shape::idle_volume(it)).collect();
         }
         if new.app.every_agent {
+            // The slots are the agents that still need an instance with the new configuration.
             let stays = |instance: &Instance| instance.runs_config_of(new);
             shape.slots = Some(shape::slots(service, &service.target_agents, stays));
         }

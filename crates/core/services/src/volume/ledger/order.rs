@@ -2,7 +2,14 @@
 //!
 //! An app with n instances uses the first n volumes; the others are *spares*, whose data may be stale. So the volumes
 //! in use are kept at the front, and an instance returns to the current data after a crash. If it is unknown
-//! which volumes were used last, the ledger notes that its order is a guess.
+//! which volumes were used last, the ledger notes that its order is a guess. The app is then listed with a problem, so
+//! that an operator checks its data.
+//!
+//! An *occupant* is an instance that counts as using its volume, which includes one that has just crashed. A volume
+//! without an occupant is *idle*. The ledger also lists *lost* volumes, which disappeared although no request destroyed
+//! them.
+//!
+//! All volumes of one instance form a `VolumeSet` and share one entry in the ledger. Here, "a volume" means such a set.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,6 +21,17 @@ use crate::instance::instance_id_of_task;
 use crate::volume::VolumeSet;
 use crate::{Instance, Service};
 
+/// Whether an instance counts as using its volume. A crashed one does: its end is acknowledged only after the
+/// ledger is stored. One that ended after being unreachable does not, since it may have ended long ago.
+fn is_occupant(instance: &Instance) -> bool {
+    let task = &instance.task;
+    let is_killed =
+        task.kill.is_some() || matches!(task.state, TaskState::Killing | TaskState::Killed);
+    let ended_unreachable =
+        || task.is_terminal() && instance.time_of_state(TaskState::Unreachable).is_some();
+    !is_killed && !ended_unreachable()
+}
+
 impl Service {
     /// The sort key by which idle volumes are used again, the least first: the position in the ledger, then the
     /// latest use. Last, if the app was deleted and created again, the volumes of the later app go first.
@@ -23,56 +41,66 @@ impl Service {
             .volumes
             .iter()
             .position(|it| it.instance == set.instance);
+        // This is greater for a later use, and `None` if no remembered task shows when the volume was used.
+        let recency = self.use_order.rank(&set.instance);
         (
             position.unwrap_or(usize::MAX),
-            Reverse((self.use_order.rank(&set.instance), set.created)),
+            Reverse((recency, set.created)),
         )
     }
 
-    /// Adds the volumes that the ledger lacks, and moves those in use to its front. `owned` are the volumes that the
-    /// app owns or adopts, and `n_wanted` is its number of instances.
+    /// Updates the ledger: adds the volumes that it lacks, removes recovered volumes from its list of lost ones, and
+    /// moves the volumes in use to the front. `owned_volumes` includes the volumes that the app adopts, and `n_wanted`
+    /// is its number of instances.
     pub(super) fn record_volumes(
         &self,
         ledger: &mut VolumeLedger,
-        owned: &[&VolumeSet],
+        owned_volumes: &[&VolumeSet],
         n_wanted: usize,
     ) {
         let instances = self.instances.values().map(|it| &**it);
-        let mut users: Vec<&Instance> = instances.filter(|it| uses_its_volume(it)).collect();
-        let used = instance_ids(&users, |_| true);
-        self.append_unlisted(ledger, owned, &used, n_wanted);
+        let mut occupants: Vec<&Instance> = instances.filter(|it| is_occupant(it)).collect();
+        let occupant_ids = instance_ids(&occupants, |_| true);
+        self.append_unlisted(ledger, owned_volumes, &occupant_ids, n_wanted);
         // A lost volume that is back and in use is no longer lost.
-        let is_in_use = |entry: &LedgerEntry| {
-            let is_back = owned.iter().any(|set| set.instance == entry.instance);
-            is_back && used.contains(entry.instance.as_str())
+        let is_recovered = |entry: &LedgerEntry| {
+            let is_back = owned_volumes
+                .iter()
+                .any(|set| set.instance == entry.instance);
+            is_back && occupant_ids.contains(entry.instance.as_str())
         };
-        ledger.lost.retain(|entry| !is_in_use(entry));
-        users.retain(|it| !self.is_abandoned_launch(it));
-        ledger.order_by_use(&users, n_wanted);
+        ledger.lost.retain(|entry| !is_recovered(entry));
+        // The volume of an abandoned launch is listed like any other, but must not move to the front.
+        occupants.retain(|it| !self.is_abandoned_launch(it));
+        ledger.order_by_use(&occupants, n_wanted);
     }
 
-    /// Appends the `owned` volumes that the ledger lacks. `used` names the instances whose volumes are in use.
+    /// Appends the `owned_volumes` that the ledger lacks, and notes whether their order is a guess. `occupant_ids`
+    /// names the instances that use their volumes.
     fn append_unlisted(
         &self,
         ledger: &mut VolumeLedger,
-        owned: &[&VolumeSet],
-        used: &BTreeSet<&str>,
+        owned_volumes: &[&VolumeSet],
+        occupant_ids: &BTreeSet<&str>,
         n_wanted: usize,
     ) {
-        let is_idle = |set: &VolumeSet| !used.contains(set.instance.as_str());
+        let is_idle = |set: &VolumeSet| !occupant_ids.contains(set.instance.as_str());
         let listed: BTreeSet<_> = ledger.volumes.iter().map(|it| &it.instance).collect();
-        let mut added: Vec<_> = owned
+        let mut added: Vec<_> = owned_volumes
             .iter()
             .filter(|it| !listed.contains(&it.instance))
             .collect();
         added.sort_by_cached_key(|it| self.resumption_rank(it));
         added.truncate(ENTRIES_MAX.saturating_sub(listed.len()));
+
+        // The order is a guess if the app has to choose among idle volumes, and nothing shows when one of the added
+        // ones was last used.
         let is_last_use_unknown = added
             .iter()
             .any(|it| is_idle(it) && self.use_order.rank(&it.instance).is_none());
         let n_needed = n_wanted.max(1);
-        let needs_idle_volume = used.len() < n_needed;
-        let has_spares = owned.len() > n_needed;
+        let needs_idle_volume = occupant_ids.len() < n_needed;
+        let has_spares = owned_volumes.len() > n_needed;
         if !has_spares {
             // Every volume gets an instance, so their order does not matter.
             ledger.is_order_guessed = false;
@@ -98,6 +126,8 @@ impl Service {
         if !is_starting {
             return false;
         }
+        // After a restore, an instance may run a version that the backup lacks. Its configuration then differs from the
+        // current one without having been replaced by it.
         let is_version_in_history = self.version(instance.version()).is_some();
         let is_config_replaced = self
             .definition()
@@ -107,23 +137,29 @@ impl Service {
 }
 
 impl VolumeLedger {
-    /// Orders the volumes by the instances that use them (`users`): running instances first, then ended ones. The
-    /// volumes of unreachable instances are not moved: after a restore, a running instance may have replaced them.
-    fn order_by_use(&mut self, users: &[&Instance], n_wanted: usize) {
-        let running = instance_ids(users, Instance::is_live_and_reachable);
-        let running_or_ended =
-            instance_ids(users, |user| user.task.state != TaskState::Unreachable);
-        // An instance first seen after its end, as after a restore, does not show whether its volume was used last.
-        let never_seen_running = instance_ids(users, |user| {
-            user.task.is_terminal() && user.time_of_state(TaskState::Running).is_none()
+    /// Moves the volumes of the occupants ahead of the spares, and marks the order as a guess if such a move rests on
+    /// an instance that was never seen running.
+    ///
+    /// The volumes of unreachable instances are not moved: after a restore, a running instance may have replaced them.
+    fn order_by_use(&mut self, occupants: &[&Instance], n_wanted: usize) {
+        let running_or_ended = instance_ids(occupants, |occupant| {
+            occupant.task.state != TaskState::Unreachable
         });
-        let mut spares = self
-            .volumes
-            .iter()
-            .skip(n_wanted.max(running_or_ended.len()));
-        self.is_order_guessed |= spares.any(|it| never_seen_running.contains(it.instance.as_str()));
-        // The later move wins, so the volume of an ended instance cannot make that of a running one a spare.
+        // An instance first seen after its end, as after a restore, does not show whether its volume was used last.
+        let never_seen_running = instance_ids(occupants, |occupant| {
+            occupant.task.is_terminal() && occupant.time_of_state(TaskState::Running).is_none()
+        });
+        // While more instances use volumes than the app wants, each of them needs a place before the spares.
+        let first_spare_index = n_wanted.max(running_or_ended.len());
+        let mut spares = self.volumes.iter().skip(first_spare_index);
+        let promotes_doubtful_spare =
+            spares.any(|it| never_seen_running.contains(it.instance.as_str()));
+        self.is_order_guessed |= promotes_doubtful_spare;
+
         self.move_to_front(&running_or_ended, n_wanted);
+        // That move may have pushed the volume of a running instance among the spares. Running instances matter more
+        // than ended ones, so a second move brings their volumes back to the front.
+        let running = instance_ids(occupants, Instance::is_live_and_reachable);
         self.move_to_front(&running, n_wanted);
     }
 
@@ -131,22 +167,12 @@ impl VolumeLedger {
     /// Otherwise the order stays, so that the restart of an instance causes no write of the ledger.
     pub(super) fn move_to_front(&mut self, instances: &BTreeSet<&str>, n_wanted: usize) {
         let is_moved = |entry: &LedgerEntry| instances.contains(entry.instance.as_str());
-        let mut spares = self.volumes.iter().skip(n_wanted.max(instances.len()));
+        let first_spare_index = n_wanted.max(instances.len());
+        let mut spares = self.volumes.iter().skip(first_spare_index);
         if spares.any(is_moved) {
             self.volumes.sort_by_key(|entry| !is_moved(entry));
         }
     }
-}
-
-/// Whether an instance counts as the user of its volume. A crashed one does: its end is acknowledged only after the
-/// ledger is stored. One that ended after being unreachable does not, since it may have ended long ago.
-fn uses_its_volume(instance: &Instance) -> bool {
-    let task = &instance.task;
-    let is_killed =
-        task.kill.is_some() || matches!(task.state, TaskState::Killing | TaskState::Killed);
-    let ended_unreachable =
-        || task.is_terminal() && instance.time_of_state(TaskState::Unreachable).is_some();
-    !is_killed && !ended_unreachable()
 }
 
 /// The ids under which the ledger lists the selected instances.
