@@ -183,6 +183,7 @@ impl DurableState {
             Record::ReportSeq(seq) => self.report_seq = self.report_seq.max(*seq),
             Record::FrameworkGone(framework, grace) => self.apply_framework_gone(framework, *grace),
             Record::Forgotten(id) => self.forget_task(id),
+            // The agent has joined another cluster, which continues the state of its former cluster.
             Record::Adopted {
                 cluster,
                 agent_id,
@@ -300,6 +301,7 @@ impl DurableState {
     /// The task that has an init step or sidecar with this id, and its index among those members of the task.
     #[must_use]
     pub fn find_member(&self, id: &LaunchId) -> Option<(&Task, usize)> {
+        // The id of a task is not that of a member, so the search through all tasks can be skipped.
         if self.tasks.contains_key(id) {
             return None;
         }
@@ -351,8 +353,8 @@ impl DurableState {
     }
 }
 
-/// Returns a task's grace period when its framework or agent is removed: that of its kill policy, or else `default`. In
-/// a built-in executor it is capped at the executor's shutdown grace period.
+/// Returns a task's grace period when its framework or agent is removed: that of its kill policy, or else `default`. If
+/// the task belongs to an executor, the period is capped at that executor's shutdown grace period.
 pub(crate) fn shutdown_grace(
     launch: &Launch,
     executors: &BTreeMap<InstanceId, Executor>,

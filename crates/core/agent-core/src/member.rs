@@ -1,4 +1,7 @@
-//! The members of a task, its init steps and sidecars, with their checkpointed progress.
+//! The members of a task, and their progress, which the agent checkpoints.
+//!
+//! A *member* is an additional command of a task: either an *init step*, which runs before the task's own command, or a
+//! *sidecar*, which runs beside it. Each runs under a *shim*, a supervising process that outlives the agent.
 
 use crate::launch::{ContainerId, LaunchId};
 use crate::process::ProcessRef;
@@ -40,7 +43,8 @@ pub enum MemberPhase {
 /// An init step or a sidecar.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Names its process in inputs and actions. The masters never see it.
+    /// Identifies its process in the events that the agent's state machine receives, and in the actions that it
+    /// returns. The masters never see this id.
     pub id: LaunchId,
     /// Its own container. Its sandbox is that of its task.
     pub container: ContainerId,

@@ -1,9 +1,12 @@
-//! The output of the agent's state machine (records and actions for its driver), and the context of one step.
+//! The context and the output of a *step*, in which the agent's state machine handles one input.
 //!
-//! The state machine can only add to a step, and the driver can only take from it.
+//! The state machine does no I/O. It adds its output to a [`Step`], and the *driver*, the agent's event loop, handles
+//! it in this order:
 //!
-//! A *step* is the handling of one input. The *driver* is the code that does the I/O. A *record* is a change of the
-//! state that the driver writes to disk. A *shim* is the process that supervises one command.
+//! 1. The agent's reservations and persistent volumes, to be stored if the leader has sent them.
+//! 2. The destroyed volumes, whose data must be cleared away.
+//! 3. The *records*: changes of the agent's state, which are written to disk.
+//! 4. The *actions*, such as sending a message or creating a *shim*, the process that supervises one command.
 
 use bytes::Bytes;
 use regency_types::{UpdateUuid, WallTime};
@@ -122,7 +125,7 @@ impl Step {
         std::mem::take(&mut self.destroyed_volumes)
     }
 
-    /// Takes the records, which must be written and synced first.
+    /// Takes the records, which must be written and synced before any action is carried out.
     #[must_use]
     pub fn take_records(&mut self) -> Vec<Record> {
         std::mem::take(&mut self.records)

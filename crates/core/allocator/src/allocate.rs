@@ -26,7 +26,8 @@ use crate::view::{
 };
 use crate::visit::AgentVisit;
 
-/// The offers to make now. Same view, same options, same cycle: same plans, in the same order.
+/// Computes the offers to make now. `cycle` supplies the current time and the seed for shuffling the agents, so equal
+/// arguments give equal offers, in the same order.
 ///
 /// There is at most one offer for each agent, framework and role. On each agent the offers together
 /// never exceed what is available.
@@ -73,9 +74,9 @@ pub(crate) struct RunContext<'a> {
     /// The index of each framework by its id, to look up recent declines. It is empty if there are none.
     pub(crate) framework_indexes: BTreeMap<&'a FrameworkId, usize>,
     pub(crate) decline_filters: DeclineFilterIndex<'a>,
-    /// The minimum that an offer must contain to be useful to any framework.
+    /// The minimum below which an offer is useful to no framework. Resources are compared with this form of it.
     pub(crate) loosest_minimum: Vec<Quantities>,
-    /// The same minimum, indexed by the number of each scalar's name.
+    /// The same minimum, with each resource name replaced by its number in `names`. Quota checks use this form.
     pub(crate) loosest_minimum_by_number: MinimumOfferSize,
     /// Roles with active clients, sorted.
     pub(crate) active_roles: Vec<&'a str>,
@@ -94,7 +95,7 @@ pub(crate) struct AllocationRun<'a> {
     /// New offers by framework.
     n_offers: Vec<u32>,
     plans: Vec<OfferPlan>,
-    /// The index in `plans` of the offer for each client and agent.
+    /// The index in `plans` of each offer, keyed by `(client index, agent index)`.
     plan_indexes: BTreeMap<(usize, usize), usize>,
 }
 
@@ -215,6 +216,7 @@ impl<'a> AllocationRun<'a> {
             agent,
             traits,
             stage,
+            // A cache, which the visit fills when it needs the amounts.
             unreserved_scalars: None,
             remainder: &mut remainder,
             declined: self.context.recent_declines_of(agent),

@@ -13,7 +13,8 @@
 //! all unmet guarantees. With 10 free cpus and a role that is guaranteed 6 and consumes 2, other
 //! roles can get 6. The other 4 are the unmet guarantee.
 //!
-//! Roles and the names of scalars are identified by *numbers*, their indexes in this run. Amounts are in thousandths.
+//! A *run* is one invocation of the allocator. Within a run, each role and each name of a scalar is identified by an
+//! index, its *number*. Amounts are in thousandths, and `Amounts::less` subtracts them without going below zero.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +70,8 @@ impl Quotas {
             if !has_quota || role::parent(&role.role).is_some() {
                 continue;
             }
-            let mut limits = vec![None; names.zero().iter().count()];
+            let n_scalars = names.zero().iter().count();
+            let mut limits = vec![None; n_scalars];
             for (name, limit) in &role.limits {
                 if let Some(number) = names.number(name) {
                     limits[number] = Some(limit.0);
@@ -132,8 +134,7 @@ impl Quotas {
             }
         }
         for quota in &self.quotas {
-            self.required_headroom
-                .add(&quota.guarantees.less(&quota.consumed));
+            self.required_headroom.add(&quota.unmet_guarantee());
         }
     }
 
@@ -182,12 +183,14 @@ impl Quotas {
         if guaranteed.is_empty() {
             return guaranteed;
         }
+        // `guaranteed` is `restricted` shrunk to the unmet guarantee, so the subtraction cannot fail.
         let rest = restricted
             .checked_sub(&guaranteed)
             .expect("what was shrunk is contained in what it was shrunk from");
         let mut consumed = quota.consumed.clone();
         consumed.add_resources(names, &guaranteed);
-        // `guaranteed` comes out of what was held back for this role, so the whole surplus is left for `rest`.
+        // `guaranteed` comes out of what was held back for this role, so the whole surplus is left for `rest`. The
+        // role's own quota is not exempted here; otherwise its unmet guarantee would be handed out a second time.
         let mut budget = self.surplus(None);
         narrow_to_limits(&mut budget, &quota.limits, &consumed);
         let beyond_guarantee = take_within_budget(&rest, names, &mut budget);
@@ -281,7 +284,8 @@ impl Quotas {
         }
     }
 
-    /// Returns the amounts that can be allocated without using the headroom that guarantees need.
+    /// Returns the amounts that can be allocated without using the headroom that guarantees need. Nothing is held back
+    /// for the guarantee of the `exempt` quota.
     fn surplus(&self, exempt: Option<&Quota>) -> Budget {
         (0..self.required_headroom.iter().count())
             .map(|number| self.surplus_of(number, exempt))

@@ -6,6 +6,9 @@
 //!
 //! The *remainder* is what is still free on the agent. The *loosest minimum* is the least that any client would
 //! take. A role is *exhausted* if quotas leave it less than that in the whole cluster.
+//!
+//! A client that has recently declined the same resources is *deferred*: it is tried after all other clients. If it
+//! has only just declined them, it is skipped in this run.
 
 use std::ops::ControlFlow;
 
@@ -80,7 +83,8 @@ impl AgentVisit<'_, '_> {
         }
     }
 
-    /// Tries one client only. Resources that it declined recently are not offered.
+    /// Tries one client only. Resources that it declined recently are not offered, because other clients must be tried
+    /// for them first.
     pub(crate) fn offer_to_client(&mut self, client: usize, role: usize) {
         let offerable = self.remainder.for_role(self.tree.roles()[role]);
         if self.quotas_allow_role(role)
@@ -150,6 +154,7 @@ impl AgentVisit<'_, '_> {
             .subtract(&offer)
             .expect("an offer is a part of what remains");
         self.unreserved_scalars = None;
+        // `names` maps resource names, such as `cpus`, to the indexes under which quotas keep their amounts.
         self.quotas.charge(role, &offer, &self.context.names);
         self.n_offers[self.context.subscriptions[client].framework] += 1;
         self.granted.push((client, offer));
@@ -164,7 +169,9 @@ impl AgentVisit<'_, '_> {
         if self.quotas.is_empty() {
             return false;
         }
+        // This is the loosest minimum in the form that quotas use, with an index in place of each resource name.
         let minimum = &self.context.loosest_minimum_by_number;
+        // With `None`, only the quotas are checked. The second call below also checks what is free on this agent.
         let has_room_in_cluster = self.quotas.allow_minimum(role, minimum, None);
         if !has_room_in_cluster {
             self.exhausted_roles.by_role[role] = true;
@@ -193,6 +200,7 @@ impl AgentVisit<'_, '_> {
         if framework.is_planned || is_at_offer_limit {
             return None;
         }
+        // Some agents require a capability of the framework, for example those with GPUs or in a remote region.
         let suits_agent = self
             .traits
             .suit(&framework.capabilities, &subscription.role.role);
@@ -212,7 +220,8 @@ impl AgentVisit<'_, '_> {
         if offer.is_empty() || !filters::meets_minimum(&offer, minimum) {
             return None;
         }
-        // A decline filter forbids the offer, whereas a `RecentDecline` only lets other clients go first.
+        // A decline filter forbids the offer until the filter expires. Recent declines are a separate mechanism, which
+        // the callers of this function check.
         let is_filtered = context
             .decline_filters
             .is_declined(self.agent, client, &offer);

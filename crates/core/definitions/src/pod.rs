@@ -138,10 +138,8 @@ fn pod_to_app(pod: &mut Node) -> Result<Node, PodError> {
     let port_exports = port_export_commands(&ports);
     // The containers of a pod are equals, but sidecars start before the main task and stop after it. So the first of
     // several becomes the main task only if it is evidently the server.
-    let Some((main, others)) = containers
-        .split_first_mut()
-        .filter(|(_, others)| others.is_empty() || first_is_server)
-    else {
+    let first_can_be_main = containers.len() == 1 || first_is_server;
+    let Some((main, others)) = containers.split_first_mut().filter(|_| first_can_be_main) else {
         return Err(PodError {
             path: "containers".to_owned(),
             remedy: "the first becomes the main task, and needs an endpoint or a health check to show that; reorder them, or write it as an app with sidecars",
@@ -163,6 +161,8 @@ fn pod_to_app(pod: &mut Node) -> Result<Node, PodError> {
         NO_LINE,
     );
     set_field(&mut app, "portDefinitions", Node::List(ports), NO_LINE);
+
+    // Everything that an app can express has been moved out, so any remaining value cannot be translated.
     match path_of_first_value(pod) {
         Some(path) => Err(PodError {
             remedy: "write it as an app with sidecars",
@@ -265,7 +265,7 @@ fn move_command_and_resources(container: &mut Node, target: &mut Node, port_expo
     {
         command.insert_str(0, port_exports);
     } else if !port_exports.is_empty() {
-        // Only a shell can export the variables of the ports.
+        // Only a shell command can export the variables of the ports, so this pod must be refused.
         mark_exec_as_untranslatable(container);
     }
     let fields = [
@@ -284,7 +284,8 @@ fn move_command_and_resources(container: &mut Node, target: &mut Node, port_expo
     remove_if_default(container, "resources.gpus", &json!(0));
 }
 
-/// Leaves only a dummy `exec` in a container. `pod_to_app` finds it left over, and refuses the pod with its path.
+/// Makes `pod_to_app` refuse the pod because of this container's `exec`. A refusal names the first value that is left
+/// in the pod, so the whole container is replaced by a placeholder `exec` that no step moves out.
 fn mark_exec_as_untranslatable(container: &mut Node) {
     *container = Node::from_json(json!({"exec": "no shell"}));
 }

@@ -82,8 +82,10 @@ fn needs_quotes(value: &str) -> bool {
     value == "*" || prefixes.iter().any(|prefix| value.starts_with(prefix))
 }
 
-/// Whether the text is one JSON value, perhaps with a mistake that YAML would read as something else.
+/// Whether the author meant the text as JSON: it begins with a bracket or brace, and shows no sign of YAML. It need not
+/// be valid JSON. Otherwise JSON with a mistake would go to the YAML parser, which might read it as something else.
 fn is_meant_as_json(text: &str) -> bool {
+    let begins_like_json = text.trim_start().starts_with(['{', '[']);
     // YAML's flow style, such as `{id: web}`, is recognized by an unquoted first key.
     let inside = text.trim_start_matches(|it: char| it.is_whitespace() || it == '{' || it == '[');
     let is_flow_style = inside
@@ -93,13 +95,13 @@ fn is_meant_as_json(text: &str) -> bool {
     let is_yaml_line = |line: &str| {
         line.starts_with("---") || line.trim_end() == "..." || line.trim_start().starts_with('#')
     };
+    // Only YAML allows a comment after the value, as in `{"id": "web"} # note`.
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     let has_final_comment = matches!(values.next(), Some(Ok(_)))
         && text[values.byte_offset()..].trim_start().starts_with('#');
-    text.trim_start().starts_with(['{', '['])
-        && !has_final_comment
-        && !is_flow_style
-        && !text.split(['\n', '\r']).any(is_yaml_line)
+    let has_sign_of_yaml =
+        has_final_comment || is_flow_style || text.split(['\n', '\r']).any(is_yaml_line);
+    begins_like_json && !has_sign_of_yaml
 }
 
 impl Node {

@@ -6,6 +6,9 @@
 //! merely advertises the same address must not.
 //!
 //! So the leader *probes* the registered agent: it notes the time of the claim, and waits for a later message.
+//! [`ConflictingAgent::find`] detects the conflict, and [`ConflictingAgent::judge`] decides it from that probe. The
+//! verdict is an [`AddressConflict`], also when the conflict is about an id. [`ConflictingAgent::refusal`] turns the
+//! verdict into the response to the attaching agent.
 
 use regency_state::State;
 use regency_state::model::Agent;
@@ -49,6 +52,9 @@ impl ConflictingAgent {
     }
 
     /// The agent that `attach` would replace if admitted; `None` if there is no conflict.
+    ///
+    /// `is_from_former_cluster` is whether the attaching agent still names another cluster as its own, as after a
+    /// restore from a backup. This cluster may then know it under a different id than the one that it sends.
     #[must_use]
     pub fn find(
         state: &State,
@@ -86,6 +92,7 @@ impl ConflictingAgent {
                 (Reason::BadInfo, message)
             }
             AddressConflict::Taken => {
+                // `WrongEpoch` means that the id belongs to another checkpoint directory. It stops the attaching agent.
                 let message = format!("agent {agent} runs at {address}, boot {}", self.boot);
                 (Reason::WrongEpoch, message)
             }
@@ -141,7 +148,7 @@ pub enum AttachmentState {
     Unknown,
 }
 
-/// The outcome of a conflict: whether the registered agent may be replaced.
+/// The verdict on a conflict about an address or an id: whether the registered agent may be replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressConflict {
     /// The agent is gone.

@@ -17,6 +17,8 @@ use regency_types::{AgentId, BatchLimit, DurationMs, FrameworkId, split_into_bat
 
 /// About how many bytes of offers one entry may carry; the log accepts four times as much.
 pub const ENTRY_BYTES_MAX: usize = 200 * 1024;
+/// The estimated bytes of a planned offer in the log, apart from its names and resources.
+const PLAN_OVERHEAD_BYTES: usize = 48;
 
 /// The allocator's view of the cluster: offers come only from agents attached to this leader, and go only to frameworks
 /// whose stream is open here.
@@ -267,6 +269,7 @@ pub(crate) fn framework_view<'f>(
     FrameworkView {
         id: framework.id.clone(),
         active: idle_reason(state, framework, connected).is_none(),
+        // The planner later sets this for the built-in frameworks, whose resources it chooses itself.
         is_planned: false,
         capabilities: capabilities(&framework.spec.capabilities),
         roles,
@@ -283,8 +286,8 @@ pub(crate) fn framework_view<'f>(
     }
 }
 
-/// Converts the allocator's plans into those of a command. `state` is the one that the allocator
-/// saw.
+/// Converts the offers that the allocator has planned into the form that the command `IssueOffers` takes. `state`
+/// must be the state that the allocator saw.
 #[must_use]
 pub fn plans(state: &State, plans: Vec<regency_allocator::OfferPlan>) -> Vec<OfferPlan> {
     let plans = plans.into_iter();
@@ -302,7 +305,7 @@ pub fn plans(state: &State, plans: Vec<regency_allocator::OfferPlan>) -> Vec<Off
         .collect()
 }
 
-/// Cuts a round into entries of bounded size.
+/// Splits planned offers into commands, one for each log entry, of at most about [`ENTRY_BYTES_MAX`] each.
 #[must_use]
 pub fn entries(plans: Vec<OfferPlan>, timeout: Option<DurationMs>) -> Vec<IssueOffers> {
     let max = BatchLimit {
@@ -323,5 +326,5 @@ pub fn size(plan: &OfferPlan) -> usize {
         + plan.agent.as_str().len()
         + plan.role.len()
         + 2 * plan.resources.to_string().len()
-        + 48
+        + PLAN_OVERHEAD_BYTES
 }

@@ -81,6 +81,8 @@ impl CallOrder {
     #[must_use]
     pub fn must_wait(&self, ticket: &CallTicket) -> bool {
         ticket.kind.predecessors().iter().any(|&kind| {
+            // Tickets sort by framework, then kind, then number. So the range below contains exactly this framework's
+            // earlier calls of this kind.
             let bound = |number| CallTicket {
                 framework: ticket.framework.clone(),
                 kind,
@@ -97,6 +99,8 @@ impl CallOrder {
     pub fn end(&mut self, ticket: &CallTicket, has_verdict: bool) {
         self.in_progress.remove(ticket);
         if has_verdict {
+            // Entries are applied in the order of the log. If this call began after the one with the unknown outcome
+            // had ended, the entry of that one has been applied by now, or never will be.
             if self
                 .unknown_outcome_at_ticket
                 .is_some_and(|number| number < ticket.number)

@@ -17,8 +17,9 @@ use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
 /// Least time for which a decline counts: the default duration of a Mesos filter. It keeps frameworks that decline
 /// everything from being offered an agent each time that another one launches a task there.
 const DECLINE_RETENTION_MIN: DurationMs = DurationMs::from_secs(5);
-/// Reoffers between two full rounds are limited to the number of agents, or to this if it is greater. Without a limit,
-/// frameworks that decline everything would pass the agents around without pause.
+/// The smallest budget of reoffers between two full rounds; a cluster with more agents gets one reoffer for each agent.
+/// There must be a budget, because otherwise frameworks that decline everything would pass the agents around without
+/// pause.
 const REOFFERS_MIN: usize = 100;
 /// Bytes that a remembered decline may take on average.
 const BYTES_PER_DECLINE: usize = 1024;
@@ -56,7 +57,8 @@ struct Decline {
     details: RecentDecline,
 }
 
-/// Roughly how much memory the decline of an offer takes.
+/// Roughly how much memory the decline of an offer takes. Its resources are estimated at twice the length of their
+/// text.
 fn estimated_bytes(offer: &Offer) -> usize {
     const FIXED_BYTES: usize = 200;
     let name_bytes = offer.framework.as_str().len() + offer.role.len();
@@ -105,6 +107,7 @@ impl DeclineHistory {
                     framework: offer.framework.clone(),
                     role: offer.role.clone(),
                     resources: offer.resources.clone(),
+                    // A placeholder: `annotate` computes this for each round.
                     may_be_offered_again: false,
                 },
             };

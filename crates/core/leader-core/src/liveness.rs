@@ -133,8 +133,11 @@ impl Thresholds {
         if self.is_unreachable(presence, suspected_for) {
             return Judgement::MarkUnreachable(since);
         }
-        let overstates_silence =
-            not_listening_for >= self.grace && suspected_for >= silent + self.grace;
+        // A suspicion also ages while this leader is not listening, and the next leader would count all of its age as
+        // silence. It is therefore replaced or cleared if the gap lasted a whole grace, and the suspicion is at least a
+        // grace older than the measured silence.
+        let has_long_listening_gap = not_listening_for >= self.grace;
+        let overstates_silence = has_long_listening_gap && suspected_for >= silent + self.grace;
         if overstates_silence {
             return if silent >= grace_min {
                 Judgement::RestartSuspicion
@@ -160,19 +163,24 @@ impl Thresholds {
         }
     }
 
-    /// Whether a suspected agent has exceeded the timeout, and this leader has also waited long enough for it.
+    /// Whether a suspected agent is to be marked unreachable. Three conditions must hold:
+    ///
+    /// 1. The age of the suspicion reflects the agent's current silence.
+    /// 2. That age has reached the timeout. The time beyond it is how long the agent is *overdue*.
+    /// 3. This leader has itself waited long enough for the agent.
     fn is_unreachable(&self, presence: Presence, suspected_for: Duration) -> bool {
         let silent = presence.silent;
         let grace_min = self.grace_min_for(presence);
         let is_silent_throughout = silent >= self.timeout;
+        // If the agent has had contact with this leader, the suspicion may date from before that contact, because it
+        // stays in the state until its clearing is committed. This leader must then measure the whole timeout itself.
+        let is_suspicion_reliable = is_silent_throughout || !presence.has_had_contact;
         // Time in which the leader did not listen extends the timeout, unless it has listened for a whole timeout.
         let excused = if is_silent_throughout {
             Duration::ZERO
         } else {
             presence.not_listening_for
         };
-        // After a contact, the state keeps the outdated suspicion until its clearing is committed.
-        let is_suspicion_reliable = is_silent_throughout || !presence.has_had_contact;
         let Some(overdue) = suspected_for.checked_sub(self.timeout + excused) else {
             return false;
         };
@@ -185,6 +193,8 @@ impl Thresholds {
 /// Whether the last terms all ended before their leader had recorded that its agents were back.
 fn is_leadership_unsteady(state: &State) -> bool {
     let term = state.term().map_or(0, |it| it.term.0);
+    // A term is complete if all expected agents returned to its leader. The record of a leader change has `timed_out`
+    // if the leader stopped waiting while some agents were still missing.
     let last_complete = state
         .leader_changes()
         .filter(|it| it.term.0 <= term && !it.timed_out())
@@ -288,6 +298,8 @@ pub(crate) fn judge_agents(
 
 /// Computes how long an agent has been silent: the time since the last contact, or since the leader began to serve,
 /// minus the time since then in which it was not listening. All times are milliseconds of the leader's monotonic clock.
+///
+/// `missed_ms` takes a point in time, and returns for how long the leader has not been listening since then.
 #[must_use]
 pub fn silence(
     last_contact_ms: Option<u64>,

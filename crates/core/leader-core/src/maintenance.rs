@@ -13,7 +13,7 @@ use regency_state::{
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId, WallTime};
 
 /// Most inverse offers in one log entry.
-const PLANS_MAX: usize = 1000;
+const INVERSE_OFFERS_PER_ENTRY_MAX: usize = 1000;
 
 /// The commands that mark draining agents as drained once nothing runs on them.
 #[must_use]
@@ -39,7 +39,8 @@ pub fn evacuation_commands(
     wall: WallTime,
     lead: Option<DurationMs>,
 ) -> Vec<Command> {
-    // Only services and jobs act on an evacuation, and a state without stored documents has neither.
+    // Evacuations need the same feature level as autoscaling, after which that level is named. Only services and jobs
+    // act on an evacuation. Both are stored as documents, so a state without documents needs no evacuations.
     if state.feature_level() < FEATURE_LEVEL_AUTOSCALING || state.n_documents() == 0 {
         return Vec::new();
     }
@@ -93,13 +94,14 @@ pub fn inverse_offer_commands(
     if state.machines().next().is_none() {
         return Vec::new();
     }
+    // Each plan is one inverse offer to issue: a framework, and the agent that it should vacate.
     let mut plans = Vec::new();
     for agent in state.agents().filter(|agent| attached.contains(&agent.id)) {
         let recipients = state.inverse_offer_recipients(agent, now).into_iter();
         let recipients = recipients.filter(|framework| connected.contains(framework));
         plans.extend(recipients.map(|framework| (framework, agent.id.clone())));
     }
-    let entries = plans.chunks(PLANS_MAX).map(|plans| {
+    let entries = plans.chunks(INVERSE_OFFERS_PER_ENTRY_MAX).map(|plans| {
         Command::IssueInverseOffers(IssueInverseOffers {
             plans: plans.to_vec(),
             timeout,

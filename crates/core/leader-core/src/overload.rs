@@ -1,5 +1,7 @@
-//! Detection of leader overload from the signs observed between two heartbeats of the thread that serves agents, which
-//! are `REPORT_INTERVAL_MS` apart.
+//! Detection of an overloaded leader, so that it can hold back offers and launches, and inform operators.
+//!
+//! The leader's thread that serves agents has a heartbeat every `REPORT_INTERVAL_MS`. At each heartbeat, the leader
+//! looks for signs of overload in what it has observed since the previous one.
 //!
 //! A *sign* is a symptom such as a long queue or a refused agent. Signs that follow each other within 5 s form one
 //! *episode*.
@@ -12,7 +14,7 @@ use crate::listening::REPORT_INTERVAL_MS;
 const REPORTED_FOR_MS: u64 = 5_000;
 /// An overload that lasts longer is listed as a problem in the status.
 const BURST_MAX_MS: u64 = 30_000;
-/// Proposals without a verdict, or applied entries whose effects wait, beyond which a leader is overloaded.
+/// A leader is overloaded if [`Backlog::commits`] exceeds this number.
 const BACKLOG_MAX: usize = 2_048;
 /// More agent disconnects than this between two heartbeats mean that agents are giving up on a slow leader.
 const DISCONNECTS_MAX: usize = 8;
@@ -59,7 +61,8 @@ pub struct Backlog {
     pub attachments: usize,
     /// Agents that wait to report.
     pub reports: usize,
-    /// The longest queue of replication.
+    /// The length of the longer of two queues: the commands that wait to be proposed or committed, and the applied log
+    /// entries whose effects wait to be carried out.
     pub commits: usize,
 }
 
@@ -79,14 +82,14 @@ impl Backlog {
     /// Whether more offers and launches would only make a queue longer.
     #[must_use]
     pub fn is_backed_up(self, episode: Option<OverloadEpisode>, now_ms: u64) -> bool {
-        let is_current = |episode: OverloadEpisode| {
+        let calls_for_fewer_offers = |episode: OverloadEpisode| {
             // Fewer offers would not free file descriptors, and the shortage lasts until an
             // operator acts.
             let do_fewer_offers_help = episode.overload != Overload::OpenFiles;
             let is_within_two_heartbeats = now_ms <= episode.last_ms + 2 * REPORT_INTERVAL_MS;
             do_fewer_offers_help && is_within_two_heartbeats
         };
-        self.overload().is_some() || episode.is_some_and(is_current)
+        self.overload().is_some() || episode.is_some_and(calls_for_fewer_offers)
     }
 }
 

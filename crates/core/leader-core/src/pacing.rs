@@ -21,6 +21,10 @@ const RETURNS_PER_SECOND: usize = 5000;
 const REGISTRATION_INTERVAL_MAX: Duration = Duration::from_micros(600);
 /// The longest retry delay that agents accept.
 const REGISTRATION_DELAY_MAX: Duration = Duration::from_secs(30);
+/// The retry delay of a refused agent grows by this much for each agent that is not attached, within the bounds below.
+const RETRY_AFTER_PER_ABSENT_AGENT_MS: u64 = 2;
+const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 /// Offers of one round while the leader is overloaded.
 pub const OVERLOAD_OFFERS_MAX: usize = 50;
 
@@ -44,8 +48,8 @@ impl PingSchedule {
         let seconds_to_ping_all = n_agents / PINGS_PER_SECOND;
         let interval =
             Duration::from_secs(seconds_to_ping_all as u64).clamp(PING_INTERVAL_MIN, longest);
-        // Rounded down, so that a cluster of fewer than 500 agents has no spread.
-        let n_agents_rounded = seconds_to_ping_all * PINGS_PER_SECOND;
+        // The count is rounded down to a multiple of 500, so that the agents of a smaller cluster return without delay.
+        let n_agents_rounded = n_agents - n_agents % PINGS_PER_SECOND;
         let spread_ms = n_agents_rounded * 1000 / RETURNS_PER_SECOND;
         Self {
             interval,
@@ -59,8 +63,8 @@ impl PingSchedule {
 /// Returns the maximum retry delay for a refused agent, if `n_absent` agents are not attached.
 #[must_use]
 pub fn retry_after(n_absent: usize) -> Duration {
-    let retry_after = Duration::from_millis(n_absent as u64 * 2);
-    retry_after.clamp(Duration::from_secs(1), Duration::from_secs(10))
+    let retry_after = Duration::from_millis(n_absent as u64 * RETRY_AFTER_PER_ABSENT_AGENT_MS);
+    retry_after.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX)
 }
 
 /// The retry times of new agents whose registrations are deferred. The leader does not know how many there are, so

@@ -1,12 +1,14 @@
-//! Incremental maintenance of the allocator's cluster view from the differences between states.
+//! The running totals from which the leader builds the allocator's view of the cluster for each allocation round.
 //!
-//! Building a view does not recount tasks, and that of a partial round does not read the other agents.
-//! [`allocation::view`] builds the same from scratch; a property test compares the two.
+//! The tracker *follows* the replicated state: it compares each state with the previous one, and adjusts its totals by
+//! the records that differ. Otherwise every round would have to count all tasks again. [`allocation::view`] builds the
+//! same view from scratch, and a property test compares the two.
 //!
-//! A *partial round* allocates only some agents. Shares and quotas still depend on the whole cluster, so its view
-//! has one artificial agent that holds the sums of all others.
+//! A *partial round* allocates the resources of only some agents. Shares and quotas still depend on the whole cluster,
+//! so its view has one artificial agent that holds the sums of all other agents.
 //!
-//! An agent is *attached* while it has a stream to this leader. To *follow* a state is to update the totals to it.
+//! An agent is *attached* while it has a stream to this leader. A *claim* keeps resources of an agent for a waiting app
+//! or job run, so that no other offer may take them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +48,8 @@ struct AgentTotals {
     unreserved: Tally,
     /// By top-level role.
     reserved: BTreeMap<String, Tally>,
-    /// The available scalars that count against quotas.
+    /// The free scalars, on agents that may be offered, that would count against the quota of a role if it got them.
+    /// `is_charged` selects these: they are not reserved, revocable or shared.
     headroom: Tally,
 }
 
@@ -66,6 +69,7 @@ impl ViewTracker {
             }
         }
         for (sign, task) in after.tasks_since(&before).flat_map(added_then_subtracted) {
+            // A task stops counting for its role when it ends, or when its agent becomes unreachable.
             let is_live_and_reachable = task.is_charged();
             if is_live_and_reachable {
                 self.adjust_allocation(sign, &task.key.framework, &task.role, &task.resources);
@@ -125,8 +129,9 @@ impl ViewTracker {
             .allocated
             .count(sign, resources.scalar_sums());
         let entries = resources.entries().iter();
-        let charged = entries.filter(|e| e.key.reservations.is_empty() && !e.key.revocable);
-        let charged = charged.filter_map(Resource::scalar_sum);
+        let unreserved_non_revocable =
+            entries.filter(|e| e.key.reservations.is_empty() && !e.key.revocable);
+        let charged = unreserved_non_revocable.filter_map(Resource::scalar_sum);
         role_allocation.charged.count(sign, charged);
         match sign {
             Sign::Plus => role_allocation.allocations += 1,
@@ -140,8 +145,9 @@ impl ViewTracker {
         }
     }
 
-    /// The view for a round over all agents, or `only` over some. The other agents are then summed
-    /// up in one, which may not be offered.
+    /// Builds the view for a round over all agents, or for a partial round over the agents in `only`.
+    ///
+    /// `is_remote` returns whether an agent is in another region than the masters.
     pub fn view(
         &self,
         only: Option<&BTreeSet<AgentId>>,
@@ -195,7 +201,8 @@ impl ViewTracker {
         view
     }
 
-    /// The totals of the agents that a partial round leaves out. What is `claimed` on them is no headroom.
+    /// The totals of the agents that a partial round leaves out. The resources that are `claimed` on these agents are
+    /// subtracted from the headroom.
     fn totals_without(
         &self,
         selected_ids: &BTreeSet<AgentId>,
@@ -213,7 +220,7 @@ impl ViewTracker {
         others
     }
 
-    /// The part of an agent's headroom that is `claimed`, that is, kept for waiting runs and apps.
+    /// The part of an agent's headroom that is `claimed`.
     fn claimed_headroom(&self, id: &AgentId, claimed: &Resources) -> Resources {
         let is_attached = self.attached.contains(id);
         let may_be_offered =
@@ -242,7 +249,8 @@ impl ViewTracker {
     }
 }
 
-/// The new form of a record to be added, then the old one to be subtracted.
+/// Turns the change of a record into adjustments of a total: its new form is added, and its old form is subtracted. A
+/// record that was created or removed has only one of these forms.
 fn added_then_subtracted<T>(difference: Difference<'_, T>) -> impl Iterator<Item = (Sign, &T)> {
     let after = difference.after.map(|record| (Sign::Plus, &**record));
     let before = difference.before.map(|record| (Sign::Minus, &**record));

@@ -1,7 +1,8 @@
 //! The decision which of an app's names, VIPs and routes are published.
 //!
-//! An app gets a name unless the name was already taken when the app was applied, or is also claimed by an app that may
-//! not share it. Only apps with the same owner (role and user) may share names.
+//! A *claim* is an app's use of a name, such as a DNS name, a virtual address (VIP) or the host of a route. The
+//! `NameRegistry` holds the claims of all apps. An app gets a name if the name was available when the app was applied,
+//! and all apps that claim it may share it. Only apps with the same owner (role and user) may share names.
 //!
 //! Routes consist of *objects*: the routers, services and middlewares of Traefik. An object also needs the hosts and
 //! privileges that its labels require, and all objects that it refers to. Several apps may define the same object, and
@@ -112,7 +113,7 @@ impl NameRegistry {
         problems: &mut Vec<String>,
     ) -> Vec<RouteObject> {
         let mut routes = Vec::new();
-        for (number, (key, object)) in app.routing.objects.iter().enumerate() {
+        for (object_index, (key, object)) in app.routing.objects.iter().enumerate() {
             let mut checker = ObjectChecker {
                 registry: self,
                 is_unrestricted,
@@ -133,7 +134,8 @@ impl NameRegistry {
                     .check_requirements(app, &stand_in.requirements)
                     .is_ok()
             {
-                routes.extend(stand_in.routes(&name_in_traefik(&app.id), number));
+                // The index gives each stand-in of the app a different name.
+                routes.extend(stand_in.routes(&name_in_traefik(&app.id), object_index));
             }
         }
         routes
@@ -144,13 +146,14 @@ impl NameRegistry {
     fn competing_router_problems(&self, app: &RegisteredApp) -> impl Iterator<Item = String> {
         app.routing.routers_by_match_criteria.iter().filter_map(|(criteria, key)| {
             let claim = Claim::MatchCriteria(criteria.clone());
-            // For this kind of claim, `settings` is the name of the router's service.
-            let service = &app.claims.get(&claim)?.settings;
+            // To find competing routers, the registry records each router as a claim on the criteria by which it
+            // matches requests. The `settings` of such a claim hold the name of the service that gets those requests.
+            let service_name = &app.claims.get(&claim)?.settings;
             let has_other_router_name =
                 |rival: &RegisteredApp| rival.routing.routers_by_match_criteria.get(criteria) != Some(key);
             let rival = self
                 .variants_with_settings(&claim)
-                .filter(|variant| variant.owner == app.owner && variant.settings != *service)
+                .filter(|variant| variant.owner == app.owner && variant.settings != *service_name)
                 .map(|variant| self.first_app_with(&claim, variant))
                 .find(|rival| has_other_router_name(rival))?;
             Some(format!(

@@ -9,6 +9,9 @@
 //!
 //! The outcome is stored with the app's definition as text entries: `host:shop.example` for a withheld name,
 //! `rank:http.routers:web=2` for a rank.
+//!
+//! One kind of claim is not a name: `Claim::MatchCriteria` holds the fields by which Traefik selects a router for a
+//! request. It is never withheld, and only serves to find routers that compete for the same requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,7 +102,8 @@ impl NameRegistry {
     ) {
         self.remove(app);
         let mut claims = BTreeMap::new();
-        // Match criteria are never withheld. They are indexed only to find routers that compete for the same requests.
+        // Match criteria are the fields by which Traefik selects a router for a request. They are never withheld, and
+        // are indexed only to find routers that compete for the same requests.
         let criteria_claims = routing
             .routers_by_match_criteria
             .keys()
@@ -152,7 +156,8 @@ impl NameRegistry {
     }
 
     /// The entries to store with this version of an app, so that it takes nothing from other apps: one for each name
-    /// that is withheld, and one for each shared name on which its rank is not 0.
+    /// that is withheld, and one for each shared name on which its rank is not 0. Such a rank withholds the app's
+    /// settings for that name while another app has a lower rank.
     ///
     /// The entries are not for users; [`Self::publish`] explains them.
     #[must_use]
@@ -185,7 +190,8 @@ impl NameRegistry {
         entries
     }
 
-    /// The entries that withhold from `app` the names that other apps have in `reservations`, except its own.
+    /// Returns an entry for each name that `app` wants but that another app holds in `reservations`. A name that `app`
+    /// already holds in `self` is not withheld.
     ///
     /// `reservations` is the registry of older versions that still serve. If the new version of another app drops a
     /// host and its rollout is held up, that host is free in `self`, but must not be given away yet.

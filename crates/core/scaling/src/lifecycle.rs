@@ -1,5 +1,9 @@
 //! The lifecycle of machines: requested, running, destroying, removed.
 //!
+//! The scaler creates and destroys machines in *groups*. Each group has a *template*, which describes the agents that
+//! its future machines will have. In each round, the scaler reads the groups and their machines (*members*) into a
+//! *snapshot*. This module derives from it the commands to commit, and the machines to create or destroy.
+//!
 //! The next step of a machine follows from its record in the replicated state, its agent, and the results of the
 //! operator's program that lists, creates and destroys machines. The program is called only for a phase that is
 //! committed, so a new leader repeats the same calls. An *orphan* is a machine that exists but belongs to no group.
@@ -115,7 +119,8 @@ impl MachineLifecycle<'_, '_> {
             }
             return MachineTransition::UpdateRecord(updated_record);
         }
-        // An agent gains abilities if its service discovery starts after it has registered.
+        // The template also records which features (abilities) the group's agents support. Service discovery is one of
+        // them, and may start after the agent has registered, so the agent is then observed again.
         if let Some(group) = group
             && group.template.lacks_abilities_of(agent)
         {
@@ -223,6 +228,7 @@ impl MachineLifecycle<'_, '_> {
     fn adoption_writes(&self) -> Vec<DocumentWrite> {
         let mut writes = Vec::new();
         for (name, agent, group) in self.listings.adoptable_machines(self.snapshot) {
+            // The phase is only a placeholder: `running_record` replaces it with `Running`.
             let record = Machine::new(group.clone(), MachinePhase::Requested, self.inputs.now);
             writes.push(running_record(&record, agent, self.inputs).put(self.inputs.state, name));
         }

@@ -118,7 +118,9 @@ impl ListedMachines {
         })
     }
 
-    /// Whether the listings are reason enough to mark an agent gone.
+    /// Whether the listings are reason enough to mark an agent gone. That requires that the agent is unreachable or
+    /// down, that `ABSENCES_MAX` listings in a row lack its machine, and that it has no persistent volumes. Normally
+    /// there must also be no sign of a network partition.
     pub(crate) fn justify_marking_gone(
         &self,
         snapshot: &GroupSnapshot<'_>,
@@ -129,12 +131,15 @@ impl ListedMachines {
             .absences
             .get(name)
             .is_some_and(|count| *count >= ABSENCES_MAX);
-        if agent.is_registered() || !is_unlisted {
+        let counts_as_reachable = agent.is_registered();
+        if counts_as_reachable || !is_unlisted {
             return false;
         }
-        // A suspected partition normally protects an agent. But after the restore of an old backup, all of its machines
-        // may really be gone, and their records would block the group for ever. A mistake about an agent that has not
-        // connected since the restore is tolerable, because the scaler does not destroy its machine.
+        // While a partition is suspected, the agent is kept, because its machine may still run.
+        //
+        // The exception is an agent that has not connected since the cluster was restored from a backup. All machines
+        // of an old backup may really be gone, and their records would otherwise block the group for ever. A mistake is
+        // tolerable here, because the scaler does not destroy the machine of such an agent.
         let is_unseen_since_restore = agent.awaits_inventory;
         if self.suggest_partition(snapshot) && !is_unseen_since_restore {
             return false;

@@ -1,6 +1,7 @@
 //! The problems of agent groups: maxima that are reached, machines that do not come, orphans and a failing program.
 //!
-//! The program is the operator's executable that creates, lists and destroys the machines of the groups.
+//! The *machine program* is the operator's executable that creates, lists and destroys the machines of the groups. An
+//! *orphan* is a machine that the program lists but that belongs to no group; the API has these in the field `strays`.
 
 use regency_api::problems::{Problem, ProblemArea, Severity};
 use regency_api::scaling::GroupList;
@@ -9,6 +10,7 @@ use regency_workload::Rights;
 /// The problems in the status of the agent groups. Only administrators see what the machine program has printed.
 #[must_use]
 pub fn list(status: &GroupList, rights: &dyn Rights) -> Vec<Problem> {
+    // With `None` instead of an app, this checks the right to view the tasks of all users.
     let is_administrator = || rights.may_view(None);
     let mut problems = Vec::new();
     let mut add = |runbook: &str, subject: &str, message: String| {

@@ -125,6 +125,8 @@ fn with_settings(before: &Group, settings: &GroupSettings) -> Group {
             resources,
             attributes,
             revision,
+            // What the scaler has learned about this template from a real agent is forgotten, like the boot failure
+            // below.
             observed: None,
         },
         min: settings.min.unwrap_or(before.min),
@@ -184,7 +186,8 @@ fn validate_attributes(attributes: &str, violations: &mut Violations) {
     match parse::attributes(attributes) {
         Ok(parsed) => {
             for attribute in parsed.iter().filter(|attribute| {
-                [GROUP_ATTRIBUTE, MACHINE_ATTRIBUTE].contains(&&*attribute.name)
+                let name: &str = &attribute.name;
+                [GROUP_ATTRIBUTE, MACHINE_ATTRIBUTE].contains(&name)
             }) {
                 violations.add(
                     "/attributes",
@@ -249,7 +252,9 @@ pub fn destroy_orphan(
         ..Machine::new("".into(), MachinePhase::Destroying, state.now())
     };
     let write = order.put(state, &name.into());
+    // As in `remove`, the write expects a version only if the document is already stored.
     let has_record = write.expected_version.is_some();
+    // `strays` is the API's name for the orphans.
     let listed_orphans = &status.strays;
     let is_orphan = !has_record && listed_orphans.iter().any(|orphan| orphan == name);
     if !is_orphan {

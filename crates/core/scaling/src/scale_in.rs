@@ -1,4 +1,8 @@
-//! The commands by which agent groups shrink, as the plan of a round requires.
+//! The commands by which agent groups shrink.
+//!
+//! In each *round*, the scaler plans the size of every group, and this module turns the reductions into commands. A
+//! *member* of a group is a machine, together with its agent if it has one. A group shrinks when an agent leaves, or
+//! when a failing request for a machine is cancelled because nothing needs that machine any more.
 //!
 //! An agent leaves in two steps. Its *evacuation* moves its app instances to other agents. Once the agent is empty,
 //! `AgentDrained` marks it gone, and a later round destroys its machine.
@@ -19,7 +23,8 @@ pub(crate) fn commands(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Com
         commands.extend(evacuation_step(sizer, plan, member));
     }
     for member in members {
-        // Cancelling destroys the machine. One that may hold data is instead left to the operator, as an orphan.
+        // Cancelling a request destroys its machine, so it is not done for a machine that may hold data. Such a machine
+        // must be kept as an orphan: it then belongs to no group, and is left to the operator.
         if plan.requests_to_cancel.contains(&member.name)
             && !sizer.snapshot.must_become_orphan(&member.record)
         {

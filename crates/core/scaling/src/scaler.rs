@@ -75,7 +75,10 @@ pub struct Scaler {
     n_generated_names: u64,
     /// The state of the last round. `hosts` follows the changes of agents since then.
     previous_state: State,
+    /// The properties of each agent that placement constraints are matched against.
     hosts: Hosts,
+    /// Samples of the real hosts of each group. They reveal when constraints exclude a group's agents, so that the
+    /// scaler stops adding machines that the waiting work cannot use.
     host_samples: HostSamples,
     calls: CallLog,
     /// The machines that exist according to the program.
@@ -110,9 +113,10 @@ impl Scaler {
     pub fn round(&mut self, inputs: ScalerInputs<'_>) -> ScalerRound {
         self.update_hosts(inputs.state);
         let hosts = self.hosts.clone();
+        // The snapshot needs `inputs` and the local `hosts` to have the same lifetime. The compiler cannot shorten that
+        // of `inputs`, because it occurs in the return type of `replacements`. So `inputs` is rebuilt with the same
+        // values, and with that function wrapped in a local closure.
         let replacements = |agent: &Agent| (inputs.replacements)(agent);
-        // The snapshot needs `inputs` and the local `hosts` with one lifetime. The compiler cannot shorten that of
-        // `ScalerInputs`, which is invariant, so it is copied field by field.
         let inputs = ScalerInputs {
             state: inputs.state,
             is_attached: inputs.is_attached,
@@ -130,9 +134,13 @@ impl Scaler {
             now,
             ..
         } = inputs;
+
+        // Step 1: join the recorded machines with their agents.
         let snapshot = GroupSnapshot::new(&inputs, &hosts);
         let mut round = ScalerRound::default();
         self.update_underused_since(state, &snapshot, now);
+
+        // Step 2: move the machines through their phases, and decide the calls of the program.
         if let Some(program) = program {
             self.listings
                 .update(&mut self.calls, &inputs, program, &snapshot);
@@ -148,6 +156,8 @@ impl Scaler {
                 self.calls
                     .begin_due_calls(needed_calls(&snapshot), program.calls_max, now);
         }
+
+        // Step 3: plan which machines to add and which agents may leave.
         self.host_samples.update(&snapshot);
         let sizer = GroupSizer {
             host_samples: &self.host_samples,
@@ -157,6 +167,8 @@ impl Scaler {
             underused_since: &self.underused_since,
         };
         let plan = sizer.plan();
+
+        // Step 4: turn the plan into a status and into commands.
         round.status = status::group_list(&sizer, &plan, &self.listings);
         // A cluster that was just restored from a backup does not know yet what its agents run, so no group is resized.
         if let Some(program) = program
@@ -206,10 +218,12 @@ impl Scaler {
             &mut self.groups_lacking_machines,
             plan.machines_to_request.keys().cloned().collect(),
         );
-        let is_shortage_lasting = !self
+        // The plan is requested as a whole, so it is enough that one of its groups also lacked machines in the last
+        // round.
+        let has_any_shortage_lasted = !self
             .groups_lacking_machines
             .is_disjoint(&previously_lacking);
-        if !is_shortage_lasting || self.may_adopt_machines(snapshot) {
+        if !has_any_shortage_lasted || self.may_adopt_machines(snapshot) {
             return None;
         }
         let mut writes = Vec::new();

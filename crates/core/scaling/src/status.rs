@@ -1,4 +1,7 @@
 //! The status of the agent groups and their machines after a round of the scaler, for operators.
+//!
+//! An *agent group* is a set of machines that the scaler grows when work waits, and shrinks when they are idle. It
+//! creates, destroys and lists machines by calling the *program* that the operator supplies (`--machine-program`).
 
 use regency_api::scaling::{GroupList, GroupStatus, MachineStatus};
 
@@ -8,6 +11,8 @@ use crate::name::GroupName;
 use crate::sizing::{GroupSizer, SizingPlan};
 use crate::snapshot::GroupMember;
 
+/// Builds the status of all groups. `sizer` has the inputs of the round, `plan` has its decisions, and `listings` has
+/// the machines that exist according to the program.
 pub(crate) fn group_list(
     sizer: &GroupSizer<'_, '_>,
     plan: &SizingPlan,
@@ -26,10 +31,12 @@ pub(crate) fn group_list(
             .failures()
             .map(|(operation, failure)| format!("{operation}: {failure}"))
             .collect(),
+        // `strays` is the API's name for orphans: machines that the program lists, but that belong to no group.
         strays: listings
             .orphans(snapshot)
             .map(ToString::to_string)
             .collect(),
+        // The waiting work for which no machine is added, with the reason.
         unserved: plan.unserved.clone(),
     }
 }
@@ -76,7 +83,7 @@ fn machine_status(
     let begins_to_leave = agent_id.is_some_and(|id| plan.agents_to_evacuate.contains(id));
     let is_needed_again = agent_id.is_some_and(|id| plan.leaving_agents_to_keep.contains(id));
     let stays_after_round = (member.is_staying() || is_needed_again) && !begins_to_leave;
-    let reason = if member.is_leaving() {
+    let reason_not_yet_removed = if member.is_leaving() {
         let pause_reason = sizer.why_scale_in_is_paused(&member.record.group);
         let reason = pause_reason.unwrap_or("its instances move, and its other tasks are awaited");
         Some(reason.to_owned())
@@ -95,6 +102,6 @@ fn machine_status(
             .record
             .revision
             .is_some_and(|revision| revision != group.template.revision),
-        reason,
+        reason: reason_not_yet_removed,
     }
 }

@@ -101,9 +101,10 @@ impl Template {
             },
         };
         if self.observed.is_none() {
-            // Its machine is also assumed to run `regency discovery`, the proxy by which apps reach each other.
-            let unbound_ports = [];
-            spec.set_discovery(Some(&unbound_ports));
+            // The machine is also assumed to run `regency discovery`, the proxy by which apps reach each other, and
+            // that proxy is assumed to bind all of its ports.
+            let ports_that_failed_to_bind = [];
+            spec.set_discovery(Some(&ports_that_failed_to_bind));
         }
         let agent = Agent::new(
             AgentId::new("template").expect("a valid id"),
@@ -115,8 +116,10 @@ impl Template {
         (agent, host)
     }
 
-    /// Whether an agent must be observed again, because `regency discovery` started on its machine only after the
-    /// agent had registered and was observed. A running discovery counts as one more ability of the agent.
+    /// Whether the template must observe `agent` again, because the agent has gained an ability.
+    ///
+    /// `regency discovery` may start on a machine only after its agent has registered and was observed. A running
+    /// discovery adds one entry to the agent's abilities, so comparing the numbers of abilities detects this.
     pub(crate) fn lacks_abilities_of(&self, agent: &Agent) -> bool {
         let Some(observed) = &self.observed else {
             return false;

@@ -1,4 +1,4 @@
-//! Bounds that every master must agree on, because `apply` reads them.
+//! Limits and timeouts that every master must agree on, because they are read when a log entry is applied to the state.
 //!
 //! They are constants of the format and not flags: two masters with different values would
 //! disagree about the state. Changing one is a change of the cluster's feature level.
@@ -12,78 +12,108 @@ use regency_types::DurationMs;
 use crate::level::{FEATURE_LEVEL_LARGE_WRITES, FEATURE_LEVEL_SCALE, FEATURE_LEVEL_SHARED_STORE};
 use crate::model::Framework;
 
+// Frameworks.
+
 /// Completed frameworks kept for display (Mesos' `max_completed_frameworks`).
 pub const COMPLETED_FRAMEWORKS_MAX: usize = 50;
+/// The longest failover timeout of a framework that made no call after its first SUBSCRIBED: its
+/// scheduler may never have seen that answer.
+pub const UNCONFIRMED_LIFE_MAX: DurationMs = DurationMs::from_secs(60);
+/// The time that frameworks get to subscribe again after a new leader begins its term. A framework that disconnected
+/// before the term is not removed during this time, even if its failover timeout has passed.
+pub const RESUBSCRIBE_GRACE: DurationMs = DurationMs::from_secs(15);
+/// The ids that the cluster gives to frameworks contain a number from a counter. A framework may subscribe with a
+/// number that the counter has not reached, such as one issued after a restored backup, and the counter then skips past
+/// it. A number that is this far ahead or more is refused.
+pub const FRAMEWORK_NUMBER_GAP_MAX: u64 = 1_000_000;
+
+// Tasks, status updates and operations.
+
 /// Completed tasks kept per framework (Mesos' `max_completed_tasks_per_framework`).
 pub const COMPLETED_TASKS_PER_FRAMEWORK_MAX: usize = 1000;
-/// Bytes of the names, descriptions and statuses of a framework's completed tasks. The bound can be exceeded only
-/// if one task alone takes over half of it.
+/// Bytes of the names, descriptions and statuses of a framework's completed tasks. When a large task completes, the
+/// history is trimmed to half of this, which leaves the other half for small tasks. The newest task is always kept, so
+/// the bound can be exceeded if that task alone takes more than half.
 pub const COMPLETED_TASKS_BYTES_MAX: usize = 8 << 20;
-/// The range of [`consumed_offers_max`].
-pub const CONSUMED_OFFERS_MIN: usize = 100_000;
-/// See [`CONSUMED_OFFERS_MIN`].
-pub const CONSUMED_OFFERS_MAX: usize = 1_200_000;
-/// Refusal statuses retained per framework and sent again at its next subscription.
+/// State changes remembered per task for display.
+pub const STATUS_HISTORY_MAX: usize = 16;
+/// Kills of one task that may wait for its agent; a further one replaces the last.
+pub const QUEUED_KILLS_PER_TASK_MAX: usize = 4;
+/// Statuses of refused launches that are retained per framework, and sent again at its next subscription.
 pub const RETAINED_STATUSES_MAX: usize = 1000;
-/// How long a refusal status is retained.
+/// How long such a status is retained.
 pub const RETAINED_STATUS_AGE_MAX: DurationMs = DurationMs::from_secs(300);
 /// The least value of [`unacked_updates_max`].
 pub const UNACKED_UPDATES_MIN: u64 = 10_000;
 /// Operations of a framework that may wait for its acknowledgement; further ones with an id are
 /// refused.
 pub const OPERATIONS_UNACKED_MAX: usize = 1000;
+
+// Offers, and the filters with which a framework declines further offers of an agent.
+
+/// The least value of [`consumed_offers_max`].
+pub const CONSUMED_OFFERS_MIN: usize = 100_000;
+/// The greatest value of [`consumed_offers_max`].
+pub const CONSUMED_OFFERS_MAX: usize = 1_200_000;
+/// Decline filters kept per framework and agent; the oldest goes first.
+pub const FILTERS_PER_AGENT_MAX: usize = 16;
+/// Remaining life a decline filter keeps at its framework's first subscription under a new
+/// leader: the scheduler may have died with the master and will then never revive.
+pub const FILTER_LIFE_AT_FAILOVER_MAX: DurationMs = DurationMs::from_secs(30);
+/// Longest a decline filter may last (Mesos: 365 days).
+pub const REFUSE_MAX: DurationMs = DurationMs::from_secs(365 * 24 * 3600);
+/// Filter when a DECLINE or ACCEPT names none or an invalid one (Mesos: 5 s).
+pub const REFUSE_DEFAULT: DurationMs = DurationMs::from_secs(5);
+
+// Roles and quotas.
+
 /// Roles that may have a quota or a weight.
 pub const ROLES_CONFIGURED_MAX: usize = 10_000;
+/// Resources that one quota may name.
+pub const QUOTA_RESOURCES_MAX: usize = 100;
+
+// Claims.
+
 /// Claims at a time. A claim keeps resources on named agents for waiting work as they become free.
 pub const CLAIMS_MAX: usize = 1000;
 /// Agents of one claim.
 pub const CLAIM_AGENTS_MAX: usize = 100;
 /// The time after which a claim that was not renewed is removed.
 pub const CLAIM_LIFE: DurationMs = DurationMs::from_secs(60);
-/// The time after which the offer of a claim expires like any other, if it is not used.
+/// Claimed resources are offered to the claim's framework once they are free. Such an offer expires after this time.
 pub const CLAIM_OFFER_LIFE: DurationMs = DurationMs::from_secs(30);
-/// Resources that one quota may name.
-pub const QUOTA_RESOURCES_MAX: usize = 100;
-/// Decline filters kept per framework and agent; the oldest goes first.
-pub const FILTERS_PER_AGENT_MAX: usize = 16;
-/// Remaining life a decline filter keeps at its framework's first subscription under a new
-/// leader: the scheduler may have died with the master and will then never revive.
-pub const FILTER_LIFE_AT_FAILOVER_MAX: DurationMs = DurationMs::from_secs(30);
-/// The longest failover timeout of a framework that made no call after its first SUBSCRIBED: its
-/// scheduler may never have seen that answer.
-pub const UNCONFIRMED_LIFE_MAX: DurationMs = DurationMs::from_secs(60);
-/// No failover deadline takes effect within this time of a `BeginTerm`.
-pub const RESUBSCRIBE_GRACE: DurationMs = DurationMs::from_secs(15);
-/// Highest command number accepted when an agent claims to have checkpointed it: numbers must not run out.
-pub const REPORTED_COMMAND_SEQ_MAX: u64 = u64::MAX / 2;
-/// Highest launch generation accepted from an agent of another cluster: generations must not run out either.
-pub const REPORTED_GENERATION_MAX: u64 = u64::MAX / 2;
-/// State changes remembered per task for display.
-pub const STATUS_HISTORY_MAX: usize = 16;
-/// Longest a decline filter may last (Mesos: 365 days).
-pub const REFUSE_MAX: DurationMs = DurationMs::from_secs(365 * 24 * 3600);
-/// Filter when a DECLINE or ACCEPT names none or an invalid one (Mesos: 5 s).
-pub const REFUSE_DEFAULT: DurationMs = DurationMs::from_secs(5);
-/// Maximum distance above the cluster's own counter at which a framework number is still adopted.
-pub const FRAMEWORK_NUMBER_GAP_MAX: u64 = 1_000_000;
-/// Kills of one task that may wait for its agent; a further one replaces the last.
-pub const QUEUED_KILLS_PER_TASK_MAX: usize = 4;
-/// Earlier cluster ids of this state that are remembered; a restore adds one.
-pub const ANCESTORS_MAX: usize = 32;
-/// Changes of leader that are remembered.
-pub const LEADER_CHANGES_MAX: usize = 50;
-/// Launch generations that are skipped when the state continues under a new cluster id: more than the former cluster
-/// can have issued since.
-pub const GENERATIONS_SKIPPED: u64 = 1 << 32;
+
+// Agents.
+
 /// Maximum number of retained gone agents; those marked first are dropped first. A dropped agent is unknown, and cannot
 /// return either. The number is the same as in Mesos; leaders drop them earlier if configured to.
 pub const GONE_AGENTS_MAX: usize = 102_400;
-/// Digests of masters' states that are kept, the newest of all: several rounds of a large cluster.
+/// Highest command number accepted when an agent claims to have checkpointed it: numbers must not run out.
+pub const REPORTED_COMMAND_SEQ_MAX: u64 = u64::MAX / 2;
+
+// Restores from a backup.
+
+/// Earlier cluster ids of this state that are remembered; a restore adds one.
+pub const ANCESTORS_MAX: usize = 32;
+/// Launch generations that are skipped when the state continues under a new cluster id: more than the former cluster
+/// can have issued since.
+pub const GENERATIONS_SKIPPED: u64 = 1 << 32;
+/// Highest launch generation accepted from an agent of another cluster: generations must not run out.
+pub const REPORTED_GENERATION_MAX: u64 = u64::MAX / 2;
+
+// Records about masters and operators.
+
+/// Changes of leader that are remembered.
+pub const LEADER_CHANGES_MAX: usize = 50;
+/// Masters report hashes of their states so that divergence can be detected. This many of the newest hashes are kept,
+/// counted over all masters, which leaves several for each master even in a large cluster.
 pub const STATE_HASHES_MAX: usize = 64;
 /// Changes by operators that the audit trail keeps.
 pub const AUDIT_RECORDS_MAX: usize = 2000;
 /// Bytes of each text of an audit record (principal, action and object); more is cut off.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
+
+// Bounds that depend on the feature level.
 
 /// Consumed offers that are remembered, so that a call repeated after a lost answer gets the first verdict. Clients
 /// repeat a call for a minute, in which a framework with default filters declines each agent twelve times.

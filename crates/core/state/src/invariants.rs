@@ -1,8 +1,12 @@
-//! The invariants of the replicated state, which must hold after every entry.
+//! The invariants of the replicated state, which must hold after every log entry. Tests, the simulation and the
+//! verification of snapshots check them with `State::check_invariants`.
 //!
-//! Each call of `check` has a condition, the name of its rule, and a description of the record that would violate
-//! it. Resources are *promised* if they are used or offered. An agent *counts* while it is registered, and its
-//! *epoch* identifies its checkpoint directory.
+//! Each call of `check` has a condition, the name of its rule, and a description of the record that would violate it.
+//! Numbers such as I3 refer to `docs/contributing/invariants.md`.
+//!
+//! In the messages, resources are *promised* if they are used or offered, an agent *counts* while it is registered,
+//! and a *kept* value is the stored one, as opposed to the one recomputed here. An agent's *epoch* identifies its
+//! checkpoint directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,6 +133,7 @@ impl State {
             },
         )?;
         for agent in self.agents.values() {
+            // Looking up an agent's epoch must find that same agent.
             check(
                 self.agents_by_epoch.get(&agent.epoch) == Some(&agent.id),
                 "I6 epochs lead back",
@@ -438,6 +443,8 @@ impl State {
                 "I14 an agent that was drained is empty",
                 subject,
             )?;
+            // Answers to inverse offers are stored only while the agent's machine is scheduled for maintenance, and
+            // only for frameworks that still exist.
             let are_answerers_known = agent
                 .inverse_offer_answers
                 .keys()
@@ -496,15 +503,14 @@ impl State {
             let is_policy_valid = config
                 .pool
                 .is_none_or(|policy| policy.check().is_ok() && is_top_level);
-            check(
-                is_name_valid
-                    && !config.is_empty()
-                    && is_weight_valid
-                    && is_quota_valid
-                    && is_policy_valid,
-                "I14 quotas and weights can be",
-                || format!("{config:?}"),
-            )?;
+            let is_config_valid = is_name_valid
+                && !config.is_empty()
+                && is_weight_valid
+                && is_quota_valid
+                && is_policy_valid;
+            check(is_config_valid, "I14 quotas and weights can be", || {
+                format!("{config:?}")
+            })?;
         }
         Ok(())
     }
@@ -524,11 +530,8 @@ impl State {
             });
             let is_bounded = self.claims.len() <= bounds::CLAIMS_MAX
                 && claim.parts.len() <= bounds::CLAIM_AGENTS_MAX;
-            check(
-                claim.owner == *owner && is_bounded && offers_match,
-                "claims can be",
-                || format!("{claim:?}"),
-            )?;
+            let is_claim_valid = claim.owner == *owner && is_bounded && offers_match;
+            check(is_claim_valid, "claims can be", || format!("{claim:?}"))?;
         }
         Ok(())
     }
@@ -584,11 +587,14 @@ impl State {
     }
 }
 
-/// I14: an agent's total is its declared resources with the checkpointed resources applied, and persistence ids are
-/// unique.
+/// I14: an agent's total equals the resources that it declares, with its *checkpointed* resources applied. Those are
+/// the dynamic reservations and persistent volumes that operations have created. Also, no two of its volumes in one
+/// role have the same persistence id.
 fn check_volumes(agent: &Agent) -> Result<(), Violation> {
     let expected_total = agent.spec.total.with_checkpointed(&agent.checkpointed);
-    let has_only_reservations_and_volumes = agent.checkpointed.checkpointed() == agent.checkpointed;
+    // The method `checkpointed` filters out all other kinds of resources.
+    let reservations_and_volumes = agent.checkpointed.checkpointed();
+    let has_only_reservations_and_volumes = reservations_and_volumes == agent.checkpointed;
     check(
         expected_total == Ok(agent.total.clone()) && has_only_reservations_and_volumes,
         "I14 an agent's total is what it says with what operations made of it",

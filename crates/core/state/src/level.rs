@@ -5,12 +5,16 @@
 //! holds for a change in how an existing command is applied: states of a lower level keep the former result.
 //!
 //! *Documents* are the stored values of apps, jobs and the like. A level often adds several things, and its constant is
-//! named after one of them.
+//! named after one of them. The features in the table are explained in the manual, beginning with `docs/concepts.md`.
 //!
 //! | level | adds |
 //! |---|---|
 //! | 1 | all that was there before there were levels |
-//! | 2 | [`Command::ReportStateHash`]; [`Operation::Convert`], [`Command::ApplyOperation`], [`Command::AcknowledgeOperation`]; roles: [`Command::UpdateQuota`], [`Command::SetQuota`], [`Command::RemoveQuota`], [`Command::UpdateWeights`]; executors: [`Command::EndExecutors`], [`Command::ResyncExecutors`], [`Command::ShutdownExecutor`], and tasks with an executor in [`Command::AcceptOffers`]; [`Operation::LaunchGroup`]; [`Command::UpdateFramework`], and frameworks that change their description in [`Command::SubscribeFramework`]; maintenance: [`Command::UpdateMaintenance`], [`Command::StartMaintenance`], [`Command::StopMaintenance`], [`Command::IssueInverseOffers`], [`Command::AnswerInverseOffers`], [`Command::DrainAgent`], [`Command::AgentDrained`], [`Command::DeactivateAgent`], [`Command::ReactivateAgent`], [`Command::MarkAgentGone`], [`Command::ForgetAgents`] |
+//! | 2 | [`Command::ReportStateHash`]; [`Operation::Convert`], [`Command::ApplyOperation`], [`Command::AcknowledgeOperation`] |
+//! | 2 | roles: [`Command::UpdateQuota`], [`Command::SetQuota`], [`Command::RemoveQuota`], [`Command::UpdateWeights`] |
+//! | 2 | executors: [`Command::EndExecutors`], [`Command::ResyncExecutors`], [`Command::ShutdownExecutor`], and tasks with an executor in [`Command::AcceptOffers`]; [`Operation::LaunchGroup`] |
+//! | 2 | [`Command::UpdateFramework`], and frameworks that change their description in [`Command::SubscribeFramework`] |
+//! | 2 | maintenance: [`Command::UpdateMaintenance`], [`Command::StartMaintenance`], [`Command::StopMaintenance`], [`Command::IssueInverseOffers`], [`Command::AnswerInverseOffers`], [`Command::DrainAgent`], [`Command::AgentDrained`], [`Command::DeactivateAgent`], [`Command::ReactivateAgent`], [`Command::MarkAgentGone`], [`Command::ForgetAgents`] |
 //! | 3 | a launch that is refused for the id of a living task is answered with that task's state; [`Command::TakeInventory`] and [`Command::ResyncExecutors`] in several entries |
 //! | 4 | [`Command::RecordLeaderChange`] |
 //! | 5 | agents that name their abilities in [`Command::RegisterAgent`] and [`Command::ReregisterAgent`] |
@@ -21,11 +25,11 @@
 //! | 10 | [`Command::Batch`]; the [`crate::bounds`] that follow the size of the cluster |
 //! | 11 | [`Command::SetEvacuation`]; in documents, apps with `autoscale` and agent groups |
 //! | 12 | in documents, secrets, tokens, and apps and jobs that use secrets |
-//! | 13 | [`Command::AtomicBatch`]; a larger store of documents; completed tasks without payload; in documents, receipts, capacities and jobs with a lifetime |
-//! | 14 | [`Command::AdoptAgent`], [`Command::PrepareInventory`], last statuses in [`Command::TakeInventory`]; in documents, holds, the volumes of instances, and orders to destroy volumes |
-//! | 15 | in documents, paused jobs, backfills, outputs and chosen indexes of runs, and schedules with a dialect |
-//! | 16 | withdrawals in [`Command::Transaction`]; in documents, stable ports, upstreams and shutdown delays |
-//! | 17 | in documents, config files, members of instances, `beforeDeploy`, `everyAgent`, canaries, and the progress of rollouts |
+//! | 13 | [`Command::AtomicBatch`]; a larger store of documents; completed tasks without payload; in documents, the results of requests that may be retried, the size limits of stores, and jobs with a lifetime |
+//! | 14 | [`Command::AdoptAgent`], [`Command::PrepareInventory`], last statuses in [`Command::TakeInventory`]; in documents, the holds that freeze outdated apps after a restore, the volumes of instances, and orders to destroy volumes |
+//! | 15 | in documents, paused jobs, backfills, outputs and chosen indexes of runs, and schedules that name their dialect of cron |
+//! | 16 | withdrawals, which take an instance out of the endpoints before it is killed, in [`Command::Transaction`]; in documents, stable ports, upstreams and shutdown delays |
+//! | 17 | in documents, config files, init steps and sidecars, `beforeDeploy`, `everyAgent`, canaries, and the progress of rollouts |
 //! | 18 | in documents, jobs with `clusters`, and runs that are placed in or by a peer cluster |
 
 use crate::command::{Command, LaunchSpec, Operation};
@@ -119,7 +123,8 @@ impl Command {
                     FEATURE_LEVEL_FIRST
                 }
             }
-            // It is proposed only in a restored state, which programs older than this command do not read.
+            // The first level is enough for an inventory in one entry, although the oldest programs do not know the
+            // command: it is proposed only in a restored state, which those programs do not read.
             Self::TakeInventory(c) => {
                 if c.continues_in_next_entry {
                     FEATURE_LEVEL_SPLIT_LISTS

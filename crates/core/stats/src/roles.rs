@@ -153,10 +153,12 @@ impl Roles {
         &self,
         max: usize,
         total: &Quantities,
-        excluded: &BTreeSet<String>,
+        excluded_resources: &BTreeSet<String>,
         waiting: &BTreeMap<&str, DurationMs>,
     ) -> Vec<RoleStats> {
-        let counted = total.iter().filter(|(name, _)| !excluded.contains(*name));
+        let counted = total
+            .iter()
+            .filter(|(name, _)| !excluded_resources.contains(*name));
         let total: Quantities = counted.map(|(n, amount)| (n.to_owned(), amount)).collect();
         let share = |held: &Quantities, weight| dominant_share(held, &total, weight);
         let mut roles: Vec<RankedRole<'_>> = self

@@ -28,7 +28,8 @@ impl Tasks {
         self.by_state.get(&state).copied().unwrap_or(0)
     }
 
-    /// Counts the change of a task, and returns its final state if this change ended it.
+    /// Updates the counts and ages for a task that was added, changed or removed. Returns the task's final state if
+    /// this change ended it.
     pub(crate) fn follow(
         &mut self,
         change: Difference<'_, Task>,
@@ -48,6 +49,8 @@ impl Tasks {
                 self.by_state.remove(&task.state);
             }
         }
+
+        // The age belongs to one status update, so it starts again when another update becomes the unacknowledged one.
         let uuid = |task: Option<&Arc<Task>>| {
             let unacked = task.and_then(|task| task.unacked.as_ref());
             unacked.map(|update| update.uuid)
@@ -63,11 +66,13 @@ impl Tasks {
                 self.unacked.remove(&task.key);
             }
         }
-        // A task that has ended may have been removed from the state already.
-        let live = before.filter(|task| !task.is_terminal())?;
+
+        // The change ended the task if it was live before and is terminal now. The task may already have been removed,
+        // in which case its final state has to be looked up.
+        let previously_live = before.filter(|task| !task.is_terminal())?;
         let end = match current {
             Some(current) => Some(current.state),
-            None => new_state.final_state_of(live),
+            None => new_state.final_state_of(previously_live),
         };
         end.filter(|state| state.is_terminal())
     }

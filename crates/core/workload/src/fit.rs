@@ -262,17 +262,17 @@ impl<'a> Requirements<'a> {
         taken: &mut Resources,
     ) -> Result<Vec<Option<u16>>, Mismatch> {
         let usable = self.usable_reserved_first(free);
+        // The free ports may be spread over several resources, such as a reserved and an unreserved one.
         let port_resources = usable.iter().filter_map(|(key, value)| match value {
             Value::Ranges(ranges) if key.name == "ports" => Some((*key, ranges)),
             _ => None,
         });
-        let mut ports: Vec<Option<u16>> = wanted.to_vec();
-        let fixed_ports: BTreeSet<u16> = ports.iter().flatten().copied().collect();
-        let ranges: Vec<_> = port_resources
+
+        let free_ranges: Vec<_> = port_resources
             .clone()
             .flat_map(|(_, ranges)| ranges.iter())
             .collect();
-        let free_ports = ranges
+        let free_ports = free_ranges
             .iter()
             .flat_map(|range| range.begin..=range.end.min(u16::MAX.into()));
         // The search starts at a varying port, since a load balancer may still send another app's
@@ -280,14 +280,20 @@ impl<'a> Requirements<'a> {
         let start = seed as usize % free_ports.clone().count().max(1);
         let rotated = free_ports.clone().skip(start).chain(free_ports.take(start));
         // Ports that are asked for by number must not be chosen for `ANY_PORT`.
-        let mut dynamic_ports = rotated
+        let fixed_ports: BTreeSet<u16> = wanted.iter().flatten().copied().collect();
+        let mut candidates_for_any_port = rotated
             .map(|port| port as u16)
             .filter(|port| !fixed_ports.contains(port));
-        for port in ports.iter_mut().flatten() {
+
+        let mut assigned_ports: Vec<Option<u16>> = wanted.to_vec();
+        for port in assigned_ports.iter_mut().flatten() {
             if *port == ANY_PORT {
-                *port = dynamic_ports.next().ok_or(Mismatch::Port(ANY_PORT))?;
+                *port = candidates_for_any_port
+                    .next()
+                    .ok_or(Mismatch::Port(ANY_PORT))?;
             }
             let number = u64::from(*port);
+            // The port is taken under the key of the resource that contains it, so that it keeps its reservation.
             let (key, _) = port_resources
                 .clone()
                 .find(|(_, ranges)| ranges.has(number))
@@ -296,6 +302,6 @@ impl<'a> Requirements<'a> {
                 Ranges::from_pairs([(number, number)]).expect("it does not end before it begins");
             taken.insert(key.clone(), single_port.into());
         }
-        Ok(ports)
+        Ok(assigned_ports)
     }
 }

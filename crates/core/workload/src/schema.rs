@@ -73,7 +73,8 @@ impl FieldType {
         let array_at = |keyword: &str| schema[keyword].as_array().into_iter().flatten();
         let has_type = |name: &str| schema["type"] == name || array_at("type").any(|it| it == name);
         let type_at = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
-        // An enumeration lists its words under one of these keywords, or in its variants.
+
+        // First collect the words that the value may be, in case it is an enumeration. A schema can list them directly.
         let listed_words = array_at("enum")
             .chain(array_at("x-words"))
             .chain([&schema["const"]]);
@@ -81,15 +82,18 @@ impl FieldType {
             .filter_map(Value::as_str)
             .map(String::from)
             .collect();
+        // The schema of an enum or an `Option` can also have one subschema for each variant.
         for variant in array_at("anyOf").chain(array_at("oneOf")) {
             match Self::from_schema(variant) {
-                // Such as the `null` variant of an `Option`.
+                // This variant reveals nothing about the type. An example is the `null` of an `Option`.
                 Any => {}
                 Word(more) => words.extend(more),
-                // An untagged enum counts as its first variant with data.
+                // This variant holds data, so the value is not just a word. `FieldType` cannot express alternatives, so
+                // the first such variant determines the type.
                 other => return other,
             }
         }
+
         if schema["x-opaque"] == true {
             return Any;
         }

@@ -2,6 +2,11 @@
 //!
 //! A *launch* is one run of a task id. Its *shim* is the process that starts and watches its command, and its
 //! *members* are its init steps and sidecars.
+//!
+//! A status *update* is one event of a task, which is queued until its framework acknowledges it. A *report* is the
+//! message that tells the masters a task's newest state and its oldest queued update, or that an executor has ended.
+//! The agent numbers its reports (`report_seq`). In the other direction, the masters number the instructions that they
+//! send to the agent, such as launches and kills (`command_seq`).
 
 use bytes::Bytes;
 use regency_types::{AgentId, BootId, ClusterId, DurationMs, FrameworkId, Term, UpdateUuid};
@@ -62,9 +67,10 @@ pub enum Record {
     ExecutorForgotten(InstanceId),
     /// A task is handed to its executor.
     HandedOver(LaunchId),
-    /// All commands up to this number are checkpointed.
+    /// All instructions from the masters up to this number are checkpointed.
     CommandSeq(u64),
-    /// A launch that the agent shall start, or one that it shall never start.
+    /// A launch is added to the state, normally so that the agent starts it. A launch that was ended before it arrived
+    /// is also recorded, followed by a terminal update. That entry keeps it from starting if it arrives later.
     Launched {
         /// The description of the launch.
         launch: Launch,
@@ -102,7 +108,7 @@ pub enum Record {
     FrameworkGone(FrameworkId, DurationMs),
     /// A launch is removed from the state.
     Forgotten(LaunchId),
-    /// The agent joins the cluster that continues the state of its former cluster.
+    /// The agent joins a cluster that was restored from the state of its former cluster, and has a new cluster id.
     Adopted {
         /// The cluster.
         cluster: ClusterId,
@@ -110,16 +116,16 @@ pub enum Record {
         agent_id: AgentId,
         /// The term.
         term: Term,
-        /// The number above which command numbers continue.
+        /// The new masters number their instructions above this number.
         command_seq: u64,
     },
     /// The agent itself decided to kill a launch, with this grace.
     KillDecided(LaunchId, DurationMs, KillCause),
-    /// An operator has the agent drained like this, or not any more.
+    /// An operator drains the agent with these settings; `None` ends the drain.
     DrainNoted(Option<Drain>),
     /// The container of a task or an executor exceeded a limit: it is killed.
     LimitExceeded(LaunchId, Limitation),
-    /// Details of the container of a launch, as in [`crate::Input::Described`].
+    /// Details of the container of a launch, as an encoded `mesos.v1.TaskStatus` that has no other fields.
     Described(LaunchId, Bytes),
     /// The members of a launch have come this far.
     Progressed(LaunchId, MemberProgress),

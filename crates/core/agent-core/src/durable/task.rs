@@ -29,7 +29,7 @@ pub enum TaskPhase {
     Ended,
 }
 
-/// One launch, from the moment its command is checkpointed until its terminal update is acknowledged.
+/// One launch, from the moment the master's order to start it is checkpointed until its terminal update is acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
     /// The description of the launch.
@@ -58,8 +58,9 @@ pub struct Task {
     pub was_healthy: bool,
     /// The last reported result of the general check.
     pub check_status: Option<CheckStatus>,
-    /// Extra fields for the task's statuses, as an encoded `mesos.v1.TaskStatus`: details of its container and, once it
-    /// has finished, the content of its output file. Empty for most tasks.
+    /// Extra fields that the agent adds to the task's status updates, as an encoded `mesos.v1.TaskStatus`. They describe
+    /// the task's container. Once the task has finished, they also carry its *output*: the content of the file in which
+    /// it left its result, if it has one. Empty for most tasks.
     pub description: Bytes,
     /// Unacknowledged updates, oldest first.
     pub updates: VecDeque<Update>,
@@ -73,8 +74,9 @@ pub struct Task {
 }
 
 impl Task {
-    /// The prefix of a `description` that contains the task's output file, so that this crate need not decode it. It
-    /// is the protobuf field `state: TASK_FINISHED`, with which no other description begins.
+    /// The bytes that the agent puts in front of `description` when it adds the task's output. They let this crate detect
+    /// the output without decoding protobuf. They encode the field `state: TASK_FINISHED`, so the whole is still a valid
+    /// `TaskStatus`. A `description` without output never begins with them.
     pub const OUTPUT_MARKER: [u8; 2] = [0x10, 0x02];
 
     /// The state to put into a report. A task's output travels in its last update, which is sent only after all

@@ -3,6 +3,9 @@
 //! Commands are numbered, and each number is *checkpointed* (written to disk) with the command's changes. A
 //! *tombstone* is the record of a launch that was ended before it arrived, and keeps it from starting later. A task
 //! is `Intended` before its process starts, and `HandedOver` once it is sent to an executor.
+//!
+//! In the other direction, the agent sends the status updates of its tasks in *reports*. These have their own numbers
+//! (`report_seq`).
 
 use regency_types::{DurationMs, FrameworkId, TaskState, UpdateUuid};
 
@@ -48,7 +51,7 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
             max_completion,
             executor,
             defect,
-            members,
+            members: init_steps_and_sidecars,
         } => {
             let launch = Launch {
                 id,
@@ -63,14 +66,21 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
                 group: None,
                 parent: None,
             };
-            launch_task(core, launch, members, framework_info, defect, cx);
+            launch_task(
+                core,
+                launch,
+                init_steps_and_sidecars,
+                framework_info,
+                defect,
+                cx,
+            );
         }
         Command::LaunchGroup {
             executor,
             framework_info,
             killing_state,
-            members,
-        } => groups::launch(core, &executor, &framework_info, killing_state, members, cx),
+            members: tasks,
+        } => groups::launch(core, &executor, &framework_info, killing_state, tasks, cx),
         Command::Kill { id, grace } => kill(core, &id, grace, cx),
         Command::DrainTask {
             id,
@@ -119,11 +129,11 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
 }
 
 /// Records a launch and begins to start it. One with a `defect`, a reason why this agent cannot run it, ends as
-/// TASK_ERROR. `members` are its init steps and sidecars.
+/// TASK_ERROR.
 fn launch_task(
     core: &mut Core,
     launch: Launch,
-    members: Vec<MemberSpec>,
+    init_steps_and_sidecars: Vec<MemberSpec>,
     framework_info: bytes::Bytes,
     defect: Option<String>,
     cx: &mut Cx<'_>,
@@ -153,10 +163,10 @@ fn launch_task(
         core.queue_status_update(&id, draft, cx);
     } else if let Some(executor) = executor {
         subscriptions::deliver_or_queue(core, &id, &executor, cx);
-    } else if members.is_empty() {
+    } else if init_steps_and_sidecars.is_empty() {
         cx.act(Action::Prepare(id));
     } else {
-        members::launch(core, &id, members, cx);
+        members::launch(core, &id, init_steps_and_sidecars, cx);
     }
 }
 
@@ -210,21 +220,22 @@ fn kill_for_drain(
     if task.phase == TaskPhase::Ended {
         return;
     }
-    // `None` leaves the task its usual grace period.
+    // `kill` takes an optional override, where `None` leaves the task its usual grace period. The other calls below
+    // need the period that results from it.
     let grace_override = match task.launch.kill_policy() {
         Some(own_grace) => max_grace.filter(|max_grace| *max_grace < own_grace),
         None => max_grace,
     };
-    let grace = grace_override.unwrap_or(task.launch.kill_grace);
+    let effective_grace = grace_override.unwrap_or(task.launch.kill_grace);
     // A task that is already being killed for a cause of its own, such as a failed health check, keeps that cause.
     let has_earlier_cause = task.is_being_killed() && task.kill_cause != KillCause::Requested;
     if has_earlier_cause {
         kill(core, id, grace_override, cx);
     } else if task.is_started() {
-        kills::kill_started(core, id, grace, cause, cx);
+        kills::kill_started(core, id, effective_grace, cause, cx);
     } else {
         // `kill` takes no cause, so the cause is recorded first.
-        core.record(Record::KillDecided(id.clone(), grace, cause), cx);
+        core.record(Record::KillDecided(id.clone(), effective_grace, cause), cx);
         kill(core, id, grace_override, cx);
     }
 }
@@ -274,7 +285,8 @@ struct TaskToEnd {
 /// Kills what a removed framework runs, and forgets the rest of its tasks and executors.
 fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>) {
     let grace = core.timing.task_shutdown_grace();
-    // `FrameworkGone` removes the entries that have no process, so what their clean-up needs is copied first.
+    // Recording `FrameworkGone` removes the tasks and executors that have no process from the durable state. The fields
+    // that are needed to clean up after them are therefore copied first.
     let tasks: Vec<_> = core
         .durable
         .tasks
@@ -306,6 +318,8 @@ fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>)
             report_seq,
             container,
         } = task;
+        // The framework can receive no more updates. So the report is dropped for every task, including a started one,
+        // which is cleaned up only after its process has ended.
         core.reports.remove(&report_seq);
         match phase {
             TaskPhase::Started(_) | TaskPhase::WaitingForMembers => {

@@ -11,11 +11,12 @@ pub(super) const IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Most messages of reports in flight.
 pub(super) const IN_FLIGHT_MESSAGES_MAX: usize = 64;
 
-/// The agent disconnects from a leader whose last quorum acknowledgement is older than this many ping intervals.
+/// A leader's *proof* that it still leads is its last acknowledgement by a quorum of masters, and its pings carry the
+/// age of that proof. The agent disconnects if the proof is older than this many ping intervals.
 const PROOF_INTERVALS_MAX: u64 = 2;
 
-/// Lower bound of that age, however short the ping interval: below it an ordinary election would make every agent
-/// disconnect.
+/// A proof of up to this age is accepted however short the ping interval is. Otherwise an ordinary election would make
+/// every agent disconnect.
 const PROOF_AGE_MIN: DurationMs = DurationMs(1_000);
 
 /// The state of the connection to a master.

@@ -1,8 +1,12 @@
 //! The life cycle of executors on the agent: launch, exit, shutdown, recovery, registration timeouts.
 //!
 //! An executor is `Intended` once its launch is checkpointed. A *custom* one becomes `Started` when its *shim*, the
-//! process that runs and watches its command, is ready; it must then subscribe in time. A *built-in* one has no
+//! process that runs and watches its program, is ready; it must then subscribe in time. A *built-in* one has no
 //! process and becomes `Ready`: the agent runs its tasks itself.
+//!
+//! The masters send the agent *commands*, which are numbered by `command_seq`. The agent sends them *reports*, such as
+//! the exit of an executor, which are numbered by `report_seq`. It remembers an ended executor until the masters have
+//! committed that report.
 
 use bytes::Bytes;
 use regency_types::{DurationMs, FrameworkId, TaskState};
@@ -51,7 +55,7 @@ pub(super) fn takes_tasks(core: &Core, instance: &InstanceId) -> bool {
     executor.is_some_and(|executor| !executor.ending && !executor.is_ended())
 }
 
-/// Handles an executor's shim that is ready to run the command.
+/// Handles an executor's shim that is ready to run the executor's program.
 pub(super) fn on_prepared(core: &mut Core, id: &InstanceId, process: ProcessRef, cx: &mut Cx<'_>) {
     let executor = core.durable.executors.get(id);
     if executor.is_none_or(|executor| executor.phase != ExecutorPhase::Intended) {
@@ -110,7 +114,7 @@ pub(super) fn on_exit(
             core.queue_status_update(&task, update_draft::for_limitation(limitation.clone()), cx);
         }
     }
-    // The message of an exit is worded for the command of a task.
+    // The message of an exit is worded for a task, so its subject is replaced.
     let message = exit.message().replacen("Command", "Executor", 1);
     record_exit(core, id, exit, &message, cx);
 }
@@ -254,7 +258,8 @@ pub(super) fn end_if_idle(core: &mut Core, id: &InstanceId, cx: &mut Cx<'_>) {
     }
 }
 
-/// Ends all idle executors. Used after a withdrawn launch, whose command does not name its executor.
+/// Ends all idle executors. This is called when the masters cancel the launch of a task before it has reached the
+/// agent, which may leave an executor without work. The cancellation does not name that executor, so all are checked.
 pub(super) fn end_all_idle(core: &mut Core, cx: &mut Cx<'_>) {
     let executors = core.durable.executors.keys();
     let ids: Vec<InstanceId> = executors.cloned().collect();

@@ -64,12 +64,14 @@ pub(super) fn launch(
         }
         return;
     }
+
     let instance = core.durable.executors.get(executor);
     // The containers of a built-in executor's tasks are nested in the executor's container.
     let parent = instance
         .filter(|instance| instance.built_in)
         .map(|instance| instance.container);
-    // A framework's own executor is never `Ready`: it subscribes, and starts the tasks that are handed over to it.
+    // Only a built-in executor is ever `Ready`. A framework's own executor subscribes instead, and starts the tasks
+    // that are handed over to it. The phase is read here because `instance` borrows `core`, which is changed below.
     let is_built_in_and_ready = instance.is_some_and(|it| it.phase == ExecutorPhase::Ready);
     let defect = members.iter().find_map(|member| {
         let defect = member.defect.as_ref()?;
@@ -78,6 +80,8 @@ pub(super) fn launch(
             member.id.key.task
         ))
     });
+
+    // Even a group that cannot run is recorded, so that its tasks can be ended with status updates below.
     let mut ids = Vec::new();
     for member in members {
         ids.push(member.id.clone());
@@ -103,6 +107,7 @@ pub(super) fn launch(
             cx,
         );
     }
+
     if let Some(defect) = defect {
         for id in &ids {
             let reason = Reason::TaskGroupInvalid;
@@ -169,7 +174,8 @@ pub(super) fn handle_newly_ended_tasks(core: &mut Core, cx: &mut Cx<'_>) {
         let executor = task.launch.executor.clone();
         if task.latest_state != TaskState::Finished {
             for other in live_tasks_in_group(core, &id) {
-                kills::kill_in_built_in_executor(core, &other, None, KillCause::Group, cx);
+                let grace_max = None;
+                kills::kill_in_built_in_executor(core, &other, grace_max, KillCause::Group, cx);
             }
         }
         if let Some(executor) = executor {

@@ -1,5 +1,8 @@
 //! Killing of tasks: SIGTERM and SIGKILL for running ones, aborting unstarted ones, tombstones for unknown ones.
 //!
+//! A framework may reuse a task id, so the agent tracks each *launch* of a task, and distinguishes the launches by a
+//! number, their *generation*.
+//!
 //! The *grace* is the time between the two signals. A task is `Intended` before its process starts, and
 //! `WaitingForMembers` while its init steps or sidecars start or stop without its own command running. It is
 //! `HandedOver` once a framework's own executor runs it in place of the agent.
@@ -31,8 +34,9 @@ pub(super) fn kill_started(
         return;
     };
     let is_first_kill = !task.is_being_killed();
-    // Mesos reports a task that ran too long as failed, not as killed.
-    let sends_killing =
+    // The update TASK_KILLING is sent once, and only to a framework that supports it. It is not sent for a task that
+    // exceeded its time limit, because Mesos reports such a task as failed, not as killed.
+    let should_send_task_killing =
         is_first_kill && task.launch.framework_accepts_task_killing && cause != KillCause::TooLong;
     let record = match cause {
         KillCause::Requested => Record::KillRequested(id.clone(), grace),
@@ -42,7 +46,7 @@ pub(super) fn kill_started(
         | KillCause::Draining { .. } => Record::KillDecided(id.clone(), grace, cause),
     };
     core.record(record, cx);
-    if sends_killing {
+    if should_send_task_killing {
         core.queue_status_update(id, UpdateDraft::from_executor(TaskState::Killing), cx);
     }
     terminate(core, id, grace, cx);

@@ -1,7 +1,8 @@
 //! The rules for an agent that cannot write its checkpoints: it stops tasks and reports their ends, and starts nothing.
 //!
 //! The state machine continues in memory, and a crash would take it back to the last checkpoint. So it may do only what
-//! is still right after such a crash.
+//! is still right after such a crash. For each input, the state machine produces a *step*: records to write to the
+//! checkpoint, and actions to carry out once they are written. During an outage, this module filters those actions.
 //!
 //! Example: the disk fails after command 10. Command 11, a kill, is carried out, since repeating it is harmless.
 //! Command 12, a launch, fails: after a crash the masters would send it again, and the task would run twice.
@@ -55,8 +56,9 @@ pub struct CheckpointOutage {
     written: CheckpointCursors,
     /// Launches that the masters would send again after a crash.
     unwritten_launches: BTreeSet<LaunchId>,
-    /// Whether the masters were restored from a backup and wait for an inventory, a resync that also describes each
-    /// launch. Only an agent that can write may send it, so no resync at all is sent then.
+    /// Whether the masters were restored from a backup and wait for an *inventory*, which is a resync that also
+    /// describes each launch. The agent sends no inventory during an outage, and an ordinary resync must not take its
+    /// place. So while this is set, the agent sends no resync at all.
     is_inventory_due: bool,
     /// The resync that was sent last. Another one is sent only if it differs, or if the masters ask for one.
     last_resync: Option<Action>,
@@ -225,12 +227,13 @@ impl CheckpointOutage {
             .values()
             .filter_map(|task| task.launch.executor.as_ref())
             .collect();
-        // The masters must learn of an executor's end after those of its tasks. So one whose end is not written stays
-        // listed while it has tasks.
+        // Leaving an executor out of the resync informs the masters that it has ended, and they must learn of the ends
+        // of its tasks first. So an executor whose end is not in the checkpoint stays listed while it has tasks.
         let executors = durable.executors.iter().filter(|(id, executor)| {
             let is_end_unwritten = executor.report_seq > self.written.report_seq;
             let is_end_withheld = is_end_unwritten && executors_with_tasks.contains(id);
-            !executor.is_framework_gone && (!executor.is_ended() || is_end_withheld)
+            let counts_as_running = !executor.is_ended() || is_end_withheld;
+            counts_as_running && !executor.is_framework_gone
         });
         let resync = AgentMessage::Resync {
             report_seq: self.written.report_seq,

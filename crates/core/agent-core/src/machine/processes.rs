@@ -1,8 +1,12 @@
 //! Handling of events of task processes: prepared, failed to launch, running, exited.
 //!
 //! A process is first *prepared* and waits, while its task is still `Intended`. The agent checkpoints it, and only
-//! then orders it to run the command. The id in an event may also be that of an executor, or of any process of a task
-//! that has init steps or sidecars. Those events are passed on to `executors` and `members`.
+//! then orders it to run the command. This module handles tasks that have a single process, and passes other events on:
+//!
+//! - to `executors`, if the id in the event is that of an executor;
+//! - to `members`, if it belongs to a task with init steps or sidecars. `TaskProcess::find` finds only the processes of
+//!   such tasks, including their main commands;
+//! - to `groups`, if a task of a task group is prepared, because the group starts only when all its tasks are prepared.
 
 use bytes::Bytes;
 use regency_types::TaskState;
@@ -61,7 +65,8 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
 
 pub(super) fn on_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
     if let Some(task_process) = TaskProcess::find(core, id) {
-        // This only handles sidecars. The main command of their task needs the steps below, like any other.
+        // Unlike the other handlers, this one continues afterwards: `members::on_running` acts only on sidecars, and
+        // the task's main command still needs the steps below.
         members::on_running(core, &task_process, cx);
     }
     report_running_if_starting(core, id, cx);

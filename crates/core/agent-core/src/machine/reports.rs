@@ -83,7 +83,9 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
         ..ReportBatcher::default()
     };
     let mut in_flight = attached.in_flight;
+    // All reports up to the newest will count as sent, unless flow control ends the loop early and lowers this number.
     let mut sent_up_to_seq = core.durable.report_seq;
+    // `core.reports` holds the id of each task and ended executor under the number of its newest report.
     for (report_seq, id) in core
         .reports
         .range(attached.sent_report_seq.saturating_add(1)..)

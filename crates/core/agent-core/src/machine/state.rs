@@ -38,7 +38,8 @@ pub struct Core {
     pub(super) subscription_deadlines: BTreeMap<InstanceId, SubscriptionDeadline>,
     /// Tasks of groups whose processes wait for the others of their group.
     pub(super) prepared_group_tasks: BTreeMap<LaunchId, ProcessRef>,
-    /// For each task with members, the process that is being prepared: that of a member, or its own.
+    /// Maps the id of a task with members to the id of its process that is being prepared, which is either a member or
+    /// the task's own command. A task prepares one process at a time.
     pub(super) preparing_by_task: BTreeMap<LaunchId, LaunchId>,
     /// The processes of tasks with members that an earlier run of the agent prepared.
     pub(super) prepared_before_restart: BTreeSet<LaunchId>,
@@ -171,6 +172,7 @@ impl Core {
             check_status,
             limitation: draft.limitation,
             timestamp: cx.wall,
+            // Only an update that an executor has sent comes with an encoded `TaskStatus`. The agent makes this one.
             status: Bytes::new(),
         };
         let report_seq = self.assign_report_seq(id);
@@ -217,7 +219,7 @@ impl Core {
         cx.act(Action::RemoveLaunchFiles(id.clone(), container));
     }
 
-    /// Stops the health check and the time limit of a launch.
+    /// Stops checking the health of a launch, and whether it has exceeded its `max_completion_time`.
     pub(super) fn end_checks(&mut self, id: &LaunchId) {
         self.health_checks.remove(id);
         self.time_limits.remove(id);

@@ -5,6 +5,9 @@
 //!
 //! A *run* is one call of the allocator, and a *view* is the description of the cluster that it reads. A *blocker* is a
 //! possible cause that can be edited out of a view, such as a quota limit.
+//!
+//! Blockers are internal to the search. The answer names each cause as a [`Rule`], which also covers causes that need
+//! no search, such as a suppressed role. An [`Obstacle`] is a rule together with the agents that it affects.
 
 mod blocker;
 mod nearest;
@@ -246,8 +249,9 @@ impl ObstacleSearch<'_> {
     fn sufficient_blockers(&self) -> Vec<Blocker> {
         let mut sufficient: Vec<Blocker> = Vec::new();
         for blocker in Blocker::ALL {
-            // If the framework has declined an agent, it does not help to learn that tasks also use a part of that
-            // agent. So a blocker on agents that suit the framework is reported only if it is the first answer.
+            // Some blockers withhold resources on agents that the framework could otherwise use. `Blocker::ALL` begins
+            // with those, and only the first sufficient one is reported. For example, if the framework has declined an
+            // agent, it does not help to learn that tasks also use a part of that agent.
             let is_redundant = blocker.is_about_suitable_agents() && !sufficient.is_empty();
             // A blocker whose removal leaves the view unchanged needs no run.
             if !is_redundant
@@ -314,6 +318,7 @@ impl ObstacleSearch<'_> {
                 needed = rest;
             }
         }
+        // Blockers sort from the most permanent to the most transient, which differs from the order of `Blocker::ALL`.
         needed.sort_unstable();
         needed
     }

@@ -1,9 +1,18 @@
 //! The state machine of one agent's session on the leader, from its first message to the end of its stream.
 //!
-//! The driver reads the stream, passes each event as an [`Input`] with the newest applied state, and carries out the
-//! [`Action`]s in order. Some actions are requests: the next input is the response, and until then nothing is read from
-//! the agent and no signal is passed in. So an agent is sent only committed data, and its messages are committed in the
-//! order in which it sent them.
+//! The driver (the master's I/O code) reads the stream, passes each event as an [`Input`] with the newest applied
+//! state, and carries out the [`Action`]s in order. A *signal* is an input from the rest of the leader: `Sync`,
+//! `Superseded` or `Removed`. Some actions are requests: the next input is the response, and until then nothing is read
+//! from the agent and no signal is passed in. So an agent is sent only committed data, and its messages are committed
+//! in the order in which it sent them.
+//!
+//! An *entry* is a [`Command`] that the session proposes to the Raft log, and a *verdict* is its result once it is
+//! committed. An *agent command* is different: it is an instruction to the agent, such as a launch, and is numbered by
+//! a `command_seq`.
+//!
+//! An agent's *cursors* are the highest numbers of the agent commands that it has stored and of the reports that it has
+//! made. A *resync* is the full list of its tasks and executors. A cluster that was restored from a backup *adopts* the
+//! agents of the former one, and each sends an *inventory*: a resync with launch descriptions.
 //!
 //! * [`message`]: the messages in both directions, as plain data.
 //! * `admission`: admission or refusal of the agent.
@@ -11,13 +20,7 @@
 //! * `entries`: the agent's messages, committed entry by entry. `resync`: the entries for a resync.
 //! * `inventory`: the entries that prepare the adoption of what it runs.
 //! * `faults`: the offers of an agent that cannot run new tasks.
-//! * `commands`: the commands sent when the agent's part of the state changes.
-//!
-//! An agent's *cursors* are the highest numbers of the commands that it has stored and of the reports that it has
-//! made. A *resync* is the full list of its tasks and executors. A cluster that was restored from a backup *adopts*
-//! the agents of the former one, and each sends an *inventory*: a resync with launch descriptions. A *signal* is an
-//! input from the rest of the leader: `Sync`, `Superseded` or `Removed`. A *verdict* is the result of a committed
-//! command.
+//! * `commands`: the agent commands sent when the agent's part of the state changes.
 
 mod admission;
 mod commands;
@@ -103,8 +106,8 @@ pub enum Action {
     ProbeConflict(ConflictingAgent),
     /// Propose this.
     Propose(Command),
-    /// Enter the session into the registry as the agent's newest, so that it gets signals. The answer comes
-    /// with a state that was read after that: later changes arrive as signals.
+    /// Enter the session into the leader's table of attached agents as the agent's newest, so that it gets signals. The
+    /// answer comes with a state that was read after that: later changes arrive as signals.
     Join(AgentId),
     /// Send this to the agent.
     Send(OutboundMessage),
@@ -129,12 +132,12 @@ pub enum Notice {
     UnexpectedOutcome(Outcome),
     /// The agent's message is too large for the log.
     TooLarge {
-        /// Name of the command.
+        /// Name of the entry's [`Command`].
         command: &'static str,
         /// The log's error message.
         message: String,
     },
-    /// A command refers to something that is not in the state, which an invariant excludes.
+    /// An agent command refers to something that is not in the state, which an invariant excludes.
     CommandUnknown {
         /// Its number.
         command_seq: u64,
@@ -163,13 +166,13 @@ pub struct Session {
 /// The stage of a session.
 #[derive(Debug)]
 enum Phase {
-    /// Leadership is being confirmed; then this is the answer.
+    /// The driver is confirming that this master still leads. If it does, the decision is carried out.
     ConfirmingLeadership(AdmissionDecision),
-    /// A conflicting agent is being probed; the command is proposed if that agent may be replaced.
+    /// A conflicting agent is being probed; the entry is proposed if that agent may be replaced.
     ProbingConflict(ConflictingAgent, Command),
     /// The agent's registration was proposed.
     Registering,
-    /// The agent is admitted, and its session is being entered into the registry.
+    /// The agent is admitted, and its session is being entered into the leader's table of attached agents.
     Joining(AgentId),
     /// The agent is attached.
     Attached(AttachedSession),
@@ -181,7 +184,8 @@ enum Phase {
 #[derive(Debug)]
 struct AttachedSession {
     agent: AgentId,
-    /// Highest command number sent. `None`: no command is sent until the agent has reported which numbers it has used.
+    /// The number of the last agent command sent. It is `None` until the agent has reported which numbers it has used,
+    /// and no agent command is sent before that.
     sent_command_seq: Option<u64>,
     last_drain_notice: LastDrainNotice,
     /// Whether the agent can be sent its reservations.
@@ -289,8 +293,8 @@ impl Session {
         let leader = self.leader;
         let attach = &self.attach;
         self.phase = match (phase, input) {
-            (Phase::ConfirmingLeadership(answer), Input::Confirmed(true)) => {
-                admission::carry_out_decision(answer, leader, attach, state, &mut step)
+            (Phase::ConfirmingLeadership(decision), Input::Confirmed(true)) => {
+                admission::carry_out_decision(decision, leader, attach, state, &mut step)
             }
             (Phase::ConfirmingLeadership(_), Input::Confirmed(false)) => {
                 step.refuse(Reason::Retry, "leadership is not certain")
@@ -345,12 +349,13 @@ impl AttachedSession {
         Phase::Attached(self)
     }
 
-    /// Ends a session that the state has outdated. Otherwise commits changes of the agent's abilities and faults.
+    /// Ends the session if the agent has been marked unreachable or owes an inventory, so that it attaches again.
+    /// Otherwise commits changes of the agent's abilities and faults.
     fn on_contact(mut self, attach: &AttachRequest, state: &State, step: &mut Step) -> Phase {
         if opening::must_attach_again(state, &self.agent) {
             return step.refuse(Reason::Retry, "the agent was given up while it was silent");
         }
-        // Commands are being sent, yet the state awaits an inventory: an earlier session's adoption was committed
+        // Agent commands are being sent, yet the state awaits an inventory: an earlier session's adoption was committed
         // after this session began. The agent must attach again to be asked for the inventory.
         if self.sent_command_seq.is_some()
             && state
@@ -359,20 +364,21 @@ impl AttachedSession {
         {
             return step.refuse(Reason::Retry, "the agent's inventory is due");
         }
-        let mut commands: VecDeque<Command> = VecDeque::new();
-        commands.extend(admission::update_abilities_if_changed(
+        let mut entries: VecDeque<Command> = VecDeque::new();
+        entries.extend(admission::update_abilities_if_changed(
             state,
             &self.agent,
             attach,
         ));
-        commands.extend(faults::rescind_offers_if_faulty(
+        entries.extend(faults::rescind_offers_if_faulty(
             state,
             &self.agent,
             &attach.spec,
         ));
-        if !commands.is_empty() {
+        if !entries.is_empty() {
+            // Only the entries of a resync come with a number after which the sending of agent commands resumes.
             let resync_command_seq = None;
-            self.propose_first(commands, resync_command_seq, step);
+            self.propose_first(entries, resync_command_seq, step);
         }
         Phase::Attached(self)
     }

@@ -17,7 +17,8 @@ use super::{
     AttachRequest, AttachedSession, Attachment, LastDrainNotice, LeaderContext, Notice, Phase, Step,
 };
 
-/// Attaches an admitted agent.
+/// Attaches an admitted agent, and returns the next phase of its session. Nothing is sent here: `step` collects the
+/// messages and other actions, which the caller carries out.
 pub(super) fn open(
     agent: AgentId,
     leader: LeaderContext,
@@ -37,6 +38,7 @@ pub(super) fn open(
     step.send(OutboundMessage::Attached {
         agent: agent.clone(),
         applied_report_seq: record.report_seq,
+        // An adoption tells an agent of the former cluster that it now belongs to the restored one.
         adoption: former.map(|former| Adoption {
             former,
             command_seq: record.confirmed_seq,

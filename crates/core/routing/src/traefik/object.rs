@@ -20,6 +20,7 @@ pub(super) const SERVER_TEMPLATE: &str = "server";
 pub(crate) struct TraefikObject {
     /// Its first label, as messages display it.
     pub(crate) label: String,
+    /// Whether the object's labels were read without an error. An invalid object is never published.
     pub(crate) is_valid: bool,
     /// Its fields in Traefik's format. Apps that share the object must agree on them.
     pub(crate) settings: Value,
@@ -44,6 +45,8 @@ pub(crate) fn match_criteria(key: &ObjectKey, settings: &Value) -> Option<String
 }
 
 impl TraefikObject {
+    /// The object in the form in which its app publishes it. That form is called a *route* for all three kinds of
+    /// objects, not only for routers.
     pub(crate) fn route(&self, key: &ObjectKey) -> RouteObject {
         self.route_with(key, self.settings.clone())
     }

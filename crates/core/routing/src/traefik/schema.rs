@@ -1,4 +1,5 @@
-//! The fields that labels may set, after `pkg/config/dynamic` of Traefik 3.7.1.
+//! The schema of the routers, services and middlewares that an app may configure in the Traefik proxy through its
+//! labels. Each such label is checked against these tables, which follow `pkg/config/dynamic` of Traefik 3.7.1.
 //!
 //! Traefik refuses a whole document for one unknown field, wrong type or empty map. So test a new field against a real
 //! Traefik.
@@ -32,6 +33,7 @@ pub(super) enum Shape {
     Plugin,
 }
 
+/// The type of a single value.
 #[derive(Clone, Copy)]
 pub(super) enum Scalar {
     Text,
@@ -44,8 +46,11 @@ pub(super) enum Scalar {
     Choice(&'static [&'static str]),
     /// The path of a URL.
     Path,
+    /// The expression by which a router matches requests.
     Rule,
+    /// A host name.
     Host,
+    /// The name of another object of this kind, such as the service of a router.
     Reference(ObjectKind),
     /// The name of something that labels cannot define.
     External,

@@ -23,9 +23,12 @@ pub(crate) struct StandInRouter {
 }
 
 impl StandInRouter {
-    /// Builds the stand-in from the valid fields of an HTTP router. Returns `None` unless its rule selects
-    /// only some requests of a host, by a path or a second condition. A child of other routers gets no
-    /// stand-in either.
+    /// Builds the stand-in from the valid fields of an HTTP router. Returns `None` for two kinds of routers:
+    ///
+    /// - A router for a whole host. A stand-in protects a part of a host, selected by a path or a second condition,
+    ///   from being served by the router for the rest of that host.
+    /// - A child router, which gets only the requests that its `parentRefs` pass on. A stand-in has no parents, so it
+    ///   would match other requests than the original.
     pub(super) fn new(router: &Value, requirements: &Requirements) -> Option<Self> {
         let rule = router["rule"].as_str()?;
         let selects_part_of_host = rule.contains("&&") || rule.contains("Path");

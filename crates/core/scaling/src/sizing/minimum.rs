@@ -1,8 +1,12 @@
-//! The machines that a group needs without any work: its minimum, and its *spare* agents, the empty ones that it
-//! keeps ready.
+//! The machines that an agent group needs even without any work: its minimum size, and its *spare* agents, the empty
+//! ones that it keeps ready. After the scaler has planned machines for waiting work, it adds these machines, and
+//! selects the failed machine requests that it can cancel because nothing needs them.
 //!
-//! They are counted in a *trial*, a what-if copy of the cluster whose *nodes* include leaving agents and new
-//! machines. Taking such a node into use makes the scaler keep that agent, or request that machine.
+//! The *members* of a group are its machines. A member is *leaving* if the scaler is removing its agent. It is
+//! *staying* if it is booting (requested, but still without an agent), or has an agent that is not leaving.
+//!
+//! The scaler plans in a *trial*, a what-if copy of the cluster whose *nodes* include leaving agents and machines that
+//! could be requested. Taking such a node into use makes the scaler keep that agent, or request that machine.
 
 use regency_planner::{Node, NodeKind, PendingTasks, Trial};
 
@@ -45,7 +49,9 @@ impl GroupSizer<'_, '_> {
         }
     }
 
-    /// The failed machine requests of a group that neither its minimum nor its spare agents need.
+    /// Returns the machine requests of a group that the scaler should cancel: those whose creation has failed, and that
+    /// are needed neither for the minimum nor as spare agents. Nothing is cancelled while work waits for a machine, or
+    /// while one of `tasks_without_room` would fit on a new machine of this group.
     pub(super) fn needless_requests(
         &self,
         trial: &Trial<'_>,
@@ -59,13 +65,13 @@ impl GroupSizer<'_, '_> {
             .filter(|member| member.is_staying());
         let (failed, not_failed): (Vec<_>, Vec<_>) =
             members.partition(|member| self.has_create_failed(member));
-        let is_awaited_by_work =
-            |node: &Node<'_>| node.kind != NodeKind::Active && node.n_placed > 0;
         if failed.is_empty() {
             return Vec::new();
         }
-        // Cancelling the failed requests ends the group's backoff. Work that waits for a machine, even of another
-        // group, would then choose the failing group again.
+        // The failed requests are kept while work waits for a machine, even one of another group. Otherwise the group's
+        // backoff would end with them, and that work would choose the failing group again.
+        let is_awaited_by_work =
+            |node: &Node<'_>| node.kind != NodeKind::Active && node.n_placed > 0;
         if trial.nodes().iter().any(is_awaited_by_work) {
             return Vec::new();
         }

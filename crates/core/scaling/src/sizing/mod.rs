@@ -10,6 +10,7 @@
 //! 4. It takes each underused agent out. If its app instances fit elsewhere, the agent may leave (`removal`).
 //!
 //! A *claim* keeps room on agents for one app or job, which may still be waiting for that room to become free.
+//! A waiting claim is *stuck* if its tasks find no room even with new machines.
 
 mod minimum;
 mod placement;
@@ -87,6 +88,8 @@ impl GroupSizer<'_, '_> {
     pub(crate) fn plan(&self) -> SizingPlan {
         let mut plan = SizingPlan::default();
         let potential_agents = self.potential_agents();
+        // The first trial assumes that no claim is stuck. It ignores the claims of waiting work, because it places
+        // that work itself and would otherwise count it twice.
         let no_stuck_claim_owners = BTreeSet::new();
         let (mut trial, mut unplaced_work) =
             self.place_pending(&potential_agents, &no_stuck_claim_owners);
@@ -94,8 +97,7 @@ impl GroupSizer<'_, '_> {
         if !stuck_claim_owners.is_empty() {
             plan.agents_kept_for_claims =
                 self.agents_to_keep_for_claims(&trial, &stuck_claim_owners);
-            // The first trial left most claims out, since it places their tasks itself. A claim is stuck if its tasks found
-            // no room even with new machines. It will go on keeping other work out, so the trial is repeated with it.
+            // Stuck claims will continue to keep other work out, so the trial is repeated with their room blocked.
             (trial, unplaced_work) = self.place_pending(&potential_agents, &stuck_claim_owners);
         }
         for UnplacedWork { tasks, obstacle } in unplaced_work.iter().take(UNSERVED_MAX) {

@@ -1,9 +1,18 @@
 //! The placement of waiting work in a *trial*, a what-if copy of the cluster, to learn which machines the work needs.
 //!
-//! The nodes of the trial are the agents in use, booting machines, leaving agents, and machines that could be requested.
+//! The nodes of the trial are the agents in use, booting machines, leaving agents, and machines that could be
+//! requested. Machines are requested for an agent *group*, whose *template* describes the agent of a new machine.
 //!
-//! A *claim* keeps room on agents for its owner, an app or job. It is *assured* if that room is free or being freed.
-//! Otherwise the claim waits, and blocks other work from using the room.
+//! A *claim* keeps room on agents for its owner, which is an app or one run of a job. A claim is *assured* if that room
+//! is free or being freed. Otherwise the claim waits, and blocks other work from using the room. A waiting claim is
+//! *stuck* if its tasks find no room even with new machines.
+//!
+//! Only a trial can show which claims are stuck, so the sizer uses this module in up to three steps:
+//!
+//! 1. `place_pending` places the work as if there were no waiting claims.
+//! 2. `owners_of_stuck_claims` finds the stuck claims from the work that was left over, and `agents_to_keep_for_claims`
+//!    finds the agents that must not leave because of those claims.
+//! 3. If any claim is stuck, `place_pending` places the work again, with the room of the stuck claims blocked.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +60,7 @@ impl<'a> GroupSizer<'a, '_> {
         let mut unplaced_work = Vec::new();
         for tasks in self.inputs.pending {
             let avoids_gpus = LazyCell::new(|| self.fits_template_without_gpus(tasks));
+            // If the tasks' constraints rule out all sampled hosts of a group, a new host is unlikely to suit them.
             let excluded = self.host_samples.excluded_groups(tasks);
             let is_unsuitable = |node: &Node<'_>| {
                 let is_excluded = node.group.is_some_and(|group| excluded.contains(&group));
@@ -77,14 +87,19 @@ impl<'a> GroupSizer<'a, '_> {
         let unplaced_owners: BTreeSet<&Owner> =
             unplaced_work.iter().map(|work| &work.tasks.owner).collect();
         let waiting = self.inputs.state.claims().filter(|it| !it.is_assured);
+        // A claim names a single run, whereas unplaced work names the whole job. `app_or_job` maps a run to its job.
         waiting
             .map(|claim| claim.owner.as_str())
             .filter(|owner| unplaced_owners.contains(&Owner::from_text(owner).app_or_job()))
             .collect()
     }
 
-    /// A trial of the current cluster. Most claims are left out, because the trial places their tasks itself. It has
-    /// those of `stuck_claim_owners`, and those of apps that ask for no room at present, as during a back-off.
+    /// Builds a trial of the current cluster. Most claims are left out, because the trial places their tasks itself,
+    /// and would otherwise count their room twice. Two kinds of claims do block room in the trial:
+    ///
+    /// - A stuck claim, because the trial cannot place its tasks.
+    /// - The assured claim of an app that has no task to place at present, for example while it backs off after a
+    ///   crash. This applies only until the room is offered to the app, because the offer then accounts for it.
     fn current_cluster_trial<'t>(&self, stuck_claim_owners: &BTreeSet<&str>) -> Trial<'t>
     where
         'a: 't,
@@ -98,13 +113,11 @@ impl<'a> GroupSizer<'a, '_> {
             Cluster::for_status_queries(inputs.state, self.snapshot.hosts, knowledge, inputs.runs);
         let pending: BTreeSet<&str> = inputs.pending.iter().map(|it| it.owner.as_str()).collect();
         cluster.add_claims(|claim| {
-            let is_of_app = SERVICES.has_id(claim.framework.as_str());
-            let was_offered = claim.offers().next().is_some();
-            let keeps_room_for_app = claim.is_assured
-                && is_of_app
-                && !was_offered
+            let is_stuck = stuck_claim_owners.contains(claim.owner.as_str());
+            let is_of_app_with_nothing_to_place = SERVICES.has_id(claim.framework.as_str())
                 && !pending.contains(claim.owner.as_str());
-            keeps_room_for_app || stuck_claim_owners.contains(claim.owner.as_str())
+            let awaits_offer = claim.is_assured && claim.offers().next().is_none();
+            is_stuck || (is_of_app_with_nothing_to_place && awaits_offer)
         });
         let members = self.snapshot.members.iter();
         let groups: BTreeMap<_, _> = members
@@ -135,12 +148,14 @@ impl<'a> GroupSizer<'a, '_> {
         trial: &Trial<'_>,
         stuck_claim_owners: &BTreeSet<&str>,
     ) -> BTreeSet<AgentId> {
-        // An agent may be idle only because a stuck claim keeps other work off it; `trial` has placed that work there.
-        // If the agent began to leave, the claim would end, and that work would need the agent back immediately.
+        // First, keep every agent on which `trial` has placed waiting work. In the real cluster such an agent may look
+        // idle, because a stuck claim keeps that work off it. Removing the agent would be pointless: a claim ends when
+        // one of its agents begins to leave, and the unblocked work would then need the agent back.
         let used = trial.nodes().iter().filter(|node| node.n_placed > 0);
         let mut kept: BTreeSet<AgentId> = used.map(|node| node.agent.id.clone()).collect();
-        // Claimed agents with app instances stay too. The claim would move along with the instances,
-        // and take the room that they need elsewhere.
+
+        // Second, keep every agent of a stuck claim that also runs app instances. Otherwise both the instances and the
+        // claim would have to move to another agent, where the claim would take the room that the instances need.
         let state = self.inputs.state;
         // Instances of apps that run on every agent do not move, and so do not count.
         let has_movable_instances = |agent: &Agent| {

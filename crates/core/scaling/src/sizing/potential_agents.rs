@@ -172,8 +172,8 @@ impl<'a> GroupSizer<'a, '_> {
         let mut free = agent.total.clone();
         // The seed only chooses among the free ports, so any value will do.
         let port_seed = 0;
-        for shape in self.inputs.on_every_agent {
-            if let Ok(fit) = shape.fit(agent, host, &free, port_seed) {
+        for app_needs in self.inputs.on_every_agent {
+            if let Ok(fit) = app_needs.fit(agent, host, &free, port_seed) {
                 free = free.saturating_sub(&fit.total());
             }
         }
@@ -182,7 +182,8 @@ impl<'a> GroupSizer<'a, '_> {
 
     /// Whether a group gets no more machines for now, because its last ones failed to start.
     pub(super) fn is_backing_off(&self, name: &GroupName, group: &Group) -> bool {
-        // After a boot failure, the group pauses for a third of the boot timeout.
+        // After a boot failure, the group pauses for a third of the boot timeout. That timeout is a setting of the
+        // machine program, the operator's executable that creates and destroys machines.
         let pause_ms = self
             .inputs
             .program

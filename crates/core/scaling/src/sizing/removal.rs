@@ -1,5 +1,8 @@
 //! The choice of the agents that may leave their group, and the reasons why the others stay.
 //!
+//! A *group* is a set of machines that are created from one template, and whose number is scaled between a minimum and
+//! a maximum.
+//!
 //! The conditions of the agent, its group and the cluster are checked first. An agent that passes is taken out of a
 //! *trial*, a what-if copy of the cluster in which each agent is a node. It may leave if its app instances fit elsewhere
 //! and it has been underused for long enough. In a group above its maximum, busy agents may leave too.
@@ -61,12 +64,12 @@ impl<'a> GroupSizer<'a, '_> {
             .enumerate()
             .map(|(node_index, node)| (node.agent.id.clone(), node_index))
             .collect();
-        for (agent, record) in self.removal_candidates(name) {
+        for (agent, machine) in self.removal_candidates(name) {
             let node_index = node_indexes.get(&agent.id).copied();
             let is_group_above_max = progress.n_staying > group.max as usize;
             let node = node_index.map(|node_index| &trial.nodes()[node_index]);
             let reason = self
-                .agent_reason_to_stay(agent, record)
+                .agent_reason_to_stay(agent, machine)
                 .or_else(|| {
                     self.group_reason_to_stay(
                         agent,
@@ -130,24 +133,25 @@ impl<'a> GroupSizer<'a, '_> {
             .filter(|member| member.is_staying())
             .filter_map(|member| Some((member.agent?, &member.record)))
             .collect();
-        candidates.sort_by_cached_key(|(agent, record)| {
+        candidates.sort_by_cached_key(|(agent, machine)| {
             let tasks = agent.tasks.iter();
             // Only the instances of apps can be moved.
             let unmovable = tasks.filter(|task| !SERVICES.has_id(task.framework.as_str()));
-            (unmovable.count(), agent.tasks.len(), record.revision)
+            // `revision` is that of the template from which the machine was created.
+            (unmovable.count(), agent.tasks.len(), machine.revision)
         });
         candidates
     }
 
     /// The reason why an agent must stay whatever the size and load of its group.
-    fn agent_reason_to_stay(&self, agent: &Agent, record: &Machine) -> Option<&'static str> {
+    fn agent_reason_to_stay(&self, agent: &Agent, machine: &Machine) -> Option<&'static str> {
         if !(self.inputs.is_attached)(&agent.id) {
             Some("its agent is not connected")
         } else if agent.deactivated {
             Some("an operator has deactivated it")
         } else if !agent.checkpointed.is_empty() {
             Some("it has volumes or reservations")
-        } else if may_have_unreported_volumes(self.inputs.state, record, agent) {
+        } else if may_have_unreported_volumes(self.inputs.state, machine, agent) {
             Some(
                 "it may have volumes that the restored backup lacks; check, then run 'regency agents gone'",
             )
@@ -163,7 +167,7 @@ impl<'a> GroupSizer<'a, '_> {
         node: Option<&Node<'_>>,
         group: &Group,
         progress: &ShrinkProgress,
-        agents_awaited_by_work: &BTreeSet<AgentId>,
+        agents_kept_for_claims: &BTreeSet<AgentId>,
     ) -> Option<&'static str> {
         if progress.n_staying <= group.min as usize {
             return Some("the group is at its minimum");
@@ -176,7 +180,7 @@ impl<'a> GroupSizer<'a, '_> {
             if node.is_some_and(|node| node.n_placed > 0) {
                 return Some("other work is about to use it");
             }
-            if agents_awaited_by_work.contains(&agent.id) {
+            if agents_kept_for_claims.contains(&agent.id) {
                 return Some("other work waits for it");
             }
             if self.has_assured_claim(agent) {

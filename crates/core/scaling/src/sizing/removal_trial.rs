@@ -1,7 +1,8 @@
 //! The test of whether the cluster can do without one agent.
 //!
-//! The agent is taken out of a *trial*, a what-if copy of the cluster in which each agent is a node, and its app
-//! instances are placed on the other nodes. A group above its maximum must shrink, so fewer conditions apply to it.
+//! A *group* is a set of similar agents that the scaler grows and shrinks. Before it removes an agent, the scaler takes
+//! it out of a *trial*, a what-if copy of the cluster in which each agent is a node, and places its app instances on
+//! the other nodes. A group above its maximum size must shrink, so fewer conditions apply to its agents.
 
 use regency_planner::{Node, NodeKind, Obstacle, Owner, Trial};
 use regency_state::model::Agent;
@@ -26,6 +27,7 @@ pub(super) enum RemovalObstacle {
     PoolLimit(Owner),
     #[error("{0} fits on no other agent in use")]
     NoRoom(Owner),
+    /// The trial has reached its limit of computation, so it is unknown whether the instances fit elsewhere.
     #[error("too much else waits to try its instances elsewhere")]
     TrialBudget,
     #[error("without it, jobs would be preempted for the guarantee of a framework")]
@@ -55,7 +57,9 @@ impl<'a> GroupSizer<'a, '_> {
             trial.set_in_use(node_index, false);
         }
         let is_usable = |node: &Node<'_>| self.may_receive_instances(node, is_group_above_max);
-        for tasks in (self.inputs.replacements)(agent).map_err(RemovalObstacle::Irreplaceable)? {
+        let instances_to_move =
+            (self.inputs.replacements)(agent).map_err(RemovalObstacle::Irreplaceable)?;
+        for tasks in instances_to_move {
             trial
                 .place(&tasks, is_usable)
                 .map_err(|obstacle| match obstacle {

@@ -1,8 +1,9 @@
-//! The reasons why waiting work gets no new machine, in words for operators.
+//! The reasons why the scaler requests no new machine for waiting tasks, in words for operators.
 //!
-//! The *shape* of a task is what it needs of an agent. It is checked against one new agent of each group. If it
-//! fits some, the reason is what keeps those groups from growing. Otherwise it is the *nearest miss*: the check
-//! that failed on the agent which passed most.
+//! A *group* is a set of machines that the scaler can grow, and its *template* describes the agent that a new machine
+//! would have. The *shape* of a task is what it needs of an agent. If the shape fits some templates, the reason is what
+//! keeps those groups from growing. Otherwise it is the *nearest miss*: the check that failed for the template which
+//! passed the most checks.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,8 @@ impl GroupSizer<'_, '_> {
             (Obstacle::Budget, _) => "was not tried, because too much else waits".to_owned(),
             (Obstacle::NoRoom, Some(shape)) => self.explain_lack_of_room(tasks, shape, at_maximum),
             (Obstacle::PoolLimit, Some(shape)) => at_limit_of(shape.role()),
-            // Without a shape, there is no agent to check and no role to name.
+            // Tasks have one shape for each role that they may run in. Without any, the planner tries no agent and
+            // reports its default obstacle, `PoolLimit`. There is then no pool to name.
             (Obstacle::PoolLimit | Obstacle::NoRoom, None) => at_limit_of(""),
         }
     }

@@ -29,8 +29,9 @@ pub(crate) mod reservations;
 
 /// Registers or reregisters the agent, and requires its inventory.
 ///
-/// The agent's queued commands are not renumbered here. `AdoptAgent` may be applied twice, and by the second time the
-/// agent may have confirmed some commands by their present numbers.
+/// The commands that are queued for an agent are numbered, and the agent may have seen the same numbers in the other
+/// cluster. Even so, they are not renumbered here: `AdoptAgent` may be applied twice, and by the second time the agent
+/// may have confirmed some commands by their present numbers.
 pub(crate) fn adopt_agent(state: &mut State, AdoptAgent(command): &AdoptAgent) -> ApplyResult {
     let mut result = if state.agents.contains_key(&command.agent) {
         reregister(state, command)
@@ -117,8 +118,8 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
         reservations::replace(state, &agent.id, reported);
     }
     for resources in &command.reservations_of_ended_tasks {
-        // An agent that stores no reservations reports those of its ended tasks. If they do not fit, they were released
-        // after the task ended, so the result is ignored.
+        // An agent that stores no reservations reports those that its ended tasks used, and this call creates them
+        // again in the state. If they do not fit, they were released after the task ended, so the result is ignored.
         reservations::try_make_room(state, &agent.id, resources);
     }
     ApplyResult::done(effects)
@@ -130,6 +131,7 @@ fn drop_queued_volume_destructions(state: &mut State, command: &PrepareInventory
     let Some(agent) = state.agent_mut(&command.agent) else {
         return;
     };
+    // First remove the commands that the agent has confirmed. Otherwise they would be renumbered and sent again.
     agent.confirm_commands_up_to(command.command_seq);
     let destroys = |order: &AgentCommand| matches!(order, AgentCommand::DestroyVolume { .. });
     if agent.outbox.values().any(destroys) {

@@ -3,6 +3,10 @@
 //! An agent's *epoch* identifies its checkpoint directory: an agent that loses it has a new epoch, and gets a
 //! new id. A silent agent first becomes *suspect*, and later *unreachable*, from which it may return. A task is *lost*
 //! when its agent will never report on it again; it is *completed* once it has no update left to acknowledge.
+//!
+//! The handlers return *effects*, which the leader carries out. `ReofferAgent` offers an agent's free resources to
+//! the waiting frameworks, also for the first time. `SendFailure` sends Mesos' FAILURE event, which informs all
+//! frameworks that an agent is lost.
 
 use std::sync::Arc;
 
@@ -41,6 +45,7 @@ pub(crate) fn register_as(
             Vec::new(),
         );
     }
+    // An agent's id is derived from the cluster's id, so no agent can register before the state has one.
     let Some(cluster) = state.cluster else {
         return Refusal::WrongCluster.into();
     };

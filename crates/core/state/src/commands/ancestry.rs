@@ -22,10 +22,12 @@ pub(crate) fn change_cluster(state: &mut State, command: ChangeCluster) -> Apply
         return Refusal::WrongCluster.into();
     }
     discard_offers(state);
+    // These digests of the state were reported by the masters of the former cluster, for positions in its log.
     state.state_hashes.clear();
     require_inventories(state);
     state.counters.generation += bounds::GENERATIONS_SKIPPED;
-    // From this level on, a leader may hold back what the backup orders, such as drains, until an operator releases it.
+    // A hold suspends an order from the backup, such as a drain, until an operator releases it. Clusters at older
+    // feature levels have no holds.
     let allows_holds = state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS;
     state.ancestors.push_back(Ancestor {
         cluster: command.from,
@@ -59,7 +61,8 @@ fn discard_offers(state: &mut State) {
 fn require_inventories(state: &mut State) {
     let agents: Vec<_> = state.agents.keys().cloned().collect();
     for id in agents {
-        // Pretending that the agent has used a higher number queues its commands again, except for the launches.
+        // The agent may have received commands after the backup, so it is treated like one that has reported a higher
+        // command number than the state knows. That drops its queued launches, and queues its other commands again.
         let higher_seq = state.agents.get(&id).map_or(0, |a| a.command_seq) + 1;
         outbox::renumber_if_agent_is_ahead(state, &id, higher_seq);
         if let Some(agent) = state.agent_mut(&id) {

@@ -1,9 +1,14 @@
-//! Handlers of the operator commands that take agents out of use: deactivate, drain, mark gone, and their reversal.
+//! Handlers of the commands that take agents out of use: deactivate, drain, evacuate, mark gone, and their reversal.
 //!
 //! - A *deactivated* agent is not offered; its tasks keep running.
 //! - A *drain* deactivates an agent and kills its tasks.
 //! - An *evacuation* empties an agent without kills: services move their instances away, and other tasks are awaited.
 //! - A *gone* agent is removed permanently.
+//!
+//! An evacuation has one of four causes. An operator requests `Evacuation::Drain`, which despite its name is not a
+//! drain in the sense above and kills nothing, or `Evacuation::Decommission`, which also marks the agent gone once it
+//! is empty. The leader requests `Evacuation::ScaleIn` when the agent's group shrinks, and `Evacuation::Maintenance`
+//! when its maintenance window is near.
 //!
 //! After a restore from a backup, an agent's *inventory*, the list of what it runs, is due; until it arrives the state
 //! may lack tasks of that agent. Those that are taken over from it are *adopted*.
@@ -144,6 +149,7 @@ pub(crate) fn mark_drained(state: &mut State, command: &AgentDrained) -> ApplyRe
         remove_as_gone(state, &command.agent, &mut effects);
         return ApplyResult::done(effects);
     }
+    // `AgentNotEmpty` is also the refusal for an empty agent that has no drain in progress.
     let Some(drain) = ongoing_drain(&agent) else {
         return Refusal::AgentNotEmpty(command.agent.clone()).into();
     };
@@ -156,16 +162,17 @@ pub(crate) fn mark_drained(state: &mut State, command: &AgentDrained) -> ApplyRe
     ApplyResult::done(effects)
 }
 
-/// Begins or ends an evacuation. `Drain` and `Decommission` come from an operator, and are refused while the agent's
-/// tasks are being killed. The leader itself asks for `ScaleIn` when the agent's group shrinks, and for `Maintenance`
-/// when its maintenance window is near.
+/// Begins an evacuation, or ends it if the command names none. An operator's request is refused while a drain is
+/// killing the agent's tasks.
 pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> ApplyResult {
-    use Evacuation::{Decommission, Drain, Maintenance, ScaleIn};
     let agent = match agent_unless_down(state, &command.agent) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    let is_by_operator = matches!(command.evacuation, Some(Drain | Decommission));
+    let is_by_operator = matches!(
+        command.evacuation,
+        Some(Evacuation::Drain | Evacuation::Decommission)
+    );
     if is_by_operator && agent.is_draining() {
         return Refusal::AgentDraining(command.agent.clone()).into();
     }
@@ -173,11 +180,11 @@ pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> Appl
         return ApplyResult::done(Vec::new());
     }
     let deactivated = match command.evacuation {
-        Some(Drain | Decommission | ScaleIn) => true,
+        Some(Evacuation::Drain | Evacuation::Decommission | Evacuation::ScaleIn) => true,
         // A cancelled scale-in reactivates the agent.
-        None if agent.evacuation == Some(ScaleIn) => false,
+        None if agent.evacuation == Some(Evacuation::ScaleIn) => false,
         // Frameworks of Mesos expect offers before a maintenance window, so that evacuation leaves this as it is.
-        Some(Maintenance) | None => agent.deactivated,
+        Some(Evacuation::Maintenance) | None => agent.deactivated,
     };
     let mut effects = Vec::new();
     if deactivated {
@@ -188,6 +195,7 @@ pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> Appl
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.deactivated = deactivated;
         agent.evacuation = command.evacuation;
+        // The evacuation replaces the record of an earlier drain, and the agent is notified that the drain is over.
         if agent.drain.is_some() {
             agent.drain = None;
             effects.push(Effect::SyncAgent {
@@ -200,15 +208,14 @@ pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> Appl
 
 /// An operator's evacuation replaces any other. The leader never overrides an operator, and ends only its own.
 fn may_change_evacuation(agent: &Agent, requested: Option<Evacuation>) -> bool {
-    use Evacuation::{Decommission, Drain, Maintenance, ScaleIn};
     match requested {
-        Some(Drain | Decommission) => true,
-        Some(ScaleIn) => !agent.deactivated,
-        Some(Maintenance) => agent.evacuation.is_none() && agent.drain.is_none(),
+        Some(Evacuation::Drain | Evacuation::Decommission) => true,
+        Some(Evacuation::ScaleIn) => !agent.deactivated,
+        Some(Evacuation::Maintenance) => agent.evacuation.is_none() && agent.drain.is_none(),
         None => match agent.evacuation {
-            Some(ScaleIn) => true,
-            Some(Maintenance) => agent.drain.is_none(),
-            Some(Drain | Decommission) | None => false,
+            Some(Evacuation::ScaleIn) => true,
+            Some(Evacuation::Maintenance) => agent.drain.is_none(),
+            Some(Evacuation::Drain | Evacuation::Decommission) | None => false,
         },
     }
 }

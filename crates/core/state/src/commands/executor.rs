@@ -241,6 +241,8 @@ pub(crate) fn resync(state: &mut State, command: &ResyncExecutors) -> ApplyResul
         checkpointed_seq,
         &mut effects,
     );
+    // `agent` is the record from before this command. Removals and adoptions change its executors, so the loop reads
+    // those from `state`.
     for reported in &command.executors {
         let is_known = state.agents.get(&command.agent).is_some_and(|a| {
             let existing = a.executors.get(&reported.key);
@@ -315,6 +317,8 @@ fn try_adopt(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
     if has_conflicting_ids || is_instance_unissued {
         return false;
     }
+    // `try_make_room` below has the final word on whether the executor fits, but it may change reservations. Below
+    // `FEATURE_LEVEL_ORPHANS` that is not allowed for an executor, which must then fit as things are.
     let fits_now = record
         .total
         .without_used(&record.allocated)

@@ -29,6 +29,7 @@ pub(crate) fn add(
     let mut filters = framework.filters.get(agent).cloned().unwrap_or_default();
     filters.retain(|f| f.until > now);
     if filters.len() == bounds::FILTERS_PER_AGENT_MAX {
+        // The oldest filter makes room for the new one.
         filters.remove(0);
     }
     filters.push(Filter {
@@ -43,29 +44,30 @@ pub(crate) fn add(
 /// for waiting apps and runs.
 pub(crate) fn expire(state: &mut State) -> ApplyResult {
     let now = state.now;
-    let mut n = 0;
-    let mut expired = Vec::new();
+    let mut n_removed = 0;
+    // A framework has one list of filters for each agent, so their two ids identify a list.
+    let mut lists_to_prune = Vec::new();
     for framework in state.frameworks.values() {
         for (agent, filters) in &framework.filters {
             if filters.iter().any(|filter| filter.until <= now) {
-                expired.push((framework.id.clone(), agent.clone()));
+                lists_to_prune.push((framework.id.clone(), agent.clone()));
             }
         }
     }
-    for (id, agent) in expired {
+    for (id, agent) in lists_to_prune {
         let Some(framework) = state.framework_mut(&id) else {
             continue;
         };
         let mut filters = framework.filters.remove(&agent).unwrap_or_default();
         let n_before = filters.len();
         filters.retain(|filter| filter.until > now);
-        n += (n_before - filters.len()) as u64;
+        n_removed += (n_before - filters.len()) as u64;
         if !filters.is_empty() {
             framework.filters.insert(agent, filters);
         }
     }
     let effects = super::claim::expire(state);
-    ApplyResult::ok(Outcome::Affected { n }, effects)
+    ApplyResult::ok(Outcome::Affected { n: n_removed }, effects)
 }
 
 #[cfg(test)]

@@ -65,8 +65,10 @@ pub(crate) fn subscribe(state: &mut State, command: &SubscribeFramework) -> Appl
     }
 }
 
-/// Makes sure that `id` is not issued again. The ids of this cluster contain a number from `counters.framework`. The
-/// counter has not passed the number of a new framework, nor one that was issued after a restored backup.
+/// Advances `counters.framework`, from which framework ids are numbered, so that `id` is not issued again.
+///
+/// This is needed in two cases: the id has just been issued to a new framework, or the cluster was restored from a
+/// backup that is older than the id.
 fn advance_counter_past(state: &mut State, id: &FrameworkId) -> Result<(), Refusal> {
     if let Some(number) = state.own_framework_number(id)
         && number >= state.counters.framework
@@ -310,7 +312,8 @@ pub(crate) fn expire(state: &mut State, command: &ExpireFramework) -> ApplyResul
         .map_or_else(Default::default, |t| t.began);
     match framework.phase {
         FrameworkPhase::Disconnected { since, deadline } => {
-            // The grace after a change of leader does not apply to a framework that disconnected in this term.
+            // Two waits must both be over: the framework's failover timeout, and the grace period in which frameworks
+            // find a new leader. A framework that disconnected in this term needs no such grace period.
             let is_grace_over =
                 since >= term_began || state.now >= term_began + bounds::RESUBSCRIBE_GRACE;
             let is_early = state.now < deadline;

@@ -4,6 +4,9 @@
 //! list of all its tasks, and `Agent::awaits_inventory` is set until that is applied. A long inventory takes several
 //! log entries: each lists all tasks but describes (`spec`) only some. A *generation* tells apart the launches of one
 //! task id.
+//!
+//! Some rules apply only from `FEATURE_LEVEL_ORPHANS` on. Below that feature level the cluster may have masters of
+//! older releases, which lack those rules, and all masters must reach the same state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,6 +43,7 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
         mark_unlisted_tasks_lost(state, &agent, listed, &mut effects);
         if let Some(agent) = state.agent_mut(&command.agent) {
             agent.awaits_inventory = command.continues_in_next_entry;
+            // The inventory shows that the agent is in contact, so it no longer counts as silent.
             agent.suspect_since = None;
             if !command.continues_in_next_entry {
                 // The complete inventory covers all reports that the agent has numbered so far.
@@ -156,6 +160,8 @@ fn reject_task(state: &mut State, agent: &AgentId, report: &TaskReport, effects:
     acknowledge_without_forwarding(state, agent, report, effects);
 }
 
+/// Whether the state has this launch of the task on this agent. A task that the agent is recorded to have lost does
+/// not count, because no further update may follow for it.
 fn is_known_on_agent(state: &State, agent: &AgentId, task: &InventoryTask) -> bool {
     let report = &task.report;
     let known = state.tasks.get(&report.task);

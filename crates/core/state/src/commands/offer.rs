@@ -91,7 +91,7 @@ fn is_still_valid(state: &State, plan: &OfferPlan, claimed: Option<&Resources>) 
 /// Whether a plan has nothing but shared resources, and the framework is offered some of them
 /// already. Those are always available: without this there would be another offer in every round.
 fn only_repeats_shared_resources(state: &State, plan: &OfferPlan) -> bool {
-    let of_framework = |offer: &Arc<Offer>| {
+    let repeats_offer = |offer: &Arc<Offer>| {
         offer.framework == plan.framework && offer.resources.shares_any(&plan.resources)
     };
     plan.resources.non_shared().is_empty()
@@ -99,7 +99,7 @@ fn only_repeats_shared_resources(state: &State, plan: &OfferPlan) -> bool {
             let offers = agent.offers.iter();
             offers
                 .filter_map(|id| state.offers.get(id))
-                .any(of_framework)
+                .any(repeats_offer)
         })
 }
 
@@ -176,6 +176,7 @@ fn rescind_selected(
         if !offer.is_some_and(|offer| is_selected(offer.deadline)) {
             continue;
         }
+        // Unlike `rescind_offer`, this also collects the offer's agent, whose resources are offered again below.
         if let Some(offer) = state.consume_offer(*id, Consumption::Rescinded) {
             effects.push(Effect::SendRescind {
                 framework: offer.framework.clone(),

@@ -82,7 +82,7 @@ fn apply_for_framework(
         capabilities: framework.spec.capabilities,
     };
     let conversion = conversion_of(operation, &requester, &agent.total)?;
-    let rest = cx
+    let unconsumed = cx
         .remaining
         .checked_sub(&conversion.consumed)
         .map_err(|shortage| {
@@ -99,8 +99,9 @@ fn apply_for_framework(
     convert_agent_resources(state, &agent, operation, &conversion)?;
     // Other frameworks may hold offers with the shared resources; these are rescinded, as in Mesos.
     rescind_offers_of_shared(state, &agent, &conversion.consumed, &mut cx.effects);
-    // The offers may contain a shared volume several times. Once it is consumed, no copy of it may remain.
-    cx.remaining = rest.filter(|entry| {
+    // The offers may contain several copies of a shared volume, so some may be left after the subtraction above. They
+    // are removed too; otherwise a later operation of this call could use a volume that was already consumed.
+    cx.remaining = unconsumed.filter(|entry| {
         let has_same_key = |consumed: &Resource| consumed.key == entry.key;
         let is_copy_of_consumed =
             entry.key.shared && conversion.consumed.entries().iter().any(has_same_key);
@@ -148,6 +149,9 @@ fn rescind_offers_of_shared(
 }
 
 /// Checks that feedback can be sent under the operation id that the framework gave.
+///
+/// Returns the key of the operation, but stores nothing. If the operation succeeds, `report_finished` builds the same
+/// key and stores the result under it.
 fn check_feedback(
     state: &State,
     framework: &FrameworkId,

@@ -11,6 +11,9 @@
 //!
 //! After a restore from a backup, an agent owes an *inventory*: a full description of all that it runs. While that is
 //! due, its reports and resyncs are not applied.
+//!
+//! Two ids expose stale messages. An agent's `epoch` identifies its checkpoint directory, and a task's `generation`
+//! distinguishes its launch from other launches with the same task id.
 
 use std::collections::BTreeSet;
 
@@ -57,24 +60,24 @@ pub(crate) fn apply_reports(state: &mut State, command: &ApplyReports) -> ApplyR
 /// Applies an agent's full list of tasks. A task that the masters placed there is gone if the agent checkpointed its
 /// launch and no longer lists it: it ended without a trace.
 pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
-    let agent = match agent_with_epoch(state, &command.agent, command.epoch) {
+    let agent_before_resync = match agent_with_epoch(state, &command.agent, command.epoch) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    if agent.awaits_inventory {
+    if agent_before_resync.awaits_inventory {
         return ApplyResult::ok(
             Outcome::ReportsApplied {
-                report_seq: agent.report_seq,
+                report_seq: agent_before_resync.report_seq,
             },
             Vec::new(),
         );
     }
     let mut effects = Vec::new();
     // After a restore, the agent may have seen higher command numbers than this state has given out. Numbering then
-    // continues from the agent's number, which is capped so that an absurd one cannot use up the range. The uses below
-    // need no cap: they only clamp or compare it.
-    let checkpointed_seq = command.command_seq.min(bounds::REPORTED_COMMAND_SEQ_MAX);
-    outbox::renumber_if_agent_is_ahead(state, &command.agent, checkpointed_seq);
+    // continues from the agent's number. That number is capped, because an absurd one would otherwise use up the range.
+    // The rest of this function can use the uncapped number, since it gives out no new numbers based on it.
+    let capped_command_seq = command.command_seq.min(bounds::REPORTED_COMMAND_SEQ_MAX);
+    outbox::renumber_if_agent_is_ahead(state, &command.agent, capped_command_seq);
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.confirm_commands_up_to(command.command_seq);
         agent.suspect_since = None;
@@ -85,7 +88,7 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
         listed_launches.insert((report.task.clone(), report.generation));
         apply_task_report(state, &command.agent, report, &mut effects);
     }
-    for key in &agent.tasks {
+    for key in &agent_before_resync.tasks {
         let Some(task) = state.tasks.get(key).cloned() else {
             continue;
         };

@@ -46,8 +46,8 @@ pub(crate) fn kill(state: &mut State, command: &KillTask) -> ApplyResult {
     }])
 }
 
-/// Marks a task as being killed, and records in `signal_at` when its signal is due. No command is queued for its agent:
-/// a later `kill` does that.
+/// Applies a `Withdrawal`, which is the first half of a delayed kill. It marks the task as being killed, and records in
+/// `signal_at` when its signal is due. No command is queued for its agent: a later `kill` does that.
 pub(crate) fn mark_for_delayed_kill(state: &mut State, command: &Withdrawal) {
     let signal_at = state.now() + command.delay;
     if let Some(task) = state.task_mut(&command.task)
@@ -62,7 +62,7 @@ pub(crate) fn mark_for_delayed_kill(state: &mut State, command: &Withdrawal) {
     }
 }
 
-/// Queues a kill of a task in its agent's command stream, if the agent exists. Pending kills per task are bounded; a
+/// Queues a kill of a task in its agent's outbox, if the agent exists. Pending kills per task are bounded; a
 /// further one replaces the last. Returns whether the kill was queued.
 pub(crate) fn queue_kill(
     state: &mut State,
@@ -107,8 +107,8 @@ fn is_kill_of(command: &AgentCommand, key: &TaskKey, launch: Generation) -> bool
     )
 }
 
-/// Removes an update from the head of its task's stream. If the update was terminal, the task is completed and its id
-/// may be reused.
+/// Clears the task's oldest unacknowledged status update, and passes the acknowledgement on to the agent, where any
+/// later updates wait. If the update was terminal, the task is completed and its id may be reused.
 pub(crate) fn acknowledge(state: &mut State, command: &AcknowledgeUpdate) -> ApplyResult {
     if !state.frameworks.contains_key(&command.task.framework) {
         return Refusal::FrameworkUnknown(command.task.framework.clone()).into();

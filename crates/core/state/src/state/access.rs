@@ -49,36 +49,40 @@ impl State {
     #[must_use]
     pub fn filtered(&self, visible: &impl Visibility) -> Self {
         let mut view = self.clone();
-        let frameworks = filter_values(&self.frameworks, |f| visible.framework(f));
+        let visible_frameworks =
+            filter_values(&self.frameworks, |framework| visible.framework(framework));
         view.tasks = filter_values(&self.tasks, |task| {
-            frameworks
+            visible_frameworks
                 .get(&task.key.framework)
-                .is_some_and(|f| visible.task(f, task, self.executor_of(task)))
+                .is_some_and(|framework| visible.task(framework, task, self.executor_of(task)))
         });
         view.offers = filter_values(&self.offers, |offer| {
-            frameworks.contains_key(&offer.framework)
+            visible_frameworks.contains_key(&offer.framework)
         });
         view.inverse_offers = filter_values(&self.inverse_offers, |offer| {
-            frameworks.contains_key(&offer.framework)
+            visible_frameworks.contains_key(&offer.framework)
         });
         view.operations = filter_values(&self.operations, |operation| {
-            frameworks.contains_key(&operation.key.framework)
+            visible_frameworks.contains_key(&operation.key.framework)
         });
         view.claims = filter_values(&self.claims, |claim| visible.role(&claim.role));
         view.role_configs = filter_values(&self.role_configs, |config| visible.role(&config.role));
         // A framework lists its tasks, so those lists are filtered too.
-        let with_visible_tasks = |f: &Framework| {
-            let mut copy = f.clone();
-            copy.tasks = view.tasks_of(f).map(|task| task.key.task.clone()).collect();
-            copy.completed_tasks = f
+        let with_visible_tasks = |framework: &Framework| {
+            let mut copy = framework.clone();
+            copy.tasks = view
+                .tasks_of(framework)
+                .map(|task| task.key.task.clone())
+                .collect();
+            copy.completed_tasks = framework
                 .completed_tasks
                 .iter()
-                .filter(|task| visible.task(f, task, self.executor_of(task)))
+                .filter(|task| visible.task(framework, task, self.executor_of(task)))
                 .cloned()
                 .collect();
             copy
         };
-        let completed = self
+        let completed_frameworks = self
             .completed_frameworks
             .iter()
             .filter(|ended| visible.framework(&ended.framework))
@@ -88,7 +92,7 @@ impl State {
             })
             .map(Arc::new)
             .collect();
-        let active = frameworks
+        let active_frameworks = visible_frameworks
             .values()
             .map(|framework| {
                 (
@@ -97,10 +101,11 @@ impl State {
                 )
             })
             .collect();
-        view.completed_frameworks = completed;
-        view.frameworks = active;
+        view.completed_frameworks = completed_frameworks;
+        view.frameworks = active_frameworks;
+        // Every agent stays visible, but loses its hidden tasks, executors and reservations.
         for (id, agent) in &self.agents {
-            let agent = filter_agent(agent, &frameworks, &view.tasks, visible);
+            let agent = filter_agent(agent, &visible_frameworks, &view.tasks, visible);
             view.agents.insert(id.clone(), Arc::new(agent));
         }
         view.indexes = super::indexes::Indexes::from_state(&view);
@@ -131,7 +136,7 @@ fn filter_agent(
     agent.executors = filter_values(&agent.executors, |executor| {
         visible_frameworks
             .get(&executor.key.framework)
-            .is_some_and(|f| visible.executor(f, executor))
+            .is_some_and(|framework| visible.executor(framework, executor))
     });
     hide_reservations(&mut agent, visible);
     agent

@@ -61,7 +61,9 @@ impl HeldDrain {
     /// The agent of this drain, unless an operator has reactivated, drained or removed it since.
     pub(super) fn agent_if_still_held<'a>(&self, state: &'a State) -> Option<&'a Agent> {
         let agent: &Agent = state.agent(&self.agent)?;
-        let is_still_held = agent.deactivated && Self::from_agent(agent).is_none();
+        // Holding a drain leaves the agent deactivated and without a drain, so any drain that it has now is a new one.
+        let has_new_drain = Self::from_agent(agent).is_some();
+        let is_still_held = agent.deactivated && !has_new_drain;
         if is_still_held { Some(agent) } else { None }
     }
 
@@ -70,8 +72,8 @@ impl HeldDrain {
     pub(super) fn release_command(&self, state: &State, mode: DrainRelease) -> Option<Command> {
         let agent_record = self.agent_if_still_held(state)?;
         let is_down = matches!(agent_record.phase, AgentPhase::Down { .. });
-        // The state reactivates an agent that is down for maintenance only if the agent has not
-        // reported its tasks since the restore, because that maintenance may be long over.
+        // An agent that is down for maintenance normally cannot be reactivated. The exception is an agent that has yet
+        // to send its inventory, the list of its tasks, after the restore: its maintenance may be long over.
         let can_be_reactivated = !is_down || agent_record.awaits_inventory;
         match mode {
             DrainRelease::Discard if can_be_reactivated => {

@@ -1,8 +1,9 @@
-//! The record of the last restore, and the phase that follows from it. The record is a stored format.
+//! The progress of a cluster that was restored from a backup: the document in which the leader records it, and the
+//! queries by which other modules learn whether they may act yet. The document is a stored format.
 //!
-//! A backup may be outdated, so a restored cluster waits until its agents have *reported*, that is,
-//! sent the inventory of what they run. Before that, the leader commits the *holds*, which suspend
-//! the backup's apps, drains and maintenance. An operator ends them with a *release*.
+//! A backup may be outdated, so the leader first *prepares* the cluster: it commits *holds*, which suspend the
+//! backup's apps, drains and maintenance until an operator runs `regency snapshot release`. The cluster then waits
+//! until its agents have *reported*, that is, sent the inventory of what they run.
 
 use regency_state::model::{Agent, RestoreKind};
 use regency_state::{DocumentWrite, State};
@@ -24,6 +25,7 @@ pub(super) struct RestoreRecord {
     pub(super) phase: RestorePhase,
 }
 
+/// The serialized form of `RestoreKind`.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "RestoreKind", rename_all = "snake_case")]
 enum StoredKind {
@@ -32,14 +34,15 @@ enum StoredKind {
     Recover,
 }
 
+/// The phases of a restored cluster, in the order in which it passes through them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum RestorePhase {
-    /// The holds are not all committed. If that fails, only a release ends this phase.
+    /// The leader has not committed all holds. If it fails to, only the operator's release ends this phase.
     Unprepared,
-    /// No agent has reported.
+    /// No holds remain to be committed, and the cluster waits for the first agent to report.
     Idle,
-    /// The agents of the backup are awaited since this time.
+    /// The cluster has been waiting since this time for the remaining agents of the backup to report.
     Reporting(ClusterTime),
     /// The wait is over, or the cluster was never restored.
     Active,
@@ -59,8 +62,8 @@ impl RestoreRecord {
         }
     }
 
-    /// The record of this cluster's restore. An unreadable one counts as none, and is reported as a
-    /// problem.
+    /// The record of this cluster's restore. An unreadable record is treated as missing here; the masters report
+    /// unreadable documents to operators separately.
     pub(super) fn current(state: &State) -> Option<Self> {
         let record: Self = document::decode(state.document(KEY)?).ok()?;
         (record.cluster == cluster_id(state)).then_some(record)
@@ -82,12 +85,14 @@ pub(super) fn phase(state: &State) -> RestorePhase {
     if let Some(record) = RestoreRecord::current(state) {
         return record.phase;
     }
-    // Holds can be committed only before the first report.
+    // `allows_holds` is true if the feature level at the time of the restore supported holds. Even then, the leader
+    // commits them only before the first agent reports.
     if parent.allows_holds && !has_any_agent_reported(state) {
         RestorePhase::Unprepared
     } else if awaited_agents(state).next().is_none() {
         RestorePhase::Active
     } else if has_any_agent_reported(state) {
+        // Without a record, the start of the wait is unknown, so the current time stands in for it.
         RestorePhase::Reporting(state.now())
     } else {
         RestorePhase::Idle
@@ -108,15 +113,18 @@ pub(super) fn awaited_agents(state: &State) -> impl Iterator<Item = &Agent> {
     })
 }
 
-/// Whether a restored cluster does not know yet what its agents run. That is always among the [`problems`](super::problems()).
+/// Whether a restored cluster does not know yet what its agents run. While this is true, operators see it in the list
+/// of [`problems`](super::problems()).
 #[must_use]
 pub fn awaits_agents(state: &State) -> bool {
     phase(state) != RestorePhase::Active
 }
 
-/// Whether no agent has found a restored cluster yet, so that it may be a copy for inspection.
+/// Whether no agent has reported to a restored cluster yet. Such a cluster may be a copy that was restored only to be
+/// inspected, beside the real cluster.
 #[must_use]
 pub fn awaits_first_agent(state: &State) -> bool {
+    // The phase alone is not enough: after the first report, the stored phase stays until a later entry changes it.
     matches!(phase(state), RestorePhase::Unprepared | RestorePhase::Idle)
         && !has_any_agent_reported(state)
 }
@@ -127,6 +135,8 @@ pub fn restored_at(state: &State) -> Option<ClusterTime> {
     if let Some(record) = RestoreRecord::current(state) {
         Some(record.at)
     } else if awaits_agents(state) {
+        // The time was not recorded. While the cluster waits for its agents, everything up to now counts as possibly
+        // outdated.
         Some(state.now())
     } else {
         None

@@ -1,10 +1,17 @@
-//! The commands that take a restored cluster from phase to phase.
+//! The commands that the leader commits to take a restored cluster from phase to phase.
 //!
-//! 1. `Unprepared`: the leader commits the *holds*, which suspend the backup's apps, drains and
-//!    maintenance because they may be outdated. An operator ends them with a *release*.
-//! 2. `Idle`: no agent has *reported* yet, that is, sent the inventory of what it runs.
+//! A backup may be outdated, so its apps, drains and maintenance schedule are suspended at first. Each such
+//! suspension is a *hold*, and an operator ends the holds with a *release*. An agent has *reported* once it has sent
+//! the inventory of what it runs. The phases are:
+//!
+//! 1. `Unprepared`: the leader commits the holds before it serves (`preparation`).
+//! 2. `Idle`: no agent has reported yet.
 //! 3. `Reporting`: the cluster waits for the reports of all registered agents.
-//! 4. `Active`: it launches and kills tasks again.
+//! 4. `Active`: the cluster launches and kills tasks again.
+//!
+//! After the preparation, the leader calls `next_step` periodically to advance the phase. There are two shortcuts to
+//! `Reporting`: a restore with `--no-hold` skips `Idle`, and a release that resumes the drains ends either of the
+//! first two phases.
 
 use regency_state::model::RestoreKind;
 use regency_state::{AtomicBatch, Command, DocumentWrite, State, WriteDocuments};
@@ -46,8 +53,11 @@ pub fn needs_preparation(state: &State) -> bool {
     phase(state) == RestorePhase::Unprepared && !has_any_agent_reported(state)
 }
 
-/// The log entries to commit in order, up to the first that fails. The next leader plans the rest again.
-/// `app_writes` hold or release the apps, as `kind` requires.
+/// The log entries that prepare a restored cluster. The leader commits them in order, and stops at the first that
+/// fails. If it loses leadership, the next leader plans the rest again.
+///
+/// `kind` is the operator's command that restored the cluster. The caller computes `app_writes` from it: they hold
+/// the apps after an ordinary restore, release them with `--no-hold`, and are empty after `regency recover`.
 #[must_use]
 pub fn preparation(
     state: &State,
@@ -79,7 +89,9 @@ pub fn preparation(
     commands
 }
 
-/// The log entry after a preparation that was refused. Agents may then be admitted, and all engines wait for a release.
+/// The log entry to commit after a preparation was refused. It stores the phase `Unprepared`, so that agents can be
+/// admitted while apps and jobs wait for a release. Otherwise the phase would be derived from the agents, and their
+/// reports would make the cluster active although holds are missing.
 #[must_use]
 pub fn abandon_preparation(state: &State, kind: RestoreKind) -> Command {
     write_command(vec![
@@ -87,10 +99,11 @@ pub fn abandon_preparation(state: &State, kind: RestoreKind) -> Command {
     ])
 }
 
-/// The log entry that is due at `now`, if any.
+/// The log entry that is due at `now`, if any: a change of phase, or else the end of holds that are no longer wanted.
 #[must_use]
 pub fn next_step(state: &State, now: ClusterTime) -> Option<Command> {
     let record = RestoreRecord::current(state)?;
+    // `HoldRelease` collects the content of the entry, even if the entry only changes the phase.
     let mut step = HoldRelease::default();
     if let Some(next) = next_phase(state, record.phase, now) {
         step.writes.push(record.write_with_phase(state, next));

@@ -4,8 +4,8 @@
 //! An *upstream* is a port of an app that a task connects to. `regency discovery` listens at the
 //! stable port and forwards to its *target*: that port of the app, or a virtual address (VIP).
 //!
-//! Tasks send passwords to such a port, so it keeps its target as long as a task or a stored version
-//! of a definition names it.
+//! A stable port keeps its target as long as a task or a stored version of a definition names it. Otherwise a task that
+//! still uses the port number could send its passwords to a different app.
 
 mod range;
 
@@ -23,7 +23,7 @@ use crate::document::{self, DocumentKind};
 use crate::store::{Owner, Store, has_free_slot};
 use crate::template::Upstreams;
 
-/// The kind of their documents.
+/// The kind of the documents that store the stable ports.
 pub const KIND: DocumentKind = DocumentKind::new::<PortRecord>(
     "discovery/port/",
     Store::StablePorts,
@@ -249,17 +249,18 @@ impl<'a> PortTable<'a> {
 }
 
 /// The role to which an upstream is tied while its app does not exist. An upstream that was bound `before` keeps its
-/// role, so that another team cannot take over the app's id. A new upstream gets `own_role`, if the ACLs give one.
+/// role, so that another team cannot take over the app's id. A new upstream gets `calling_role`: the role of the
+/// app or job that declares the upstream. That is `None` in a cluster without ACLs, where the role stays undecided.
 #[must_use]
 pub fn role_of_missing_app(
     state: &State,
     app: &str,
     before: Option<&BoundUpstreams>,
-    own_role: Option<&str>,
+    calling_role: Option<&str>,
 ) -> String {
     let earlier = before.and_then(|upstreams| upstreams.values().find(|it| it.app == app));
     let Some(upstream) = earlier else {
-        return own_role.unwrap_or(UNDECIDED_ROLE).to_owned();
+        return calling_role.unwrap_or(UNDECIDED_ROLE).to_owned();
     };
     match PortRecord::read(state, upstream.port) {
         Some(record) => record.role,

@@ -30,7 +30,7 @@ const LEGACY_TOTAL_LIMIT: StoreSize = StoreSize::new(
     DocumentLimits::FIRST.total_documents,
     DocumentLimits::FIRST.total_bytes,
 );
-/// A limit that principals share, such as the size of a store, is this many times as large as its reserve.
+/// Dividing a limit that principals share, such as the size of a store, by this number gives its reserve.
 const RESERVE_DIVISOR: usize = 4;
 
 /// A part of the documents with a capacity of its own.
@@ -48,18 +48,19 @@ pub enum Store {
     Scaling,
     /// Capacities, and the receipts of requests.
     Settings,
-    /// The table of stable ports, which their range bounds.
+    /// The table of stable ports, at which tasks reach other apps. It has one document for each port number in use.
     StablePorts,
 }
 
 /// The limits of one store in one state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
-    /// What any principal may fill.
+    /// The space that any principal may fill. Requests for apps leave a small part of it free, for recording the ends
+    /// of deployments.
     pub size: StoreSize,
     /// Further space, which all principals but the largest user may fill.
     pub reserve: StoreSize,
-    /// The use up to which stopping and removing are recorded.
+    /// Requests that stop or remove something are accepted until the store holds this much.
     pub removal_limit: StoreSize,
 }
 
@@ -101,11 +102,15 @@ impl Store {
         }
     }
 
-    /// Its part of the state's limit: the largest size, plus a quarter as its reserve and a quarter for removals.
+    /// The most space that the store can take in the state: its largest size, its reserve, and as much as the reserve
+    /// again for removals.
     #[must_use]
     pub const fn size_max_with_reserves(self) -> StoreSize {
+        let size_parts = RESERVE_DIVISOR;
+        let reserve_parts = 1;
+        let removal_parts = 1;
         self.size_max()
-            .fraction(RESERVE_DIVISOR + 2, RESERVE_DIVISOR)
+            .fraction(size_parts + reserve_parts + removal_parts, size_parts)
     }
 
     /// The limits of the store. A size that an operator has set overrides `size_from_flags`.
@@ -139,7 +144,9 @@ impl Store {
         Capacity {
             size,
             reserve: StoreSize::default(),
-            // Ordinary requests for apps stop at 30/32 of the size, so removals still find room.
+            // There is no reserve at this feature level, so the room for removals lies within the size. The services
+            // crate refuses ordinary requests above 30/32 of the size (see `check_store_capacity`). Removals may use
+            // another 1/32, and the rest is for recording the ends of deployments.
             removal_limit: size.fraction(31, 32),
         }
     }

@@ -1,5 +1,8 @@
 //! The use of a shared limit by principal, and the rules that keep one principal from taking all of it.
 //!
+//! Each stored document counts for an *owner*, the principal that wrote it. As a store fills up, owners first lose
+//! their *history*, such as old versions and finished runs, and later their writes are refused.
+//!
 //! For a store of documents with a size of 1000 bytes and a *reserve* of 250 more for all but its largest user:
 //!
 //! | total use | rule |
@@ -9,9 +12,9 @@
 //! | above 1062 (7/8 of the size, and 3/4 of the reserve) | all owners lose history |
 //! | above 1250 | nobody may write more |
 //!
-//! Apps and jobs stop writing somewhat earlier: with a `limit` of 940, the largest user stops at 940, and all at 1190.
-//!
-//! *History* is what is kept only for looking back, such as old versions and finished runs.
+//! The table assumes that a write may fill the whole size. The caller of `is_admitted` can pass a lower `limit`, to
+//! keep room for more important writes. Requests for apps and jobs pass 30/32 of the size, so in this example the
+//! largest user stops at about 940 bytes, and all others 250 bytes later.
 
 use std::collections::BTreeMap;
 use std::fmt;
