@@ -131,6 +131,8 @@ impl Endpoint {
 pub struct PublishedApp {
     /// Its id.
     pub id: String,
+    // A full DNS name consists of one of these names, the framework's name and the domain. The names are derived from
+    // the app's id; the examples below are those of the app `/shop/db`.
     /// Its names before that of the framework, such as `db.shop` and `db-shop`.
     pub dns_names: Vec<String>,
     /// Its part of Traefik's configuration.
@@ -161,6 +163,7 @@ pub struct RouteBackend {
     pub port_name: String,
     /// For instances of an earlier version that lack this name.
     pub port_index: u16,
+    // The URL scheme, such as `http`, with which Traefik calls the app's instances.
     /// Of its URLs; absent for TCP and UDP.
     pub scheme: Option<String>,
 }

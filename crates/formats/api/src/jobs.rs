@@ -13,6 +13,9 @@
 //! | `/ID/runs/RUN/stop`, `/retry`, `/release` | `POST` | [`Workflow`] |
 //!
 //! `RUN` may be [`LATEST`].
+//!
+//! A *run* is one execution of a job. It consists of an *array* of one or more numbered parts, its *indexes*. Each task
+//! that is launched for an index is an *attempt*. A *claim* is room that the planner keeps for a waiting run.
 
 use std::collections::BTreeMap;
 
@@ -386,6 +389,7 @@ pub struct AppliedJob {
     /// Whether its schedules are paused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
+    // Upstreams are the apps that the job connects to. There is one sentence for each that cannot be reached.
     /// Its upstreams that lead nowhere.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

@@ -35,6 +35,7 @@ pub struct ChangePlan {
     /// The instances that would be stopped.
     pub stops: usize,
     /// What comes before that, in order: `beforeDeploy`, and the pause at a canary.
+    // These are the steps that the deployment must pass before the `starts` and `stops` above.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gates: Vec<String>,
     /// The reason why it would not start now, such as a lack of room or a missing secret.
@@ -64,6 +65,8 @@ pub struct AppVersion {
     /// Its permanent number, from 1 at the creation of the app.
     pub number: u32,
     /// Absent if an earlier release has replaced it, or it had no instances.
+    // The outcome of a version is stored when the next version replaces it. Earlier releases of Regency did not store
+    // it.
     pub outcome: Option<VersionOutcome>,
     /// The principal that wrote it.
     pub author: Option<String>,

@@ -1,10 +1,13 @@
 //! Memory layouts of protobuf messages: struct sizes, and the fields that take more memory than bytes on the wire.
+//!
+//! This crate uses the layouts to estimate how much memory a request will take, before the request is decoded.
 
 /// The memory of a string or number in a list.
 const SCALAR_BYTES: usize = 32;
 /// Strings up to this length count as ordinary ids and names, whose copies are not counted.
 const SHORT_TEXT_BYTES_MAX: usize = 256;
-/// A string gets copied into commands, errors and events, where a control character is six bytes of JSON.
+/// The estimated bytes of memory for each byte of a long string. The string is copied several times, into commands,
+/// errors and events, and in a JSON copy one control character takes six bytes.
 pub(crate) const LONG_TEXT_FACTOR: usize = 16;
 
 /// The growth of a `Vec` (`RawVecInner::grow_amortized` in Rust's `alloc`).
@@ -66,6 +69,8 @@ impl Field {
     /// list that has just grown is half empty.
     pub(crate) fn value_bytes(&self, is_first: bool) -> usize {
         let size = match self.kind {
+            // A single string is already part of the size of its message's struct. Single numbers and byte strings need
+            // no such case, because a layout has only lists of them.
             Kind::Text if !self.is_repeated => 0,
             Kind::Number | Kind::Text | Kind::Bytes => SCALAR_BYTES,
             Kind::Message(layout) | Kind::MapEntry(layout) => layout.size,

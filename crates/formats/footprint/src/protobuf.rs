@@ -1,4 +1,8 @@
-//! Estimate of the decoded size of a binary protobuf message.
+//! An estimate of the memory that a binary protobuf message will take once it is decoded.
+//!
+//! A small request can decode to a very large value, so a server makes this estimate before it decodes one. The
+//! estimate walks over the encoded fields, and looks up their cost in a `Layout`, which describes the Rust struct of
+//! the message.
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 
@@ -6,8 +10,9 @@ use crate::layout::{Kind, Layout};
 
 /// prost decodes no deeper (`RECURSION_LIMIT`).
 const DEPTH_MAX: usize = 100;
-/// The most memory for one byte of any message. It is assumed for a malformed message: prost decodes a field that overruns its
-/// message before it fails (`merge_loop` in `src/encoding.rs`).
+/// The most memory that one byte of any message can decode to. This worst case is assumed for a malformed message,
+/// because counting stops at the defect while prost may go further: it decodes a field that overruns its message, and
+/// only then fails (`merge_loop` in its `src/encoding.rs`).
 const MALFORMED_FACTOR: usize = 1024;
 /// For each byte of a packed list: a number of eight bytes, in a `Vec` that doubles.
 const PACKED_FACTOR: usize = 16;
@@ -44,6 +49,7 @@ fn count_fields(
             continue;
         };
         let field = &layout.fields[position];
+        // In a layout with more than 128 fields, some share a bit. Otherwise the shift would overflow.
         let bit = 1 << (position % 128);
         let is_first = occurred_fields & bit == 0;
         *total += field.value_bytes(is_first);
@@ -51,6 +57,8 @@ fn count_fields(
         match field.kind {
             // Only a packed list of numbers has content.
             Kind::Number => *total += PACKED_FACTOR * content.len(),
+            // The decoded string itself is already counted. This adds the copies of a long string that are made later,
+            // in commands, errors and events.
             Kind::Text | Kind::Bytes => *total += field.copies_bytes(content.len()),
             Kind::Message(_) | Kind::MapEntry(_) if depth == DEPTH_MAX => return None,
             Kind::Message(inner) | Kind::MapEntry(inner) => {

@@ -69,8 +69,10 @@ impl Ability {
         Self::Members,
     ];
 
-    /// Abilities whose fields an agent ignores, as Mesos does without the isolator, unless its isolators were chosen
-    /// explicitly. This includes agents of the first release, which announce no abilities.
+    /// Abilities that an agent announces without enforcing them, if it was started without `--isolation`. It accepts
+    /// tasks that need them and ignores those settings, as Mesos does without the isolator.
+    ///
+    /// Agents of the first release ignore the same settings, but announce no abilities at all.
     pub const IGNORED_WITHOUT_ISOLATOR: [Self; 4] =
         [Self::Rlimits, Self::Capabilities, Self::Seccomp, Self::Ipc];
 
@@ -201,8 +203,8 @@ pub fn needed_by_executor(executor: &ExecutorInfo) -> BTreeSet<Ability> {
     if !has_image(container) && !container.volumes.is_empty() {
         needed.insert(Ability::Volumes);
     }
-    // No agent runs the default executor in an image: only its tasks run, in their own images. No agent has
-    // `ImageVolumes` either, so needing it refuses the executor, with a message that covers both cases.
+    // The default executor cannot run in an image; only its tasks can. This case has no ability of its own. It shares
+    // `ImageVolumes`, which no agent announces and whose error message names both cases, so the executor is refused.
     if has_image(container) && executor.r#type() == ExecutorType::Default {
         needed.insert(Ability::ImageVolumes);
     }
