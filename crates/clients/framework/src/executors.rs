@@ -1,4 +1,5 @@
-//! Calls of [`Framework`] about executors and operations.
+//! The calls with which a [`Framework`] kills a task with a grace period, shuts down an executor, and reconciles
+//! operations.
 
 use std::time::Duration;
 

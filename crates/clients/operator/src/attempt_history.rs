@@ -37,6 +37,8 @@ impl AttemptHistory {
         let denial = Denial::of(&delivery.result);
         let was_admitted = delivery.result.is_ok() && denial.is_none();
         self.may_be_done |= hedged.was_repeated;
+        // A second copy counts as a sign of a running master, because it is normally sent only after the client has
+        // found a newer leader or a master that responds faster.
         self.has_found_master |= hedged.was_repeated || delivery.was_redirected || was_admitted;
 
         if let Some(denial) = denial {

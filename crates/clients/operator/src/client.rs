@@ -218,6 +218,9 @@ impl OperatorClient {
     }
 
     /// Tries the masters that respond in turn. Returns the one that served the request, and the body of its response.
+    ///
+    /// The outer loop runs once for each round, and the inner loop once for each master. They end with a success, with
+    /// a final refusal, or when the retry timeout has passed at the end of a round.
     pub(crate) async fn send_until_answered(
         &self,
         method: &Method,
@@ -264,6 +267,8 @@ impl OperatorClient {
                     self.refuse_empty_read(request, &response.body)?;
                     return Ok((address, response.body));
                 }
+                // A request with a body may be a v1 call. Such a call gets a 404 in plain text for a missing agent or
+                // file, which would otherwise be mistaken for an unknown route.
                 if body.is_none() && is_unknown_route(&response) {
                     return Err(CallError::UnexpectedResponse(address));
                 }

@@ -1,14 +1,20 @@
-//! Limits of the wait for one master: what a request, a stream and an action do when it is silent or replaced.
+//! The ways in which the operator client stops waiting for a master that is silent, or was replaced as the leader.
 //!
-//! A frozen master accepts connections and never responds. Instead of waiting for a timeout, the client compares it
-//! with the other masters, and watches for a leader of a later term. It then hedges: it sends a second copy of the
-//! request elsewhere, and takes the first success.
+//! A frozen master accepts connections and never responds. Instead of waiting for a timeout, the client pings it and
+//! the other masters, and watches for a leader of a later term. The watch begins after `WATCH_DELAY`, by which time
+//! most requests are answered. What the client does next depends on the work:
+//!
+//! - [`OperatorClient::hedge`] is for a request that may be repeated. It sends a second copy elsewhere.
+//! - [`OperatorClient::cancel_if_master_silent`] gives up work that is tied to one master, such as reading a stream.
+//! - [`OperatorClient::cancel_if_leader_replaced`] gives up a request that must not be repeated.
 //!
 //! For example, a read goes to master 1, which is frozen. After `HEDGE_DELAY`, master 2 has responded to a ping and
 //! master 1 has not. The read is also sent to master 2, and later requests go there first.
 //!
-//! A *pinned* client must use only the addresses that it was given, and never hedges. The watch for a newer leader
-//! begins after `WATCH_DELAY`, by which time most requests are answered.
+//! If the client was given a single address that no master advertises, that address may be a load balancer. A ping to
+//! it can reach another master than the request did, so this case has additional rules.
+//!
+//! A *pinned* client must use only the addresses that it was given, and never sends a second copy.
 
 use std::future::pending;
 use std::pin::pin;
@@ -68,10 +74,13 @@ impl OperatorClient {
             other = Box::pin(self.wait_for_alternative(master, kind)) => other,
         };
         let mut second = Box::pin(send(other.clone()));
+        // Both copies are in flight. If the one that finishes earlier succeeds, its result is returned. If it fails,
+        // the remaining copy may get `RESPONSE_GRACE` to finish.
         let (source, result) = tokio::select! {
             biased;
             result = &mut first => {
-                // A failure of the original master is replaced by any result of the other one.
+                // The original master was already suspected, so any result of the other master is preferred to its
+                // failure.
                 if !is_success(&result)
                     && let Ok(later) = timeout(RESPONSE_GRACE, second).await
                 {
@@ -90,6 +99,7 @@ impl OperatorClient {
                     // The second copy may have been refused only because the first was carried out.
                     timeout(RESPONSE_GRACE, first).await.ok().filter(&is_success)
                 } else {
+                    // A read changes nothing, so the first copy cannot have caused this failure, and is not awaited.
                     None
                 };
                 match late_result {
@@ -150,17 +160,21 @@ impl OperatorClient {
         };
         tokio::select! {
             biased;
+            // A newer leader was elected.
             leader = newer => leader,
+            // Another master responds to a ping while `master` does not.
             other = self.cluster.wait_for_faster_master(master, HEDGE_DELAY), if may_use_other_master => other,
-            // The load balancer passes some requests to a silent master.
+            // The load balancer passes some requests to a silent master, so the leader is addressed directly.
             leader = self.cluster.wait_for_balancer_bypass(master), if may_be_load_balancer => leader,
+            // A master behind the load balancer reports a newer leader. The route is that leader's address if the
+            // client can reach it, and otherwise the load balancer's address.
             route = self.cluster.wait_for_newer_leader_via_balancer(master, term), if may_be_load_balancer => route,
-            // The same address again: the load balancer may choose another master.
+            // As a last resort, a read goes to the load balancer again, which may choose another master.
             () = sleep(SILENCE_MAX), if may_be_load_balancer && kind == RequestKind::Read => master.to_owned(),
         }
     }
 
-    /// Completes when `master` is silent while others respond. Later requests then go to one of those.
+    /// Waits until `master` is silent while other masters respond. Later requests then go to one of those.
     pub async fn silence(&self, master: &str) -> MasterSilent {
         let silence_max = self.tolerated_silence(master);
         let leader = self.cluster.leader();
@@ -217,7 +231,7 @@ impl OperatorClient {
                 .is_some_and(|preferred| preferred != master)
     }
 
-    /// Runs `work`, which waits for `master`, until [`Self::silence`].
+    /// Runs `work`, which waits for `master`, and cancels it if [`Self::silence`] finds that master silent.
     pub async fn cancel_if_master_silent<T>(
         &self,
         master: &str,

@@ -201,14 +201,17 @@ impl OperatorClient {
         }
     }
 
-    /// Finds the leader and sends it the request, until that succeeds, is refused, or `leader_timeout` has
-    /// passed.
+    /// Finds the leader and sends it the request, until that succeeds, is refused, or `leader_timeout` has passed.
+    ///
+    /// Each iteration chooses a master, makes one attempt there, and then decides whether to return or to try again.
     async fn send_to_leader(&self, request: Request<'_>) -> Result<Value, MembersError> {
         let request = &request.wait_for_rate_limit();
         let is_transfer = request.path() == routes::MEMBERS_TRANSFER_LEADER;
         let start = Instant::now();
+        // The address to which the previous attempt was redirected. It replaces the next search for the leader.
         let mut redirect: Option<String> = None;
-        // The reason, once any attempt may have made the change.
+        // Set, with the reason, once an attempt may have made the change. It is never cleared, because the failure of a
+        // later attempt does not prove that the earlier one had no effect.
         let mut unknown_outcome: Option<String> = None;
         loop {
             let search = match redirect.take() {
@@ -245,6 +248,7 @@ impl OperatorClient {
                 }
                 LeaderSearch::NoResponse(reason) => Ok(AttemptOutcome::NotApplied(reason)),
             };
+            // Return a final result, or keep the reason for the retry, which is reported if the time runs out.
             let reason = match attempt {
                 Ok(AttemptOutcome::Succeeded(body)) => return Ok(body),
                 // The member was removed by an attempt whose response was lost.
@@ -377,9 +381,11 @@ impl OperatorClient {
         if status.leads() || self.is_for_peer() {
             return LeaderSearch::Leader(address);
         }
-        // The master that responded does not lead. Wait briefly for any other to report that it does.
-        let any = Leader::default();
-        if let Ok(leader) = timeout(READ_TIMEOUT, self.cluster.newer_leader(&any)).await {
+        // The master that responded does not lead. Wait briefly for any other to report that it does. The default
+        // `Leader` has the term 0, so every real leader counts as newer.
+        let no_known_leader = Leader::default();
+        if let Ok(leader) = timeout(READ_TIMEOUT, self.cluster.newer_leader(&no_known_leader)).await
+        {
             self.prefer(&leader.address);
             return LeaderSearch::Leader(leader.address);
         }

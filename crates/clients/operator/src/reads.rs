@@ -81,6 +81,7 @@ impl OperatorClient {
             .first_response(&self.candidates(), STATUS_TIMEOUT)
             .await;
         let probe = probe.ok_or_else(|| self.no_response(NO_MASTER.to_owned()))?;
+        // If no master returned a status, the probe holds the most useful failure, which may be a failure to connect.
         if probe.has_response() {
             self.prefer(&probe.address);
         }
@@ -119,7 +120,8 @@ impl OperatorClient {
     /// The addresses of the members, never those of a peer cluster; none if their status cannot be read.
     ///
     /// # Errors
-    /// Only when TLS does not fit: a caller that may not read the status may still be allowed other requests.
+    /// Only when the master requires TLS and the client does not use it, or the TLS handshake fails. Other denials are
+    /// ignored, because a caller that may not read the status may still be allowed other requests.
     pub async fn member_addresses(&self) -> Result<Vec<String>, Denied> {
         match self.home_status().await {
             Ok(status) => Ok(status

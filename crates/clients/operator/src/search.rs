@@ -47,18 +47,20 @@ impl MasterSearch<'_> {
         Some(master)
     }
 
-    /// Returns the preferred master, which responded last, or else the first remaining one that responds.
+    /// Returns the preferred master, which responded last, or else the first remaining one that responds. If none
+    /// responds, it records the reason in `failure` and clears the client's preference.
     async fn find(&mut self) -> Option<String> {
         let cluster = &self.client.cluster;
         let is_first_attempt = self.is_first_attempt;
         self.is_first_attempt = false;
         if is_first_attempt && let Some(master) = self.client.preferred() {
+            // A read is safe to send without a check. Before a write, a ping must show that the master is not frozen.
             if self.kind == RequestKind::Read
                 || timeout(HEDGE_DELAY, cluster.ping(&master)).await == Ok(true)
             {
                 return Some(master);
             }
-            // The preferred master did not answer the ping, so it moves to the end.
+            // The preferred master did not answer the ping, so it moves to the end (`true` sorts after `false`).
             self.remaining.sort_by_key(|address| *address == master);
         }
         let limit = if is_first_attempt {

@@ -163,6 +163,7 @@ impl Access {
             if is_changed {
                 // The ACLs must still know a removed peer, whose callers may have open streams, apps or jobs.
                 let ever_listed = &policy.peers.ever_listed | &listed;
+                // Only the peers change, so the current policy is also the source of the credentials, tokens and ACLs.
                 *policy = Arc::new(policy.next_revision(
                     policy,
                     PeerNames {
@@ -227,7 +228,10 @@ impl Access {
     }
 
     /// Sets the caller's principal from the request's token or password, unless its certificate or peer cluster takes
-    /// precedence. An invalid credential clears the principal. Returns the reason if an issued token was rejected.
+    /// precedence. An invalid credential clears the principal.
+    ///
+    /// Success shows only in `caller.principal`. The return value is a detail for the error message: the reason why an
+    /// issued token was rejected, and `None` in every other case.
     async fn apply_credential(&self, head: &Parts, caller: &mut Caller) -> Option<String> {
         let credential = Credential::from_headers(&head.headers, &caller.policy)?;
         if !self.decides_principal(&credential, caller) {

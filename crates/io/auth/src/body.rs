@@ -160,11 +160,14 @@ async fn reserve_capacity(
     {
         caller.authorize_any(actions)?;
     }
+    // The buffer grows by doubling, as a `Vec` does, up to the longest body that the route allows.
     let capacity = length.max(2 * bytes.capacity()).min(rule.bytes_max);
-    // Every footprint is at least twice the body. Reserve that now, or requests that hold half of their memory would
-    // wait for each other.
-    // The doubling is capped at the limit of one request, but `length` is not, so a body above that limit fails.
-    let reserved_bytes = (2 * capacity).min(reservation.bytes_max()).max(length);
+    // Every footprint is at least twice the body, so that much is reserved now. Otherwise requests that each hold half
+    // of the memory they need would wait for each other.
+    let expected_footprint = 2 * capacity;
+    let memory_per_request_max = reservation.bytes_max();
+    // The estimate alone must not fail the request, so it is capped. If the body itself exceeds the cap, `grow_to` fails.
+    let reserved_bytes = expected_footprint.min(memory_per_request_max).max(length);
     reservation.grow_to(reserved_bytes, MEMORY_WAIT).await?;
     bytes.reserve_exact(capacity - bytes.len());
     Ok(())

@@ -187,8 +187,8 @@ impl Caller {
         self.policy.revision
     }
 
-    /// Completes when credentials or ACLs have changed since the request came. A stream should end then, so that its
-    /// client is checked again.
+    /// Completes when the policy has changed since the request came, or when the caller's issued token expires or is
+    /// revoked. A stream should end then, so that its client is checked again.
     pub async fn policy_changed(mut self) {
         self.revalidate_after_change().await;
     }
@@ -197,8 +197,9 @@ impl Caller {
     /// issued token expires or is revoked first, returns `false` at that time.
     async fn revalidate_after_change(&mut self) -> bool {
         let changed = self.access.wait_for_policy_after(self.revision());
-        let token_store = self.access.0.issued.get();
-        if let (Some(digest), Some(store)) = (self.issued_token(), token_store) {
+        // The store is present only if this process accepts issued tokens (`Access::accept_tokens`).
+        let issued_token_store = self.access.0.issued.get();
+        if let (Some(digest), Some(store)) = (self.issued_token(), issued_token_store) {
             tokio::select! {
             () = changed => {}
             () = Box::pin(store.wait_until_invalid(digest)) => return false,
@@ -270,9 +271,10 @@ impl Caller {
     fn record_refusal(&self, action: Action, object: Option<&str>) {
         let refusals = &self.access.0.refusals;
         let enforced = self.access.is_in_enforce_mode();
+        let acl_list_name = action.list();
         refusals.record(
             self.principal(),
-            action.list(),
+            acl_list_name,
             object.unwrap_or_default(),
             enforced,
         );

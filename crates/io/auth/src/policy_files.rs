@@ -27,7 +27,9 @@ pub(crate) struct Policy {
     pub(crate) acls_digest: Option<u64>,
     /// The names of the peer clusters, which do not come from the policy files.
     pub(crate) peers: crate::peer::PeerNames,
-    /// Number of changes so far.
+    /// The number of changes to this copy of the policy. There are two copies, which count separately. The one in
+    /// `PolicyFiles` counts loads, so that a poll can detect a change. The one that requests use is replaced through
+    /// `next_revision`, after a reload or a change of the peers.
     pub(crate) revision: u64,
 }
 

@@ -72,7 +72,9 @@ impl DiskWatch {
         self.is_waiting_for_space.load(Ordering::Acquire)
     }
 
-    /// A number that changes when a group is done; 0 while there is none.
+    /// Returns a progress marker, which changes whenever a group of writes or a part of one is done. A caller that
+    /// reads the same nonzero value twice knows that the writer has made no progress in between. The value is 0 while
+    /// the writer is idle or waits for free space.
     #[must_use]
     pub fn mark(&self) -> u64 {
         if self.is_waiting_for_space() {

@@ -84,9 +84,13 @@ pub(crate) struct SledEngine {
     file: File,
     preallocation: Preallocation,
     watch: Arc<DiskWatch>,
+
     /// The writes that the next sync makes durable, in order. A key without a value is removed.
     step: Vec<(IVec, Option<IVec>)>,
     step_bytes: usize,
+    /// Whether something was put into the step since the last sync.
+    has_unsynced_writes: bool,
+
     /// The value into which small entries are being packed.
     packed_value: Vec<u8>,
     /// The total size of the entries in `packed_value`.
@@ -95,19 +99,21 @@ pub(crate) struct SledEngine {
     packed_first_index: u64,
     /// The running checksum after the last entry.
     chain: ChecksumChain,
+
     /// The commit position still to be written.
     unwritten_commit: Option<Position>,
     committed_written_at: Option<Instant>,
-    /// Whether something was put into the step since the last sync.
-    has_unsynced_writes: bool,
-    /// The keys in `garbage_start..garbage_end` are purged; `tidy` deletes those that still exist.
-    garbage_end: u64,
+
+    /// The entries with an index in `garbage_start..garbage_end` are purged, but their keys may still be in the
+    /// database. `tidy` deletes them gradually.
     garbage_start: u64,
+    garbage_end: u64,
     /// Index of the first entry after the purge marker.
     first_live_index: u64,
     /// Sizes of the entries after the purge marker, and their sum.
     entry_sizes: VecDeque<u32>,
     live_bytes: u64,
+
     /// The directory of the log, and which of the databases in it this is.
     dir: PathBuf,
     db_number: u64,
@@ -151,15 +157,15 @@ impl SledEngine {
             watch: Arc::default(),
             step: Vec::new(),
             step_bytes: 0,
+            has_unsynced_writes: false,
             packed_value: Vec::with_capacity(PIECE_BYTES_MAX),
             packed_bytes: 0,
             packed_first_index: 0,
             chain: ChecksumChain::START,
             unwritten_commit: None,
             committed_written_at: None,
-            has_unsynced_writes: false,
-            garbage_end: 0,
             garbage_start: 0,
+            garbage_end: 0,
             first_live_index: 0,
             entry_sizes: VecDeque::new(),
             live_bytes: 0,
@@ -175,7 +181,7 @@ impl SledEngine {
         self.first_live_index + self.entry_sizes.len() as u64
     }
 
-    /// Accounts for a removed entry of this size.
+    /// Subtracts the size of a removed entry from `live_bytes`. `size` is the result of a pop from `entry_sizes`.
     fn subtract_live_bytes(&mut self, size: Option<u32>) {
         self.live_bytes -= size.map_or(0, u64::from);
     }
@@ -297,8 +303,11 @@ impl SledEngine {
         Ok(())
     }
 
-    /// Ends a truncation whose later values are already removed. If the last value packs the entries 5 to 9 and `index`
-    /// is 8, it is overwritten with 5 to 7. The running checksum goes back to that after the last remaining entry.
+    /// Completes the removal of the entries from `index` on. The caller has removed all values that begin at or after
+    /// `index`, but the value that is now the last may still contain such entries. For example, if it packs the entries
+    /// 5 to 9 and `index` is 8, it is overwritten with 5 to 7.
+    ///
+    /// Also resets the running checksum to what it was after the last remaining entry.
     fn truncate_last_value(&mut self, index: u64) -> io::Result<()> {
         let from = first_index_in_value(&self.db, index)?;
         let mut last_value = EntryCursor::starting_at(&self.db, from)?;
@@ -312,6 +321,8 @@ impl SledEngine {
         self.chain = last_value
             .chain_before_value()
             .unwrap_or(ChecksumChain::START);
+        // `remaining` holds either small entries of one packed value, or a single large entry. The size distinguishes
+        // them: packed entries never exceed `PIECE_BYTES_MAX` together, and a large entry always does.
         let is_packed =
             remaining.iter().map(Record::encoded_bytes).sum::<usize>() <= PIECE_BYTES_MAX;
         if is_packed {

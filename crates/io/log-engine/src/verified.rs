@@ -13,7 +13,7 @@
 //! The *purge marker* is the position of the last entry that was removed from the front of the log.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -42,8 +42,8 @@ pub(crate) struct VerifiedEngine<E: LogEngine> {
 }
 
 impl<E: LogEngine> VerifiedEngine<E> {
-    /// Compares what `engine` recovered with the metadata file in `dir`. Creates that file for an older log that has
-    /// none.
+    /// Compares what `engine` recovered with the metadata file in `dir`, which is a subdirectory of the log's
+    /// directory. Creates that file for an older log that has none.
     pub(crate) fn open(
         dir: &Path,
         engine: E,
@@ -65,7 +65,8 @@ impl<E: LogEngine> VerifiedEngine<E> {
         };
         let (file, saved_meta) = match MetaFile::open(dir)? {
             Some((file, recorded)) => {
-                check_nothing_lost(dir.parent().unwrap_or(dir), &engine, &recorded, recovered)?;
+                let log_dir = dir.parent().unwrap_or(dir);
+                check_nothing_lost(log_dir, &engine, &recorded, recovered)?;
                 (file, recorded)
             }
             None => {
@@ -85,15 +86,14 @@ impl<E: LogEngine> VerifiedEngine<E> {
             is_tail_hint_outdated: false,
             has_failed: false,
         };
-        let path = || -> PathBuf { dir.to_path_buf() };
         // Recovered data may be only in the page cache, so sync it before recording it as durable.
         verified
             .engine
             .sync()
-            .map_err(EngineError::io("sync", path()))?;
+            .map_err(EngineError::io("sync", dir))?;
         verified
             .save_meta()
-            .map_err(EngineError::io("write", path()))?;
+            .map_err(EngineError::io("write", dir))?;
         Ok(verified)
     }
 
@@ -243,7 +243,7 @@ impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
                 .meta
                 .durable
                 .filter(|durable| durable.at.index > at.index);
-            // Save only now that the engine has what the metadata records.
+            // The engine's `purge_upto` has made the purge and all earlier writes durable, so no further sync is needed.
             this.save_meta()
         })
     }

@@ -18,8 +18,8 @@ use crate::metrics::{
 
 /// A connection that waited longer may have been given up; agents of releases 0.1 and 0.2 do so after 2 s.
 const LATE_AFTER: Duration = Duration::from_secs(1);
-/// A connection that waited longer is dropped even if it is still open. Only a new agent waits so long, and it connects
-/// again.
+/// A connection that waited longer is dropped even if it is still open. Only an agent that registers for the first time
+/// waits so long, and it connects again.
 const DROP_AFTER: Duration = Duration::from_secs(10);
 /// Minimum interval between warnings that the port is nearly full.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -38,8 +38,8 @@ pub struct AgentPort {
 }
 
 impl AgentPort {
-    /// At most `handshakes_max` TLS handshakes run at the same time, and `connections_max` connections are open. An
-    /// HTTP/2 connection is closed after `handshake_timeout` without an attachment.
+    /// At most `handshakes_max` TLS handshakes run at the same time, and at most `connections_max` connections are
+    /// open. An HTTP/2 connection is closed when it has had no open call for `handshake_timeout`.
     #[must_use]
     pub fn new(
         handshakes_max: usize,
@@ -129,6 +129,7 @@ impl ConnectionQueue {
             self.record_drop("abandoned");
         }
         let agent_port_permit = match self.port.clone() {
+            // The limit of connections is this port's share of the process's limit of open files.
             Some(port) if port.is_full() => return self.record_drop("open_files"),
             Some(port) => Some(self.issue_permit(port)),
             None => None,

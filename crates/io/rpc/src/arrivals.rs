@@ -1,7 +1,13 @@
 //! Two wrappers of gRPC bodies, which detect a stalled peer.
 //!
-//! `Arrivals` counts the bytes that arrived, to tell a slow peer from a silent one while a large message is incomplete.
-//! `BodyWithDeadline` limits the wait for the first message on the port for masters, which names the caller.
+//! tonic gives a handler only complete messages, so a peer that sends a large message slowly looks like a silent one.
+//! `Arrivals` counts the bytes as they arrive, which lets the handler distinguish the two.
+//!
+//! On the port on which masters call each other, the first message of a call identifies the caller. `BodyWithDeadline`
+//! fails the call if the *opening* is late: the first message, or its first `OPENING_BYTES_MAX` bytes if it is longer.
+//!
+//! The module `message_budget`, which limits the memory for incoming messages, has a separate deadline for large
+//! messages. It omits that deadline if the handler watches the peer's progress through `Arrivals`.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -22,10 +28,10 @@ use crate::AgentChannel;
 use crate::message_budget::HEADER_BYTES;
 use crate::metrics::MESSAGES_REFUSED;
 
-/// Time for the first message of a call.
+/// The time within which the opening of a call must arrive.
 pub(crate) const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout of the first message covers at most this many bytes. The memory budget has a deadline for larger
-/// messages.
+/// The number of bytes of a call's first message that must arrive within `FIRST_MESSAGE_TIMEOUT`. The rest of a longer
+/// message falls under the deadline in `message_budget`.
 pub const OPENING_BYTES_MAX: usize = 16 << 10;
 
 /// The number of bytes of a request or response that have been read, including those of an incomplete message.
@@ -35,7 +41,7 @@ pub struct Arrivals(Arc<ArrivalCount>);
 #[derive(Debug, Default)]
 struct ArrivalCount {
     bytes: AtomicUsize,
-    /// Whether [`Arrivals::read_with_progress`] was called. The memory budget then sets no deadline for large messages.
+    /// Whether the handler watches this count, which it does from its first call of [`Arrivals::read_with_progress`].
     is_observed: AtomicBool,
 }
 
@@ -74,8 +80,11 @@ impl Arrivals {
         }))
     }
 
-    /// Awaits `reading`, which reads a message of that call. Calls `on_progress` whenever bytes arrive that do not
-    /// complete it. Only for an admitted peer: from now on its messages have no deadline.
+    /// Awaits `reading`, which must read a message from the body whose bytes are counted here. Calls `on_progress`
+    /// whenever bytes arrive that do not complete the message.
+    ///
+    /// From now on, large messages in this body have no deadline. So use this only after the peer has been identified
+    /// and accepted; otherwise any client could hold memory with a message that it never completes.
     pub async fn read_with_progress<T>(
         &self,
         reading: impl Future<Output = T>,
@@ -95,16 +104,7 @@ impl Arrivals {
     }
 }
 
-/// A request body that fails unless its first message, or the first 16 KiB of that message, arrives by `deadline`.
-struct BodyWithDeadline {
-    body: Body,
-    arrivals: Arrivals,
-    /// The header of the first message, as far as it has arrived.
-    header: Vec<u8>,
-    deadline: Instant,
-}
-
-/// Adds [`Arrivals`] to a request, and fails its body unless the first message arrives within `timeout`.
+/// Adds [`Arrivals`] to a request, and fails its body unless the opening arrives within `timeout`.
 pub(crate) fn with_first_message_deadline(
     request: Request<Body>,
     timeout: Duration,
@@ -125,8 +125,17 @@ pub(crate) fn with_first_message_deadline(
     })
 }
 
+/// A request body that fails unless its opening arrives by `deadline`.
+struct BodyWithDeadline {
+    body: Body,
+    arrivals: Arrivals,
+    /// The header of the first message, as far as it has arrived.
+    header: Vec<u8>,
+    deadline: Instant,
+}
+
 impl BodyWithDeadline {
-    fn has_first_message_arrived(&self) -> bool {
+    fn has_opening_arrived(&self) -> bool {
         let Some([_compression_flag, length @ ..]) = self.header.first_chunk::<HEADER_BYTES>()
         else {
             return false;
@@ -136,7 +145,7 @@ impl BodyWithDeadline {
     }
 
     async fn next_frame(&mut self) -> Result<Option<Frame<Bytes>>, Status> {
-        let frame = if self.has_first_message_arrived() {
+        let frame = if self.has_opening_arrived() {
             self.body.frame().await
         } else {
             let in_time = timeout_at(self.deadline, self.body.frame()).await;

@@ -1,10 +1,12 @@
-//! The master's end of an agent's call, on either transport.
+//! The master's end of the gRPC call with which an agent attaches: it decodes the agent's messages and encodes the
+//! master's.
 //!
-//! tonic's generated server keeps a buffer in each direction that grows to the largest burst and never shrinks (`buf` in
-//! its `src/codec/decode.rs` and `encode.rs`). A leader has one call for every agent, so this server keeps none.
+//! An agent *attaches* with one long call that streams messages in both directions. The call runs either over HTTP/2 or
+//! over a *direct* connection, which carries only this call (module `direct`).
 //!
-//! An agent *attaches* with one long gRPC call that streams messages in both directions. Its transport is HTTP/2, or
-//! a *direct* connection, which carries only this call (module `direct`).
+//! This server is written by hand to save memory, because a leader has one call for every agent. The server that tonic
+//! generates keeps a buffer in each direction that grows to the largest burst and never shrinks (`buf` in its
+//! `src/codec/decode.rs` and `encode.rs`).
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -44,11 +46,13 @@ pub struct AgentMessages {
     body: Body,
     /// The bytes that were received and are not decoded yet.
     unread: Bytes,
+    /// The number of bytes received so far, including those of an incomplete message.
     arrivals: Arrivals,
     /// The counter of open calls on its HTTP/2 connection. This call is counted from its first message on.
-    calls: Option<OpenCalls>,
+    open_calls: Option<OpenCalls>,
     /// Keeps the HTTP/2 connection open once the first message has arrived.
-    _call: Option<CallGuard>,
+    _call_guard: Option<CallGuard>,
+    /// The async task in which these messages are to be read; see [`Self::take_task`].
     task: CallTask,
 }
 
@@ -56,9 +60,12 @@ impl AgentMessages {
     /// Takes the body, and the handles that the server has put among the request's extensions, each by its type.
     fn new(mut request: Request<Body>) -> Self {
         Self {
-            arrivals: request.extensions_mut().remove().unwrap_or_default(),
-            calls: request.extensions_mut().remove(),
-            _call: None,
+            arrivals: request
+                .extensions_mut()
+                .remove::<Arrivals>()
+                .unwrap_or_default(),
+            open_calls: request.extensions_mut().remove::<OpenCalls>(),
+            _call_guard: None,
             task: CallTask(request.extensions_mut().remove()),
             body: request.into_body(),
             unread: Bytes::new(),
@@ -91,7 +98,7 @@ impl AgentMessages {
             return Err(Status::deadline_exceeded("the first message is late"));
         };
         if matches!(message, Ok(Some(_))) {
-            self._call = self.calls.take().map(OpenCalls::begin_call);
+            self._call_guard = self.open_calls.take().map(OpenCalls::begin_call);
         }
         message
     }

@@ -127,7 +127,15 @@ fn start_client_call(stream: Stream, request: Body) -> Response<Body> {
     grpc_response(data.map_err(|error| Status::from_error(error.into())))
 }
 
-/// The server's side of a call, from its preface on. Session and response are dropped as soon as the client has left.
+/// Serves the one call of a direct connection on the master.
+///
+/// After the exchange of prefaces, two futures run until either of them ends:
+///
+/// - `receiving` passes the agent's bytes to `service`, as the body of the request.
+/// - `sending` calls `service`, which provides the response and a *session*: the future that handles the agent's
+///   messages. It then runs that session while it writes the response.
+///
+/// So the session and the response are dropped as soon as the agent has closed the connection.
 pub(crate) async fn serve<S>(
     stream: Box<impl AsyncRead + AsyncWrite + Unpin>,
     transport: Transport,
@@ -147,6 +155,7 @@ where
     }
     writer.write_all(PREFACE).await?;
     writer.flush().await?;
+
     let (mut chunks, received) = mpsc::channel(0);
     let receiving = async {
         while let Some(chunk) = read_chunk(&mut reader).await? {
@@ -157,7 +166,7 @@ where
     };
     // Boxed, so that the memory of this future is freed once the service has responded, and not with the connection.
     let calling_service = Box::pin(async {
-        // The service leaves the future that handles the call's messages here, so that it runs in this task.
+        // The service puts the session into this slot, so that the session runs in the task of the connection.
         let session = SessionSlot::default();
         let request = Request::post(ATTACH_PATH)
             .extension(transport)

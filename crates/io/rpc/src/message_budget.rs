@@ -47,6 +47,7 @@ struct BudgetedBody {
     small_bytes_ahead: usize,
     /// Whether this is an agent's call.
     is_agent_call: bool,
+    /// The count of this request's received bytes, which its handler may watch to detect a silent peer.
     arrivals: Arrivals,
 }
 
@@ -84,6 +85,7 @@ pub(crate) fn with_memory_budget(
 impl BudgetedBody {
     /// The next piece of the body: bytes of small messages, or one whole large message.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        // tonic reads on only after it has decoded the previous message, so the reservation for that message ends here.
         self.reservation.release();
         loop {
             if let Some(bytes) = self.take_bytes_of_small_messages() {
@@ -153,8 +155,8 @@ impl BudgetedBody {
         Ok(message)
     }
 
-    /// Whether the call's handler notices a silent peer itself, so that a slow message needs no deadline here. That of
-    /// agents does, and so does any that reads with `Arrivals::read_with_progress`.
+    /// Whether the call's handler notices a silent peer itself, so that a slow message needs no deadline here. This is
+    /// true of the handler for agents, and of any handler that reads with `Arrivals::read_with_progress`.
     fn handler_detects_silence(&self) -> bool {
         self.is_agent_call || self.arrivals.is_observed()
     }

@@ -2,6 +2,13 @@
 //!
 //! A master has one port for other masters and one for agents. The latter also accepts *direct* connections, which
 //! carry one call without HTTP/2. The first byte of a connection distinguishes the two kinds.
+//!
+//! Three deadlines keep silent clients from holding resources:
+//!
+//! - On both ports, a new connection must send its first bytes, the *preface*, in time.
+//! - On the port for masters, each call must send its first message, which identifies the caller, in time.
+//! - On the port for agents, an HTTP/2 connection is closed if no agent has had a call open on it for too long. A
+//!   direct connection does not get this deadline, since it carries only one call.
 
 use std::future::Future;
 use std::io;
@@ -207,7 +214,8 @@ pub async fn serve(
     let is_for_masters = listener.agent_port.is_none();
     let budget_layer = MapRequestLayer::new(move |request| {
         let request = ConnectionInfo::unpack_into_extensions(request);
-        // Both branches count the bytes of the request as they arrive. Only calls of masters get a deadline here.
+        // Both branches add `Arrivals`, a counter of received bytes, to the request's extensions. A handler sees only
+        // complete messages, so it needs the counter to distinguish a slow sender from a silent one.
         let counted = if is_for_masters {
             with_first_message_deadline(request, FIRST_MESSAGE_TIMEOUT)
         } else {
@@ -227,14 +235,19 @@ pub async fn serve(
     let acceptor = listener.acceptor.clone();
     let agent_port = listener.agent_port.clone();
     let listener = listener.into_net().await.map_err(ServeError::Listener)?;
-    // Each direct call holds a receiver, so that `closed` below waits for all of them.
+
+    // This channel carries no values. Each direct call holds a receiver until it ends, so that `closed` below waits for
+    // all direct calls.
     let direct_calls = tokio::sync::watch::Sender::new(());
-    // Direct connections are served here and yield `None`; the others yield their stream, for tonic.
+    // Step 1: each accepted connection becomes a future that finds out its kind. For a direct connection, the future
+    // spawns a task to serve it and yields `None`. For an HTTP/2 connection, it yields the stream.
     let connections = incoming(listener, acceptor, agent_port).map_ok(|mut stream| {
         let service = direct_service.clone();
         let in_progress = direct_calls.subscribe();
         async move {
             match service {
+                // Only the port for agents has this service, so only there is the first byte awaited. If that read
+                // fails, `?` ends the future of this one connection.
                 Some(service) if stream.peek().await? == direct::PREFACE[0] => {
                     let transport = stream.connect_info().transport;
                     let stream = Box::new(stream);
@@ -250,19 +263,21 @@ pub async fn serve(
             }
         }
     });
-    // Wait for the first bytes of all connections concurrently; the port limits their number. Direct and failed
-    // connections are left out.
-    let http2 = connections
+    // Step 2: those futures run concurrently, because a silent client would otherwise hold up the clients behind it.
+    // The port limits their number. Failed connections (`Err`) and direct ones (`Ok(None)`) are left out.
+    let http2_connections = connections
         .try_buffer_unordered(usize::MAX)
         .filter_map(|connection| {
             let stream = connection.inspect_err(
                 |error| tracing::debug!(%error, "connection ended before its preface"),
             );
             let http2_stream = stream.ok().flatten();
+            // tonic expects a stream of results, so each connection is wrapped in `Ok` again.
             std::future::ready(http2_stream.map(io::Result::Ok))
         });
+    // Step 3: tonic serves the HTTP/2 connections.
     server
-        .serve_with_incoming_shutdown(http2, stop)
+        .serve_with_incoming_shutdown(http2_connections, stop)
         .await
         .map_err(ServeError::Server)?;
     direct_calls.closed().await;

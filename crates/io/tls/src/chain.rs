@@ -115,6 +115,7 @@ impl<'a> Chain<'a> {
         if webpki_result.is_err() {
             self.check_algorithms()?;
         }
+        // The names in the chain match, but a signature does not. In the message, "there" means among the trusted CAs.
         if let Err(Error::InvalidSignatureForPublicKey | Error::UnknownIssuer) = webpki_result {
             return Err(CertificateRefusal::UntrustedIssuer(format!(
                 "the CA {} there has another key",
@@ -210,6 +211,7 @@ impl<'a> Chain<'a> {
         for ca in self.cas() {
             let constraints = &ca.constraints;
             let subject = &ca.subject.quoted_name;
+            // A CA can be restricted to one cluster and to certain kinds of identity, such as masters or agents.
             if !ca.may_sign(self.leaf.cluster_identity.as_ref()) {
                 return Err(CertificateRefusal::UntrustedIssuer(format!(
                     "{subject} signs other kinds"

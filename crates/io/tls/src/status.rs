@@ -29,6 +29,7 @@ pub struct Status {
     pub files_invalid: Option<String>,
     /// The peers that `require` would lock out.
     pub plain_peers: Vec<PlainPeer>,
+    // Whether the process renews its own certificate, and whether that renewal is overdue.
     /// Known only to the process itself, which reports it among its notices.
     #[serde(skip)]
     pub renewal: RenewalStatus,
@@ -85,31 +86,31 @@ impl Status {
     pub fn expiry_warning(&self, now_ms: u64) -> Option<String> {
         let own_end_ms = self.expires_ms?;
         let ca_end_ms = self.ca_expires_ms?;
-        let (end_ms, subject) = if own_end_ms < ca_end_ms {
+        let (first_end_ms, first_to_expire) = if own_end_ms < ca_end_ms {
             (own_end_ms, "certificate")
         } else {
             (ca_end_ms, "CA")
         };
-        let end = end_ms / 1000;
-        let now = now_ms / 1000;
-        if now > end {
+        let first_end_seconds = first_end_ms / 1000;
+        let now_seconds = now_ms / 1000;
+        if now_seconds > first_end_seconds {
             return Some(format!(
-                "{subject} expired at {}: clients refuse it, masters and agents from {}; replace it now",
-                format_date(end),
-                format_date(end + EXPIRY_GRACE.as_secs())
+                "{first_to_expire} expired at {}: clients refuse it, masters and agents from {}; replace it now",
+                format_date(first_end_seconds),
+                format_date(first_end_seconds + EXPIRY_GRACE.as_secs())
             ));
         }
         // Nothing has expired yet. Warn ahead of time about what an operator has to replace.
-        let (end, subject) = match &self.renewal {
-            RenewalStatus::Manual => (end, subject),
+        let (replace_by_seconds, to_replace) = match &self.renewal {
+            RenewalStatus::Manual => (first_end_seconds, first_to_expire),
             // The process replaces its own certificate, so only the CA needs an operator.
             RenewalStatus::Automatic => (ca_end_ms / 1000, "CA"),
             RenewalStatus::Overdue(warning) => return Some(warning.clone()),
         };
-        if now + EXPIRY_WARNING.as_secs() > end {
+        if now_seconds + EXPIRY_WARNING.as_secs() > replace_by_seconds {
             return Some(format!(
-                "{subject} expires at {}; replace it",
-                format_date(end)
+                "{to_replace} expires at {}; replace it",
+                format_date(replace_by_seconds)
             ));
         }
         self.outdated_crl_warning(now_ms)

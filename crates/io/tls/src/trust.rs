@@ -37,11 +37,11 @@ pub enum Expected {
 
 impl Expected {
     pub(crate) fn check(self, certificate: &Certificate) -> Result<(), CertificateRefusal> {
-        let name = certificate
+        let cluster_identity = certificate
             .cluster_identity
             .as_ref()
             .ok_or(CertificateRefusal::NoIdentity)?;
-        match (self, &name.identity) {
+        match (self, &cluster_identity.identity) {
             (Self::Master, Identity::Master(_)) | (Self::Agent, Identity::Agent(_)) => Ok(()),
             (Self::Node(expected_node), Identity::Master(node)) if expected_node == *node => Ok(()),
             (expected, found) => Err(CertificateRefusal::WrongIdentity {
@@ -169,16 +169,16 @@ impl TrustStore {
         usage: CertificateUsage,
         now: u64,
     ) -> Result<u64, CertificateRefusal> {
-        let name = leaf.cluster_identity.as_ref();
-        if let (Some(name), Some(own)) = (name, &self.cluster)
-            && name.cluster != *own
+        let cluster_identity = leaf.cluster_identity.as_ref();
+        if let (Some(cluster_identity), Some(own)) = (cluster_identity, &self.cluster)
+            && cluster_identity.cluster != *own
         {
             return Err(CertificateRefusal::WrongCluster {
-                theirs: name.cluster.clone(),
+                theirs: cluster_identity.cluster.clone(),
                 own: own.clone(),
             });
         }
-        let grace = match name.map(|name| &name.identity) {
+        let grace = match cluster_identity.map(|cluster_identity| &cluster_identity.identity) {
             Some(Identity::Master(_) | Identity::Agent(_)) if self.is_master_or_agent => {
                 EXPIRY_GRACE.as_secs()
             }
@@ -198,8 +198,10 @@ impl TrustStore {
         self.verify_chains(&search, usage, now, grace)
     }
 
-    /// Returns the CA expiry of the first valid chain, or else the latest one among the chains that are valid only
-    /// within `grace`.
+    /// Verifies each chain of CAs that leads from the leaf to an anchor, and returns when the first CA of the
+    /// accepted chain expires. A chain without an expired CA is accepted immediately. Otherwise, of the chains that
+    /// are valid only because of `grace`, the one that expired last is accepted. If no chain is valid, the error is
+    /// the refusal that explains the most.
     fn verify_chains(
         &self,
         search: &ChainSearch<'_>,

@@ -22,7 +22,8 @@ use crate::trust::{CRYPTO_PROVIDER, CertificateRefusal, CertificateUsage, Expect
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) material: Arc<TlsMaterial>,
-    /// `None` on HTTP ports, where a certificate may be of any kind.
+    /// The identity that the other side must have: any master, a certain master, or any agent. `None` on HTTP ports,
+    /// where a certificate may be of any kind.
     pub(crate) expected: Option<Expected>,
     /// Whether a client may connect without a certificate.
     pub(crate) is_certificate_optional: bool,
@@ -125,7 +126,8 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verified = self.verify(leaf, intermediates, CertificateUsage::Server, now)?;
-        // A server that has proven to belong to our cluster may have any host name.
+        // A server that has proven to belong to our cluster may have any host name. If both sides name a cluster, it
+        // is the same one: otherwise `verify` would have refused the certificate.
         let is_of_our_cluster =
             verified.cluster_identity.is_some() && self.material.trust.cluster.is_some();
         if !is_of_our_cluster {

@@ -1,14 +1,19 @@
-//! The ZooKeeper watches of one client. Each watch fires once.
+//! The watches that one client has set on the ZooKeeper facade. A watch is a request to be notified once when a node
+//! changes.
+//!
+//! The facade imitates a ZooKeeper server so that Mesos clients can find the leader. Its base path has a single child,
+//! the node that describes the leader. To a client, a change of leader looks as if the old leader's node were deleted
+//! and a node for the new leader created.
 
 use std::collections::HashSet;
 
 use crate::protocol::{EventType, SetWatches};
 use crate::tree::{BasePath, LeaderView};
 
-/// The paths of all watches of one kind may together have this many bytes for each allowed watch.
+/// The paths of a client's watches of one kind share a budget of memory, which has this many bytes per allowed watch.
 const PATH_BYTES_PER_WATCH: usize = 32;
-/// The lower bound of that total, so that the longest allowed path fits.
-const PATH_BYTES_MIN: usize = 8 << 10;
+/// The smallest such budget. It lets the longest allowed path fit even if only a few watches are allowed.
+const PATH_BUDGET_BYTES_MIN: usize = 8 << 10;
 
 /// More watches than one client may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -24,6 +29,7 @@ pub(crate) struct Watches {
     data: HashSet<String>,
     /// Set by getChildren.
     child: HashSet<String>,
+    /// The maximum number of watches in each of the two sets.
     max: usize,
 }
 
@@ -49,7 +55,8 @@ impl Watches {
             return Ok(());
         }
         let n_bytes = path.len() + paths.iter().map(String::len).sum::<usize>();
-        if paths.len() >= max || n_bytes > PATH_BYTES_MIN.max(max * PATH_BYTES_PER_WATCH) {
+        let budget_bytes = PATH_BUDGET_BYTES_MIN.max(max * PATH_BYTES_PER_WATCH);
+        if paths.len() >= max || n_bytes > budget_bytes {
             return Err(TooManyWatches);
         }
         paths.insert(path.to_owned());

@@ -1,4 +1,12 @@
 //! The search for a master that responds, by *probes*: requests for the status of a master.
+//!
+//! A client searches in two phases, and stops as soon as it has a status of its own cluster:
+//!
+//! 1. It probes only the first address, until that probe ends or `HEDGE_DELAY` has passed.
+//! 2. It probes all addresses, until all probes have ended. Once it has a response that it could use, such as a
+//!    refusal, it waits at most another `HEDGE_DELAY` for a better one.
+//!
+//! An address may lead to another cluster or to no master at all, so the results are ranked and the best one is used.
 
 use std::time::Duration;
 
@@ -57,17 +65,18 @@ impl ClusterView {
         };
         let mut probes = JoinSet::new();
         probes.spawn(request(addresses.first()?));
-        let mut has_probed_all = false;
-        // Until this time the first address is probed alone.
-        let mut deadline = Some(Instant::now() + HEDGE_DELAY);
+        let mut is_second_phase = false;
+        // The time at which the current phase ends. The second phase has no deadline until there is a usable response.
+        let mut phase_deadline = Some(Instant::now() + HEDGE_DELAY);
         let mut best = None;
         let mut best_rank = ProbeRank::OtherCluster;
         while best_rank < ProbeRank::Verified {
-            // `None` means that the deadline has passed, or that no probe is pending.
+            // `None` means that the current phase is over, because its deadline has passed or all its probes have
+            // ended.
             let finished = tokio::select! {
                 biased;
                 finished = probes.join_next() => finished,
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => None,
+                () = sleep_until(phase_deadline.unwrap_or_else(Instant::now)), if phase_deadline.is_some() => None,
             };
             match finished {
                 Some(Ok(probe)) => {
@@ -78,8 +87,9 @@ impl ClusterView {
                     }
                 }
                 Some(Err(error)) => tracing::warn!(%error, "cannot probe master"),
-                None if has_probed_all => break,
+                None if is_second_phase => break,
                 None => {
+                    // The first phase is over, so the second begins.
                     let has_first_finished = probes.is_empty();
                     // The first address is skipped if its probe has ended. If it is silent, it is asked again: a load
                     // balancer passes that request to another master.
@@ -91,13 +101,14 @@ impl ClusterView {
                     for address in remaining {
                         probes.spawn(request(address));
                     }
-                    has_probed_all = true;
-                    deadline = None;
+                    is_second_phase = true;
+                    phase_deadline = None;
                 }
             }
-            // All addresses are probed, and one has responded. The others get a short time to respond better.
-            if best_rank >= ProbeRank::NoStatus && deadline.is_none() {
-                deadline = Some(Instant::now() + HEDGE_DELAY);
+            // In the second phase, a usable response leaves the remaining probes only a short time to find a better
+            // one.
+            if best_rank >= ProbeRank::NoStatus && phase_deadline.is_none() {
+                phase_deadline = Some(Instant::now() + HEDGE_DELAY);
             }
         }
         let best = best?;

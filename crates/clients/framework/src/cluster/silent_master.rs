@@ -1,7 +1,9 @@
 //! The detection of a master that does not respond while others do, also behind a load balancer.
 //!
-//! Callers race most of these waits against a request, and send the request again to the address that is returned. A
-//! *probe* requests the status of a master; a *ping* only shows whether its process responds. A master counts as
+//! While a request is pending, a client runs one of the `wait_for_*` methods beside it. If that method finishes first,
+//! it returns an address to which the client can send the request again.
+//!
+//! A *probe* requests the status of a master; a *ping* only shows whether its process responds. A master counts as
 //! silent once it has not responded for `HEDGE_DELAY`.
 
 use std::collections::BTreeSet;
@@ -35,9 +37,11 @@ impl ClusterView {
             };
             tokio::select! {
                 biased;
-                // `master` responds, so it is not silent. If the ping fails, the wait for `other` continues.
+                // `master` responds, so it is not silent. A failed ping does not match `true`, and then the wait for
+                // `other` continues.
                 true = self.ping(master) => {}
                 Some(other) = other => return other,
+                // No master has responded, so try again.
                 else => {}
             }
             sleep(HEDGE_DELAY).await;
@@ -99,7 +103,8 @@ impl ClusterView {
         let started_at = Instant::now();
         while started_at.elapsed() < PING_TIMEOUT {
             let leader = self.leader();
-            let would_forward = leader.node.is_some() && leader.address != master;
+            let is_leader_id_known = leader.node.is_some();
+            let would_forward = is_leader_id_known && leader.address != master;
             if !would_forward {
                 return;
             }

@@ -1,4 +1,7 @@
-//! The watch for a newer leader, by long polling: each other master holds a status request until its term changes.
+//! The client's watch for a newer leader. It runs while the client is subscribed, or waits for a leader to answer.
+//!
+//! The client sends a *poll* to each of the other masters: a status request that the master holds until it knows a
+//! leader of a later term. Meanwhile the client refreshes its list of members, so that new masters are polled too.
 //!
 //! A follower that names a new leader is only a hint. That *reported leader* is then asked directly, and the watch
 //! ends when a master itself confirms that it leads.
@@ -91,9 +94,11 @@ impl ClusterView {
         if !self.may_be_load_balancer(&current.address) {
             watched.insert(current.address.clone());
         }
+        // The leader of the latest term that is known so far. Until a master reports a later one, that is `current`.
         let mut reported_leader = current.clone();
-        let mut refresh = Box::pin(self.refresh_members_after_interval(&current.address));
+        let mut member_refresh = Box::pin(self.refresh_members_after_interval(&current.address));
         loop {
+            // Start a poll for each master that has none, and wait until any poll finishes.
             for address in self.add_new_addresses(&mut watched, current, &reported_leader) {
                 polls.spawn(TermPoll::repeating(current.term).send(self.clone(), address));
             }
@@ -101,8 +106,8 @@ impl ClusterView {
                 biased;
                 Some(finished) = polls.join_next() => finished,
                 // The address is empty if the caller knows no leader yet.
-                () = &mut refresh, if !current.address.is_empty() => {
-                    refresh.set(self.refresh_members_after_interval(&current.address));
+                () = &mut member_refresh, if !current.address.is_empty() => {
+                    member_refresh.set(self.refresh_members_after_interval(&current.address));
                     continue;
                 }
                 // There is no master to ask, so no leader can be found.
@@ -115,6 +120,8 @@ impl ClusterView {
                     continue;
                 }
             };
+
+            // The response confirms a new leader, gives a hint of one, or has no news.
             let status = self.learn_from(&probe);
             let leader = status.and_then(|status| Leader::from_status(&probe.address, status));
             let is_replaced =
@@ -133,15 +140,20 @@ impl ClusterView {
                         reported_leader = leader;
                     }
                 }
+                // There is no news. The interval counts from the time at which the last request was sent, so a master
+                // that has held that request for longer is polled again immediately.
                 _ if was_refused => poll.send_at += REFUSED_INTERVAL,
                 _ => poll.send_at += POLL_INTERVAL,
             }
+
+            // Repeat a regular poll for as long as its master is known.
             if !poll.repeats {
                 continue;
             }
             let is_still_known = probe.address == reported_leader.address
                 || self.addresses().contains(&probe.address);
             if is_still_known {
+                // The next interval would otherwise count from a time in the past.
                 poll.send_at = poll.send_at.max(Instant::now());
                 polls.spawn(poll.send(self.clone(), probe.address));
             } else {

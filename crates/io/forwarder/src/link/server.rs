@@ -1,7 +1,10 @@
-//! Discovery's side of the link. The process that holds the socket serves the stable ports; others are standbys.
+//! The server through which the process `regency discovery` receives requests from the agents on its machine.
 //!
-//! The *link* is a Unix socket, named after the cluster, on which the agents of this machine request the forwarded
-//! ports that their tasks need.
+//! That process serves *stable ports*: local ports that forward connections to the instances of an app. Agents request
+//! the ports that their tasks need over the *link*, a Unix socket that is named after the cluster.
+//!
+//! The socket also acts as a lock. If several discovery processes run on one machine, the one that holds the socket
+//! serves the stable ports, and the others are *standbys*.
 
 use std::time::{Duration, Instant};
 
@@ -55,6 +58,7 @@ impl LinkServer {
         matches!(self.claim, Some(SocketClaim::HeldByOtherDiscovery))
     }
 
+    /// Returns a message for operators if the last attempt to take the socket failed. Being a standby is not a failure.
     pub(crate) fn problem(&self) -> Option<String> {
         let Some(SocketClaim::Failed(error)) = &self.claim else {
             return None;
@@ -73,7 +77,10 @@ impl LinkServer {
             };
             tokio::select! {
                 accepted = listener.accept(), if self.readers.len() < READERS_MAX => match accepted {
-                    Ok((stream, _)) => drop(self.readers.spawn(socket::with_timeout(read_request(stream)))),
+                    Ok((stream, _)) => {
+                        let reader = socket::with_timeout(read_request(stream));
+                        self.readers.spawn(reader);
+                    }
                     Err(error) => {
                         self.warn_throttled(&error);
                         tokio::time::sleep(ACCEPT_PAUSE).await;

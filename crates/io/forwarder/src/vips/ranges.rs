@@ -1,4 +1,8 @@
-//! The value of `--vip-range`, and the addresses of VIPs in it.
+//! The address ranges in `--vip-range`: parsing the flag, and finding the address of a VIP in them.
+//!
+//! A *VIP* is a virtual IP address and port whose connections are forwarded to an app. A *numeric* VIP is given as
+//! `IP:PORT`, and must lie in one of the ranges. A *named* VIP is given as `/NAME:PORT`. The masters publish an
+//! *offset* for it, and its address is the start of the first range plus that offset.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -7,7 +11,7 @@ use std::str::FromStr;
 use ipnet::Ipv4Net;
 use regency_api::endpoints::Vip;
 
-/// The offsets of named VIPs have 16 bits.
+/// The longest prefix that the first range may have. Offsets have 16 bits, so a smaller range could not hold them all.
 const NAMED_PREFIX_MAX: u8 = 16;
 /// "This network", loopback, link-local, and multicast with all above it (RFC 6890).
 const RESERVED: [Ipv4Net; 4] = [

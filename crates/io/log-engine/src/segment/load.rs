@@ -42,6 +42,8 @@ impl SegmentEngine {
             .saturating_sub(1);
         let n_files = files.len();
         let mut previous: Option<SegmentEnd> = None;
+        // The last live entry loaded so far, or the purge marker until there is one. Loading a segment checks that no
+        // later entry has a lower term than this one.
         let mut newest_known = self.meta.purged;
         let mut torn_index = None;
         for (nth, (first_index, path)) in files.into_iter().enumerate() {
@@ -83,6 +85,7 @@ impl SegmentEngine {
             self.segments.write().push(loaded.segment);
         }
         self.next_index = self.next_index.max(first_live);
+        // If `newest_known` is still the purge marker, the log is empty.
         self.last_entry = newest_known.filter(|last| last.index >= first_live);
         Ok(torn_index)
     }

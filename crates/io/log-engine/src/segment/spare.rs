@@ -19,8 +19,8 @@ pub(super) const TEMPORARY_NAME: &str = "segment.new";
 const PAUSE: Duration = Duration::from_millis(10);
 pub(super) static ZEROS: [u8; 256 * 1024] = [0; 256 * 1024];
 
-/// A thread that creates a segment file chunk by chunk. The disk keeps serving this log, and perhaps those of other
-/// masters, which need their next segment at the same entry.
+/// A thread that creates a segment file, and pauses after each chunk. Otherwise it would delay the appends to the log.
+/// That matters most if several masters share a disk, because they all need their next segment at the same entry.
 pub(super) struct SpareSegment {
     thread: JoinHandle<io::Result<()>>,
     is_urgent: Arc<AtomicBool>,
@@ -30,8 +30,9 @@ impl SpareSegment {
     pub(super) fn spawn(path: PathBuf, bytes: u64) -> io::Result<Self> {
         let is_urgent = Arc::new(AtomicBool::new(false));
         let urgency = Arc::clone(&is_urgent);
-        let pause = move |file: &File| {
+        let sync_and_pause = move |file: &File| {
             if !urgency.load(Ordering::Relaxed) {
+                // A failed sync is marked as such, because it must not be retried like a write to a full disk.
                 mark_sync_failure(durable::sync_data(file))?;
                 std::thread::park_timeout(PAUSE);
             }
@@ -39,7 +40,7 @@ impl SpareSegment {
         };
         let thread = std::thread::Builder::new()
             .name("raft-log-spare".to_owned())
-            .spawn(move || fill_with_zeros(&path, bytes, pause))?;
+            .spawn(move || fill_with_zeros(&path, bytes, sync_and_pause))?;
         Ok(Self { thread, is_urgent })
     }
 

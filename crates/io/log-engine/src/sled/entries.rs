@@ -18,33 +18,42 @@ use crate::record::{HEADER_BYTES, Position, Record, RecordKind};
 
 /// First byte of the keys of entries.
 const ENTRY_KEY_PREFIX: u8 = 1;
+/// The position in a key of the log index, which follows the prefix.
+const INDEX_OFFSET: usize = 1;
+/// The position in a key of the number of the piece, which follows the index.
+const PIECE_OFFSET: usize = INDEX_OFFSET + size_of::<u64>();
+const KEY_BYTES: usize = PIECE_OFFSET + size_of::<u16>();
 /// Size of the link record at the start of a value.
 pub(super) const LINK_BYTES: usize = HEADER_BYTES + 8;
 
 /// Returns the key of a value: the byte `ENTRY_KEY_PREFIX`, the index (8 bytes) and the number of the piece (2 bytes).
-pub(super) fn entry_key(index: u64, piece: u16) -> [u8; 11] {
-    let mut key = [ENTRY_KEY_PREFIX; 11];
-    key[1..9].copy_from_slice(&index.to_be_bytes());
-    key[9..].copy_from_slice(&piece.to_be_bytes());
+pub(super) fn entry_key(index: u64, piece: u16) -> [u8; KEY_BYTES] {
+    let mut key = [ENTRY_KEY_PREFIX; KEY_BYTES];
+    key[INDEX_OFFSET..PIECE_OFFSET].copy_from_slice(&index.to_be_bytes());
+    key[PIECE_OFFSET..].copy_from_slice(&piece.to_be_bytes());
     key
 }
 
 pub(super) fn index_in_key(key: &[u8]) -> Option<u64> {
-    if key.len() != 11 || key[0] != ENTRY_KEY_PREFIX {
+    if key.len() != KEY_BYTES || key[0] != ENTRY_KEY_PREFIX {
         return None;
     }
-    Some(u64::from_be_bytes(key[1..9].try_into().ok()?))
+    Some(u64::from_be_bytes(
+        key[INDEX_OFFSET..PIECE_OFFSET].try_into().ok()?,
+    ))
 }
 
 fn piece_in_key(key: &[u8]) -> Option<u16> {
-    Some(u16::from_be_bytes(key.get(9..11)?.try_into().ok()?))
+    Some(u16::from_be_bytes(
+        key.get(PIECE_OFFSET..KEY_BYTES)?.try_into().ok()?,
+    ))
 }
 
 /// Returns the index of the first entry in the value that holds entry `index`. If that entry is missing, uses the
 /// preceding value, or else returns `index` itself.
 pub(super) fn first_index_in_value(db: &Db, index: u64) -> io::Result<u64> {
     let upto = ..=entry_key(index, u16::MAX);
-    let last = db.range::<[u8; 11], _>(upto).keys().next_back();
+    let last = db.range::<[u8; KEY_BYTES], _>(upto).keys().next_back();
     let last = last.transpose().map_err(sled_error)?;
     Ok(last.and_then(|key| index_in_key(&key)).unwrap_or(index))
 }
@@ -176,6 +185,7 @@ impl EntryCursor {
             self.index = index;
             return self.next_in_value().map(Some);
         }
+        // The entry spans several values, so `next_in_value` cannot read it. It is decoded and added to the chain here.
         let bytes = self.join_pieces(index, &value[entries_offset..]);
         if bytes.len() < needed_bytes {
             self.chain = None;
@@ -210,9 +220,9 @@ impl EntryCursor {
 
     /// Reads the checksum in the link record of a value, and continues the chain from it. Returns the offset of its entries.
     fn read_link(&mut self, index: u64, value: &[u8]) -> io::Result<usize> {
-        let linked = Record::claimed_kind(value) == Some(RecordKind::Chain);
+        let has_link_record = Record::claimed_kind(value) == Some(RecordKind::Chain);
         self.chain_before_value = None;
-        if linked {
+        if has_link_record {
             self.chain_before_value = decode_link(index, value)?;
         }
         let breaks_chain = self.chain.is_some() && self.chain_before_value != self.chain;
@@ -223,7 +233,7 @@ impl EntryCursor {
             ));
         }
         self.chain = self.chain_before_value;
-        Ok(if linked { LINK_BYTES } else { 0 })
+        Ok(if has_link_record { LINK_BYTES } else { 0 })
     }
 }
 

@@ -18,7 +18,8 @@ use crate::metrics;
 use crate::options::RebuildThresholds;
 use crate::progress::Progress;
 
-/// Maximum time that copying may block the writer, not counting the sync in progress. In tests every sync is a step.
+/// The time after which a step of copying pauses, so that the log writer can do its other work. It is checked after
+/// each batch of entries is synced. In tests it is zero, so that a step pauses as early as it can.
 const STEP_TIME_MAX: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 5 });
 /// Bytes per read.
 const READ_BYTES: usize = 16 * 1024;
@@ -95,10 +96,18 @@ impl SledEngine {
         }
     }
 
-    /// Copies some entries, and switches to the new database once all are copied. Returns whether work remains: more
-    /// to copy, or after the switch, purged entries to delete. That is so unless the rebuild was abandoned.
+    /// Performs one step of the rebuild in progress, and returns whether work remains. A step ends in one of four
+    /// ways:
+    ///
+    /// - It pauses with entries left to copy, and returns `true`.
+    /// - It copies the last entry and switches to the new database. It returns `true` then too, because that database
+    ///   may contain purged entries that are still to be deleted.
+    /// - It cannot write the new database. The active one is unharmed, so it abandons the rebuild and returns
+    ///   `false`.
+    /// - It cannot sync or read the active database, or the switch fails. Only these errors are returned.
     fn continue_rebuild(&mut self) -> io::Result<bool> {
         self.sync()?;
+        // The target is put back only if this step pauses.
         let Some(mut target) = self.rebuild.target.take() else {
             return Ok(false);
         };
@@ -210,6 +219,7 @@ impl SledEngine {
         std::mem::swap(&mut self.file, &mut new_engine.file);
         let old_db = std::mem::replace(&mut self.db, new_engine.db.clone());
         *self.read_db.write().unwrap_or_else(|e| e.into_inner()) = new_engine.db.clone();
+        let engine_with_old_file = new_engine;
         // The new database may hold entries that were purged after they were copied. `tidy` deletes them.
         self.garbage_start = target.first_copied_index;
         // One sled value packs several entries, and the value with the first live entry must stay.
@@ -224,11 +234,11 @@ impl SledEngine {
         tracing::info!(disk_bytes, "log compacted");
         let dir = self.dir.clone();
         let number = self.db_number;
+        // Closing the old database syncs it, and removing a large file is slow. A separate thread does both, because
+        // they would otherwise block the log writer.
         let thread = std::thread::Builder::new().name("raft-log-close".to_owned());
         self.rebuild.cleanup_thread = Some(thread.spawn(move || {
-            // Since the swap, `new_engine` holds the old file.
-            // Closing syncs, and removing a large file takes its time.
-            drop((old_db, new_engine));
+            drop((old_db, engine_with_old_file));
             active_db::remove_inactive(&dir, number)
         })?);
         Ok(())

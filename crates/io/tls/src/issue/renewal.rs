@@ -63,7 +63,8 @@ impl OwnCertificate {
             own: Some(own.clone()),
         };
         let mut cas = Vec::new();
-        for file in files.read(None)?.cas {
+        let revocation_list_path = None;
+        for file in files.read(revocation_list_path)?.cas {
             if !file.has_only_revocation_lists() {
                 cas.extend(file.certificates()?);
             }
@@ -108,10 +109,20 @@ impl OwnCertificate {
     }
 
     /// Returns [`RenewalReason::Untrusted`] if no valid trusted CA has signed it.
+    ///
+    /// The validity of the CAs is checked against the system clock, not the `now` that `renewal_reason` was given.
     fn untrusted_reason(&self) -> Option<RenewalReason> {
         let (own, intermediates) = self.chain.split_first()?;
+        // Only the issuer matters here, so revocations are not checked. The trust store takes the name of the cluster
+        // from `own`, unless the CAs name exactly one cluster.
+        let revocation_lists = Vec::new();
         let is_master_or_agent = true;
-        let trust = TrustStore::new(self.cas.clone(), Vec::new(), Some(own), is_master_or_agent);
+        let trust = TrustStore::new(
+            self.cas.clone(),
+            revocation_lists,
+            Some(own),
+            is_master_or_agent,
+        );
         let refusal = trust
             .verify(
                 own,
