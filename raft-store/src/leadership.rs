@@ -1,4 +1,8 @@
-//! This master's view of leadership: term, role, the leader's address, and the last contact with the leader.
+//! This master's view of leadership.
+//!
+//! `Leadership` holds the term, this master's role and the leader's address, and is published to the rest of the
+//! master. `LeaderContact` records what this master observes of the leader, to detect its loss and to tell how stale
+//! the local state may be.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -102,12 +106,18 @@ pub(crate) struct LeaderLoss {
     pub(crate) at: Instant,
 }
 
-/// The times of the last contact with the leader, and at which this master last had all committed entries.
+/// What this master has observed of the leader:
+///
+/// - when it last had contact with the leader, and the longest gap between two contacts;
+/// - whether it has a connection open that would reveal the leader's death;
+/// - the last loss of a leader;
+/// - when it last had applied everything that the leader had committed.
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
+    /// The time at which this value was created. Contacts are stored relative to it, so that they fit into an atomic.
     origin: Instant,
-    /// Microseconds after `origin`; 0 means never.
-    last_us: AtomicU64,
+    /// The time of the last contact, in microseconds after `origin`; 0 means never.
+    last_contact_us: AtomicU64,
     /// See [`Self::take_longest_gap`].
     longest_gap_us: AtomicU64,
     /// Whether the idle connection to the leader is open, whose break reveals the leader's death.
@@ -141,7 +151,7 @@ impl LeaderContact {
     pub(crate) fn new() -> Self {
         Self {
             origin: Instant::now(),
-            last_us: AtomicU64::new(0),
+            last_contact_us: AtomicU64::new(0),
             longest_gap_us: AtomicU64::new(0),
             is_connection_watched: AtomicBool::new(false),
             loss: Mutex::default(),
@@ -215,7 +225,7 @@ impl LeaderContact {
     fn note_contact_at(&self, since_origin: Duration) {
         let us = u64::try_from(since_origin.as_micros()).unwrap_or(u64::MAX);
         // At least 1 is stored, because 0 means never.
-        let previous_us = self.last_us.swap(us.max(1), Ordering::Relaxed);
+        let previous_us = self.last_contact_us.swap(us.max(1), Ordering::Relaxed);
         self.longest_gap_us
             .fetch_max(us.saturating_sub(previous_us), Ordering::Relaxed);
     }
@@ -227,8 +237,8 @@ impl LeaderContact {
 
     /// Returns the time of the last contact with a leader; `None` if there was none.
     pub(crate) fn last_contact(&self) -> Option<Instant> {
-        let last_us = self.last_us.load(Ordering::Relaxed);
-        (last_us > 0).then(|| self.origin + Duration::from_micros(last_us))
+        let last_contact_us = self.last_contact_us.load(Ordering::Relaxed);
+        (last_contact_us > 0).then(|| self.origin + Duration::from_micros(last_contact_us))
     }
 
     /// Returns the time since openraft last renewed its lease for a leader: at a contact, or at the start.
@@ -239,11 +249,11 @@ impl LeaderContact {
 
     /// Returns the time since the last contact with a leader; `None` if there was none.
     pub(crate) fn time_since_last(&self) -> Option<Duration> {
-        let last_us = self.last_us.load(Ordering::Relaxed);
-        (last_us > 0).then(|| {
+        let last_contact_us = self.last_contact_us.load(Ordering::Relaxed);
+        (last_contact_us > 0).then(|| {
             self.origin
                 .elapsed()
-                .saturating_sub(Duration::from_micros(last_us))
+                .saturating_sub(Duration::from_micros(last_contact_us))
         })
     }
 }

@@ -1,4 +1,8 @@
-//! Prometheus metrics of replication: proposals, log, snapshots, elections, disk space, autopilot.
+//! Prometheus metrics of replication: proposals, log, snapshots, elections, disk space, and the *autopilot*, with which
+//! the leader watches the health of the members and changes the membership on its own.
+//!
+//! The catalogue declares the metrics. The rest of the crate calls the functions below it to record a value or to count
+//! an event. A gauge whose value is unknown, or no longer applies, is set to NaN.
 
 pub use regency_log_engine::metrics::METRICS as LOG_METRICS;
 
@@ -28,6 +32,11 @@ const NODE: &str = "node";
 /// The reasons of a write outage.
 const OUTAGES: [&str; 4] = ["no_room", "states_differ", "no_leader", "no_commits"];
 
+// An entry gives the metric's name, kind, scope and labels, with the values of a label if they are known in advance.
+// Its doc comment is the published help text.
+//
+// A `Gauge` is absent until it is first set, whereas `FromZero` is a gauge that begins at 0. With the scope `Process`,
+// each master reports its own value; with `Leader`, only the leader knows the value.
 regency_telemetry::catalogue! {
     /// All of them, without [`LOG_METRICS`].
     pub const METRICS;
@@ -199,7 +208,7 @@ fn member_problem(node: &str, value: impl Fn(&str) -> f64) {
     }
 }
 
-/// On the leader: how another member follows, as far as it is known.
+/// Publishes how far a follower is behind, and how long ago it last responded. Called on the leader.
 pub(crate) fn follower(node: NodeId, lag_entries: Option<u64>, silence: Option<Duration>) {
     let node = node.to_string();
     let lag_entries = lag_entries.map_or(f64::NAN, |entries| entries as f64);
@@ -298,10 +307,12 @@ pub(crate) fn log_reopened() {
     counter!(LOG_REOPENED).increment(1);
 }
 
+/// Counts a log entry that was refused because applying it panicked.
 pub(crate) fn poison() {
     counter!(POISON_ENTRIES).increment(1);
 }
 
+/// Counts a log entry that was skipped on an operator's instruction.
 pub(crate) fn skipped() {
     counter!(SKIPPED_ENTRIES).increment(1);
 }

@@ -52,32 +52,39 @@ impl Ticker {
     /// Runs until Raft stops.
     pub(crate) async fn run(mut self) {
         let interval = self.timing.configured().heartbeat;
-        let mut last_tick = Instant::now();
+        let mut tick_time = Instant::now();
         let mut sleep_time = Duration::ZERO;
         let mut cpu_demand = ProcessorDemand::new();
         let mut previous_write = LogWrite::default();
         while self.raft.metrics().borrow_watched().running_state.is_ok() {
             tokio::time::sleep(sleep_time).await;
-            let previous_tick = last_tick;
-            last_tick = Instant::now();
-            let elapsed = previous_tick.elapsed();
+            let previous_tick_time = tick_time;
+            tick_time = Instant::now();
+            let elapsed = previous_tick_time.elapsed();
             let lateness = elapsed.saturating_sub(sleep_time);
-            let is_late = lateness > self.timing.tolerated_delay();
+            // After a long delay, `cpu_demand.sample` also reads for how long the CPU was throttled or stolen,
+            // which it otherwise does only periodically.
+            let exceeds_tolerated_delay = lateness > self.timing.tolerated_delay();
             // Lateness indicates overload only as far as this thread used or waited for a CPU. The rest was a pause of
             // the whole process, as by SIGSTOP, which is no reason to lengthen the timeouts.
-            let runnable_time = cpu_demand.sample(is_late);
+            let runnable_time = cpu_demand.sample(exceeds_tolerated_delay);
             self.timing.note_late_wake_up(lateness.min(runnable_time));
             previous_write = self.observe_log_write(previous_write);
             let term = self.raft.metrics().borrow_watched().vote.leader_id.term;
             let n_agents = self.states.borrow().state.n_agents();
             self.timing.refresh(term, n_agents);
 
-            // After a late tick, the leader's messages may be waiting unread, so this master has not listened.
-            let is_punctual = lateness <= interval / 2;
+            // The election timer has its own threshold of lateness. Beyond it, the leader's messages may be waiting
+            // unread, so the time since the previous tick does not count as silence of the leader.
+            let has_listened = lateness <= interval / 2;
             let tick = TickDurations {
                 // However long the process was paused, at most one heartbeat interval of that counts.
                 awake: elapsed.min(sleep_time + interval),
-                listened: if is_punctual { elapsed } else { Duration::ZERO },
+                listened: if has_listened {
+                    elapsed
+                } else {
+                    Duration::ZERO
+                },
             };
             let until_heartbeat = self.heartbeats.tick(tick.awake).await;
             let until_election_step = self.election.tick(tick);

@@ -262,6 +262,8 @@ impl Timing {
         let election_timeout = self.election_min.max(self.election_max / 2);
         let at_level_zero = election_timeout + self.heartbeat;
         let at_level = at_level_zero.saturating_mul(SILENCE_GROWTH.saturating_pow(level));
+        // An ordinary election can start after the leader's lease plus the shortest election timeout, which is the sum
+        // that `quorum_ack_age_max` returns. Stretching does not delay a fast election beyond that time.
         let earliest_election_timer = stretched.quorum_ack_age_max();
         Some(at_level.min(earliest_election_timer) + extra_silence_for_agents(n_agents))
     }

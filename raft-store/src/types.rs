@@ -1,4 +1,7 @@
 //! Regency's type configuration for openraft: log ids, votes, entries, members and proposal payloads.
+//!
+//! An *incarnation* is the id that a master's data directory gets when it is first used. A member of the cluster is a
+//! node id together with its incarnation, so a master that has lost its directory is no longer a member.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -71,8 +74,11 @@ pub(crate) struct ApplyResponse {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MemberInfo {
     pub(crate) incarnation: Incarnation,
+    /// The `host:port` at which other masters reach it.
     pub(crate) raft: String,
+    /// The `host:port` at which clients reach it.
     pub(crate) http: String,
+    /// The `host:port` at which agents reach it.
     pub(crate) agent: String,
     pub(crate) hostname: String,
     /// Whether a learner is promoted automatically once it is stable.

@@ -36,7 +36,7 @@ const TOLERANCE_DIVISOR: u32 = 3;
 pub(crate) struct AdaptiveTiming {
     configured: Timing,
     disk_stall_max: Duration,
-    /// The level of the timeouts that detect a failed leader.
+    /// The *detection level*: the level of the timeouts that detect a failed leader.
     level: AtomicU32,
     /// The lowest level among this master and its followers.
     common_level: AtomicU32,
@@ -44,6 +44,7 @@ pub(crate) struct AdaptiveTiming {
     vote_level: AtomicU32,
     /// The level of `disk_stall_max`.
     disk_level: AtomicU32,
+    /// The number of agents in the cluster. The leader of a large cluster may be silent for longer.
     n_agents: AtomicUsize,
     /// The evidence from which the atomic levels above are computed.
     levels: Mutex<Levels>,
@@ -144,7 +145,9 @@ impl AdaptiveTiming {
     /// that no stretching would cover it.
     fn near_miss_level(&self, delay: Duration) -> Option<u32> {
         let level = covering_level(delay, self.tolerated_delay());
-        (level > 0 && delay <= self.configured.ceiling().quorum_ack_age_max()).then_some(level)
+        // After this time an election timer can run out even if the timeouts are stretched as far as possible.
+        let outage_threshold = self.configured.ceiling().quorum_ack_age_max();
+        (level > 0 && delay <= outage_threshold).then_some(level)
     }
 
     /// Returns the longest median round trip that stretches nothing. It leaves a margin for a slower probe of a silent

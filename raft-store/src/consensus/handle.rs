@@ -62,8 +62,11 @@ pub(crate) struct ConsensusInner {
     pub(crate) halted: watch::Receiver<Option<String>>,
     pub(crate) states: StateReader,
     pub(crate) effects: EffectSink,
+    /// Sends the state after each applied entry to the subscriber of [`Consensus::entries`].
     pub(crate) entries: EntrySink,
+    /// When this master last had contact with the leader, and when it last had all committed entries.
     pub(crate) contact: Arc<LeaderContact>,
+    /// When this master applied its newest entry.
     pub(crate) commit_age: Arc<CommitAge>,
     /// Compares this master's state digests with those of the other members.
     pub(crate) audit: Arc<StateAudit>,
@@ -71,9 +74,11 @@ pub(crate) struct ConsensusInner {
     pub(crate) health_history: Mutex<HealthHistory>,
     pub(crate) mismatches: Arc<ConfigMismatches>,
     pub(crate) peer_statuses: Arc<PeerStatuses>,
+    /// The newest snapshot, and the snapshots that are being sent to other masters.
     pub(crate) outgoing: Arc<OutgoingSnapshots>,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) disk_monitor: Arc<DiskMonitor>,
+    /// The handle with which to wait for the end of the thread that writes the log.
     pub(crate) writer: Arc<WriterHandle>,
     pub(crate) stop_server: watch::Sender<bool>,
     pub(crate) gate: ServingGate,
@@ -277,6 +282,7 @@ impl Consensus {
 
     /// Triggers a snapshot regardless of the policy. Returns immediately.
     pub async fn snapshot(&self) {
+        // The snapshot of a large state would otherwise be deferred until the log has grown enough.
         self.inner.outgoing.schedule.forbid_next_deferral();
         // An error means that the core stopped, which `halted` reports.
         let _ = self.inner.raft.trigger().snapshot().await;

@@ -59,6 +59,7 @@ impl Consensus {
     async fn propose_unmeasured(&self, command: Command) -> Result<Verdict, ProposeError> {
         let inner = &*self.inner;
         let started_at = tokio::time::Instant::now();
+        // `lease_wait` is how long a proposal may wait for a newly elected master to start serving.
         let session_deadline = started_at + inner.limits.lease_wait;
         let guards = Arc::new(ProposalGuards {
             _pending: PendingProposal::begin(&inner.proposals),
@@ -94,6 +95,7 @@ impl Consensus {
                 inner.gate.wait_while_in_doubt().await;
                 continue;
             }
+            // This only lets the simulator check that a leader in doubt sends nothing.
             inner.gate.note_send("a proposal");
             match self.write(bytes, &session, Arc::clone(&guards)).await {
                 Ok(verdict) => return Ok(verdict),
@@ -122,7 +124,8 @@ impl Consensus {
         }
     }
 
-    /// Reserves `bytes` of the limit on proposals in flight.
+    /// Reserves `bytes` of the limit on proposals in flight. The wait for room has the same time limit as the wait for
+    /// a session.
     async fn reserve_in_flight_bytes(
         &self,
         bytes: usize,
@@ -247,8 +250,10 @@ impl Consensus {
                 biased;
                 result = &mut written => classify_write_result(result),
                 _ = session_end => {
-                    // The session ended. Wait briefly: the next leader soon commits or discards the entry.
-                    let last_chance = tokio::time::timeout(timing.for_log_syncs().outcome_timeout(), written);
+                    // The session ended, but the next leader soon commits or discards the entry. Wait for one election
+                    // timeout, using the timing that allows for slow syncs of the log.
+                    let outcome_timeout = timing.for_log_syncs().outcome_timeout();
+                    let last_chance = tokio::time::timeout(outcome_timeout, written);
                     last_chance.await.map_or(Err(WriteError::Unknown), classify_write_result)
                 }
             }

@@ -1,11 +1,13 @@
 //! The disk space monitor, which polls free space and holds back writes before the disk is full.
 //!
-//! Votes, purges and snapshots must still be writable when space runs out. So client writes are rejected while less
-//! than a reserve is free, and a member accepts no entries while less than an eighth of the reserve is free. Another
-//! process can still fill the disk suddenly; the log writer then reports that here, and retries its writes when there
-//! is space.
+//! Votes, purges and snapshots must still be writable when space runs out, so other writes stop early, at two levels:
 //!
-//! That eighth is the *floor*. The *engines* are the storage engines of the log.
+//! - `Low`: less than the configured *reserve* is free. The writes of clients are rejected.
+//! - `Full`: less than the *floor*, an eighth of the reserve, is free. The member also rejects log entries from the
+//!   leader, except for a small *allowance*.
+//!
+//! Another process can still fill the disk suddenly. The log writer then reports its failed write here, which also sets
+//! the level to `Full`, and retries when there is space.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use regency_log_engine::durable::is_full;
+use regency_log_engine::durable::is_full as is_disk_full_error;
 use regency_telemetry::ClusterEvent;
 use tokio::sync::watch;
 
@@ -22,7 +24,7 @@ use crate::metrics;
 
 /// Interval between two measurements of free space.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Bytes of entries that a full disk still accepts: part of the space that the engines preallocate.
+/// Bytes of entries that a full disk still accepts: part of the space that the log's storage engine preallocates.
 const ALLOWANCE_BYTES: u64 = 1024 * 1024;
 /// Interval between retries of a write that failed on a full disk.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -101,8 +103,8 @@ impl DiskMonitor {
         self.disk_space().level == DiskSpaceLevel::Full
     }
 
-    /// Whether entries of this size are accepted from a leader. A full disk still accepts a little: the engines have
-    /// preallocated space for it, and no leader can begin its term without its first entries.
+    /// Returns whether entries of this size are accepted from a leader. On a full disk, they are deducted from the
+    /// allowance. Without an allowance no leader could begin its term, because it must first commit some entries.
     pub(crate) fn try_reserve_for_entries(&self, bytes: u64) -> bool {
         if !self.is_full() {
             return true;
@@ -148,7 +150,7 @@ impl DiskMonitor {
                 Ok(value) => return Ok(value),
                 Err(error) => error.into(),
             };
-            if !is_full(&error) || self.closed.load(Ordering::Relaxed) {
+            if !is_disk_full_error(&error) || self.closed.load(Ordering::Relaxed) {
                 return Err(error);
             }
             if !is_logged {

@@ -88,6 +88,7 @@ impl FastCampaign {
         silent_since: Instant,
     ) -> CampaignOutcome {
         let _running = self.running.lock().await;
+        // Voters must sync their votes to disk. `for_log_syncs` returns the timing that is lengthened for slow disks.
         let deadline = Instant::now() + self.networks.timing.for_log_syncs().campaign_timeout();
         self.evidence
             .begin_suspicion(leader.vote, silent_since, deadline);
@@ -97,6 +98,10 @@ impl FastCampaign {
     }
 
     /// Waits for the voters with lower ids to try first, then repeats this master's attempts until there is an outcome.
+    ///
+    /// Until an election has begun, an attempt is a pre-vote, followed by an election if it is won. Once any master
+    /// has begun an election, this one waits for the winner, and starts another election only if that takes too long.
+    /// Triggering an election fails only if the Raft core has stopped, which ends the campaign.
     async fn take_turns(
         &self,
         leader: &FollowedLeader,
@@ -130,6 +135,7 @@ impl FastCampaign {
                 }
                 continue;
             }
+            // No election has begun yet.
             if self.evidence.has_contact_since(silent_since) {
                 return CampaignOutcome::FalseAlarm;
             }

@@ -1,13 +1,15 @@
 //! Evidence that the leader has failed, and its effect on this master's responses to vote requests.
 //!
-//! Evidence is either silence for as long as the lease in force, or a suspicion: broken connections, or a shorter
-//! silence with an unanswered probe. A suspicion applies to one leader in one term, for a short time. Both are void as
-//! soon as a message from that leader arrives. While there is evidence, this master treats the lease that it gave to
-//! the leader as expired when it handles a vote request. Nothing else changes, and nothing lasts: a lease revoked
-//! inside openraft would stay revoked for the rest of the term, even after a false alarm.
-//!
 //! The *lease* is the time after each contact with the leader in which a master refuses to vote for another one. Its
 //! length *in force* is the configured one, which `adaptive_timing` may have stretched.
+//!
+//! There are two kinds of evidence. One is that the leader has been silent for the whole lease. The other is a
+//! *suspicion*: its connections broke, or it did not answer a probe after a shorter silence. A suspicion applies to one
+//! leader in one term during a *fast election*, which does not wait for the election timer. Both kinds are void as soon
+//! as a message from that leader arrives.
+//!
+//! While there is evidence, this master ignores the lease for each vote request that it handles. It does not revoke the
+//! lease inside openraft, which would last for the rest of the term, even after a false alarm.
 //!
 //! In openraft, a `Vote` names a term and a candidate, and is `committed` once that candidate leads. A *pre-vote* asks
 //! whether a vote would be granted, without starting a new term.
@@ -70,6 +72,7 @@ impl FailureEvidence {
     fn lease_is_over(&self, raft: &Raft) -> bool {
         let lease = self.timing.in_force().election_max;
         let own = NodeId(raft.server_metrics().borrow_watched().id);
+        // Only a leader has such an acknowledgement. Followers are handled below.
         if let Some(ack_age) = last_quorum_ack(raft, own) {
             return ack_age > lease;
         }
@@ -92,6 +95,7 @@ impl FailureEvidence {
         let own = raft.server_metrics().borrow_watched().id;
         let is_lease_from_startup =
             vote.leader_id.voted_for != own && self.contact.time_since_last().is_none();
+        // A suspicion is enough on its own. The other two reasons apply only if the vote has elected a leader.
         if self.is_suspected(vote) {
             return true;
         }
@@ -99,7 +103,7 @@ impl FailureEvidence {
         has_leader && (is_lease_from_startup || self.lease_is_over(raft))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Suspicion>> {
+    fn lock_suspicion(&self) -> MutexGuard<'_, Option<Suspicion>> {
         self.suspicion
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -119,7 +123,7 @@ impl FailureEvidence {
 
     /// Suspects the leader of `vote` until `deadline`, or until it makes contact later than `silent_since`.
     pub(super) fn begin_suspicion(&self, vote: Vote, silent_since: Instant, deadline: Instant) {
-        *self.lock() = Some(Suspicion {
+        *self.lock_suspicion() = Some(Suspicion {
             vote,
             silent_since,
             deadline,
@@ -129,7 +133,7 @@ impl FailureEvidence {
 
     /// Ends the suspicion.
     pub(super) fn end_suspicion(&self) {
-        *self.lock() = None;
+        *self.lock_suspicion() = None;
     }
 
     pub(super) fn has_contact_since(&self, time: Instant) -> bool {
@@ -138,7 +142,7 @@ impl FailureEvidence {
 
     /// Whether a suspicion of the leader of `vote` is valid at this moment.
     fn is_suspected(&self, vote: &Vote) -> bool {
-        self.lock().is_some_and(|suspicion| {
+        self.lock_suspicion().is_some_and(|suspicion| {
             suspicion.vote == *vote
                 && Instant::now() < suspicion.deadline
                 && !self.has_contact_since(suspicion.silent_since)
@@ -147,7 +151,7 @@ impl FailureEvidence {
 
     /// Whether another candidate was promised this vote less than `period` ago.
     pub(super) fn has_granted_pre_vote_within(&self, period: Duration) -> bool {
-        let suspicion = *self.lock();
+        let suspicion = *self.lock_suspicion();
         suspicion
             .and_then(|suspicion| suspicion.granted_at)
             .is_some_and(|at| at.elapsed() < period)
@@ -174,7 +178,7 @@ impl FailureEvidence {
         }
         let is_log_up_to_date = request.last_log_id >= last_log_id;
         let granted = is_log_up_to_date && request.vote.leader_id.term > vote.leader_id.term;
-        if granted && let Some(suspicion) = self.lock().as_mut() {
+        if granted && let Some(suspicion) = self.lock_suspicion().as_mut() {
             suspicion.granted_at = Some(Instant::now());
         }
         Some(VoteResponse::new(vote, last_log_id, granted))

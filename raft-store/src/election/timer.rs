@@ -1,16 +1,21 @@
-//! The election timer, which starts a campaign when the leader has been silent for too long.
+//! The election timer, with which a master campaigns for leadership when the leader has been silent for too long.
 //!
-//! openraft's timer is disabled: its timeouts cannot change, and it counts time in which this master did not run
-//! (`handle_tick_election` in openraft's `src/core/raft_core.rs`). This one also waits for a lease plus a random
-//! election timeout, but uses the timing in force and counts only while its thread runs. Before that, it probes the
-//! leader and starts a fast election, as `silence` decides.
+//! A *contact* is a message from the leader, and *silence* is the time without one. The *lease* is the time after a
+//! contact in which this master votes for no other master. A *vote* is a term and a node; it is *committed* once that
+//! node is known to lead. The timing *in force* is the configured timing, which is stretched after late heartbeats, at
+//! most to its *ceiling*.
 //!
-//! A *contact* is a message from the leader, and the *lease* is the time after it in which no other master gets this
-//! one's vote. With election timeouts of 150 to 300 ms the lease is 300 ms, so the first ordinary campaign begins after
-//! 450 to 600 ms of silence, and each further one 150 to 300 ms later.
+//! The timer starts two kinds of election, and counts the silence separately for each.
 //!
-//! A *fast election* skips the random timeout. The timing *in force* is the configured one, stretched after late
-//! heartbeats up to its *ceiling*. A *vote* is a term and a node; it is *committed* once that node is known to lead.
+//! An *ordinary election* begins after the lease plus a random election timeout. With election timeouts of 150 to 300
+//! ms the lease is 300 ms, so the first campaign begins after 450 to 600 ms of silence, and each further one 150 to 300
+//! ms later.
+//!
+//! A *fast election* begins earlier, at the *silence timeout*, if the leader has also failed to answer a probe. The
+//! module `silence` decides when the probe and the fast election are due.
+//!
+//! This timer replaces that of openraft, whose timeouts cannot change, and which also counts time in which this master
+//! did not run (`handle_tick_election` in openraft's `src/core/raft_core.rs`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -83,11 +88,11 @@ struct ElectionWait {
     /// Whether the leader of `vote` has made contact.
     leader_made_contact: bool,
     /// The silence that counts towards an ordinary campaign: the sum of the ticks' `awake` times.
-    silence: Duration,
+    awake_silence: Duration,
     /// The silence that counts towards a fast election: the sum of the ticks' `listened` times.
-    observed_silence: Silence,
+    listened_silence: Silence,
     probe_response: Option<oneshot::Receiver<()>>,
-    /// The silence at the last campaign.
+    /// The value of `awake_silence` when the last ordinary campaign began.
     campaigned_at: Option<Duration>,
     /// Position of the next timeout between the minimum and the maximum, from 0 to 1.
     jitter: f64,
@@ -130,7 +135,7 @@ impl ElectionTimer {
             }
             return None;
         }
-        self.count_silence(vote, tick);
+        self.update_wait(vote, tick);
         if !is_voter {
             return None;
         }
@@ -138,16 +143,16 @@ impl ElectionTimer {
             // A sole voter is only waiting for its own vote to be synced.
             return None;
         }
-        if is_sole_voter || self.wait.silence >= self.silence_at_next_campaign(vote) {
-            self.wait.campaigned_at = Some(self.wait.silence);
+        if is_sole_voter || self.wait.awake_silence >= self.silence_at_next_campaign(vote) {
+            self.wait.campaigned_at = Some(self.wait.awake_silence);
             self.wait.jitter = rand::random();
             self.spawn_ordinary_election(vote);
         }
         let until_campaign = self
             .silence_at_next_campaign(vote)
-            .saturating_sub(self.wait.silence);
-        match self.check_silence() {
-            Some(until_silence_step) => Some(until_campaign.min(until_silence_step)),
+            .saturating_sub(self.wait.awake_silence);
+        match self.probe_or_start_fast_election() {
+            Some(until_fast_step) => Some(until_campaign.min(until_fast_step)),
             None => Some(until_campaign),
         }
     }
@@ -168,17 +173,20 @@ impl ElectionTimer {
         }
     }
 
-    /// Adds this tick to the silence. A new vote or a contact restarts the wait, and only the time since then counts.
-    fn count_silence(&mut self, vote: Vote, tick: TickDurations) {
+    /// Adds this tick to both counts of silence. A new vote or a contact first restarts the wait. Failed campaigns and
+    /// late heartbeats are noticed at such a restart, and are reported so that the timing can stretch.
+    fn update_wait(&mut self, vote: Vote, tick: TickDurations) {
         let last_contact = self.contact.last_contact();
         let longest_gap = self.contact.take_longest_gap();
-        let counted = if self.wait.vote != Some(vote) {
+        let new_silence = if self.wait.vote != Some(vote) {
+            // The vote changed at an unknown moment of this tick, so none of the tick counts as silence.
             if self.term_ended_without_contact(vote, last_contact) {
                 self.set_failed_campaigns(self.failed_campaigns.saturating_add(1));
             }
             self.restart_wait(vote, last_contact);
             TickDurations::ZERO
         } else if self.wait.last_contact != last_contact {
+            // The leader made contact during this tick, so only the time since that contact counts.
             let since_contact = self.contact.time_since_last().unwrap_or_default();
             if self.wait.leader_made_contact {
                 let listened_before_contact = tick.listened.saturating_sub(since_contact);
@@ -191,10 +199,10 @@ impl ElectionTimer {
         } else {
             tick
         };
-        self.wait.silence += counted.awake;
-        self.wait.observed_silence.extend(counted.listened);
+        self.wait.awake_silence += new_silence.awake;
+        self.wait.listened_silence.extend(new_silence.listened);
         self.poll_probe_response();
-        self.evidence.set_leader_silence(self.wait.silence);
+        self.evidence.set_leader_silence(self.wait.awake_silence);
     }
 
     fn term_ended_without_contact(&self, new_vote: Vote, last_contact: Option<Instant>) -> bool {
@@ -208,7 +216,7 @@ impl ElectionTimer {
 
     /// Reports how late the contact was that ended the silence, so that the timing can stretch for a slow leader.
     fn note_heartbeat_delay(&self, listened_before_contact: Duration, longest_gap: Duration) {
-        let listened = self.wait.observed_silence.duration() + listened_before_contact;
+        let listened = self.wait.listened_silence.duration() + listened_before_contact;
         // A tick can span several contacts, so `listened` may be longer than any real gap between two of them.
         let gap = listened.min(longest_gap);
         let delay = gap.saturating_sub(self.timing.in_force().heartbeat);
@@ -225,7 +233,7 @@ impl ElectionTimer {
         if has_arrived {
             self.wait.probe_response = None;
             metrics::silent_leader("responded");
-            self.wait.observed_silence.note_probe_response();
+            self.wait.listened_silence.note_probe_response();
         }
     }
 
@@ -247,10 +255,10 @@ impl ElectionTimer {
 
     /// Probes a silent leader, and starts a fast election if it does not respond. Returns the time until the next of
     /// these two steps.
-    fn check_silence(&mut self) -> Option<Duration> {
+    fn probe_or_start_fast_election(&mut self) -> Option<Duration> {
         let timeout = self.timing.silence_timeout()?;
         let last_contact = self.wait.last_contact?;
-        let due_action = self.wait.observed_silence.take_action(timeout);
+        let due_action = self.wait.listened_silence.take_action(timeout);
         if let Some(action) = due_action
             && let Some(leader) = self.fast_campaign.followed_leader()
             && self.wait.vote == Some(leader.vote)
@@ -260,7 +268,7 @@ impl ElectionTimer {
                 SilenceAction::Campaign => self.spawn_fast_election(leader, last_contact),
             }
         }
-        self.wait.observed_silence.remaining(timeout)
+        self.wait.listened_silence.remaining(timeout)
     }
 
     /// Asks the leader for its identity. Its replication thread answers that, in every release, on a connection that
@@ -300,21 +308,23 @@ impl ElectionTimer {
         // for votes, for a new leader, or for one that has answered the probe may be waiting for a sync of the log.
         let suspects_leader = self.wait.leader_made_contact
             && self.wait.campaigned_at.is_none()
-            && !self.wait.observed_silence.leader_is_alive();
+            && !self.wait.listened_silence.leader_is_alive();
         let timing = if suspects_leader {
             self.timing.in_force()
         } else {
             self.timing.for_log_syncs()
         };
         let has_lease = vote.committed && self.wait.last_contact.is_some();
-        let lease = if has_lease {
+        let first_timeout_start = if has_lease {
+            // The lease lasts for `election_max`. The silence timeout grows with the number of agents and can be
+            // longer. It is then waited for too; otherwise the ordinary election could precede the fast one.
             let silence_at_fast_election = self.timing.silence_timeout().unwrap_or_default();
             timing.election_max.max(silence_at_fast_election)
         } else {
             Duration::ZERO
         };
         let spread = (timing.election_max - timing.election_min).mul_f64(self.wait.jitter);
-        let timeout_start = self.wait.campaigned_at.unwrap_or(lease);
+        let timeout_start = self.wait.campaigned_at.unwrap_or(first_timeout_start);
         timeout_start + timing.election_min + spread
     }
 
@@ -333,13 +343,22 @@ impl ElectionTimer {
             vote.committed && vote.leader_id.voted_for != networks.gate.identity().member().node.0;
         let has_openraft_lease =
             follows_other_master && contact.lease_age() <= openraft_timing.election_max;
+        // Unlike a fast election, an ordinary election includes the silent leader in its pre-vote.
+        let excluded_voter = None;
         // A trigger fails only if the core has stopped.
         regency_runtime::spawn(async move {
             if !has_openraft_lease {
                 // The library's own pre-vote also learns of higher terms.
                 let with_pre_vote = true;
                 let _ = raft.trigger().elect(with_pre_vote).await;
-            } else if would_win(&raft, &networks, vote, None, openraft_timing.election_min).await
+            } else if would_win(
+                &raft,
+                &networks,
+                vote,
+                excluded_voter,
+                openraft_timing.election_min,
+            )
+            .await
                 && contact.last_contact() == last_contact
                 && raft.server_metrics().borrow_watched().vote == vote
             {

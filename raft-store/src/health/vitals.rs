@@ -178,12 +178,12 @@ fn micros(duration: Duration) -> u64 {
 pub struct ServingGate {
     vitals: Arc<Vitals>,
     /// Changes only when a session begins or ends. Unlike [`Self::is_open`], it stays true during a doubt.
-    open: watch::Receiver<bool>,
+    in_session: watch::Receiver<bool>,
 }
 
 impl ServingGate {
-    pub(crate) fn new(vitals: Arc<Vitals>, open: watch::Receiver<bool>) -> Self {
-        Self { vitals, open }
+    pub(crate) fn new(vitals: Arc<Vitals>, in_session: watch::Receiver<bool>) -> Self {
+        Self { vitals, in_session }
     }
 
     /// Whether the gate is open right now. Never blocks, and depends on no other task.
@@ -237,12 +237,17 @@ impl ServingGate {
     /// well.
     pub async fn closed(&mut self) {
         // An error means that this master stopped.
-        let _ = self.open.wait_for(|open| !*open).await;
+        let _ = self.in_session.wait_for(|in_session| !*in_session).await;
     }
 
     /// Waits until this master begins to serve.
     pub async fn opened(&mut self) {
-        if self.open.wait_for(|open| *open).await.is_err() {
+        if self
+            .in_session
+            .wait_for(|in_session| *in_session)
+            .await
+            .is_err()
+        {
             // This master stopped: it will not open any more.
             std::future::pending().await
         }

@@ -1,4 +1,11 @@
 //! Proposal of `BeginTerm`, the first entry of a term. An elected master serves only after it has applied that entry.
+//!
+//! Usually the newly elected master proposes just this one command. The first leader of a cluster may need more:
+//!
+//! - In a new cluster, it first proposes `RaiseFeatureLevel`, to enable the features that all members support.
+//! - A state that was restored from another cluster (the *parent*) still has the parent's id, and refuses `BeginTerm`
+//!   with `WrongCluster`. The master then proposes `ChangeCluster` to replace the id, and `BeginTerm` once more.
+//!   A restored cluster counts as new, so its feature level is raised too.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -63,19 +70,23 @@ impl TermTask {
         async move {
             // openraft elects no leader without a membership, and there is no membership without a cluster.
             let cluster = identity.cluster().ok_or(BeginTermError::NoCluster)?;
-            // A new cluster reaches its full feature level before any client is served.
-            let mut initial_level = if is_new_cluster(&raft, &states, cluster) {
+            // The feature level that a new cluster is to reach before any client is served. It is `None` in an
+            // existing cluster, and also if a member does not report in time which level it supports.
+            let mut target_level = if is_new_cluster(&raft, &states, cluster) {
                 initial_feature_level(&raft, &peer_statuses).await
             } else {
                 None
             };
+            // This is set when the state refuses a command with `WrongCluster`, and taken by the next iteration.
             let mut pending_cluster_change = None;
             let mut data_metrics = raft.data_metrics();
+            // Each iteration chooses one command, proposes it, and handles the verdict of the state.
             loop {
                 let current_level = states.borrow().state.feature_level();
-                let raise_to = initial_level.filter(|level| *level > current_level);
-                // The feature level is raised first. That discards a pending cluster change, but the state then
-                // refuses `BeginTerm` again, which makes the change pending again.
+                let raise_to = target_level.filter(|level| *level > current_level);
+                // If both preparatory commands are needed, the feature level is raised first, and the pending cluster
+                // change is dropped. That is harmless: the state will refuse `BeginTerm` with `WrongCluster` again,
+                // and the change is then set again.
                 let command = match (raise_to, pending_cluster_change.take()) {
                     (Some(level), _) => Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
                     (None, Some(change)) => Command::ChangeCluster(change),
@@ -87,6 +98,7 @@ impl TermTask {
                 };
                 let is_begin_term = matches!(command, Command::BeginTerm(_));
                 let is_cluster_change = matches!(command, Command::ChangeCluster(_));
+                // The command moves into the proposal, so the two flags above remember its kind for the verdict.
                 let proposal = Proposal {
                     // Cluster time has not advanced since the last entry: no leader was serving.
                     proposed_at: states.borrow().state.now(),
@@ -133,10 +145,11 @@ impl TermTask {
                             return Err(refused(Refusal::WrongCluster));
                         };
                         pending_cluster_change = Some(change);
-                        // So this is a new cluster. `is_new_cluster` misses that after a recovery without a snapshot,
-                        // where the old cluster's id appears only once the log has been applied.
-                        if initial_level.is_none() {
-                            initial_level = initial_feature_level(&raft, &peer_statuses).await;
+                        // The refusal shows that this is a restored cluster, whose feature level must be raised.
+                        // The check before the loop misses that after a recovery without a snapshot, because the
+                        // state has the parent's id only once the log has been applied.
+                        if target_level.is_none() {
+                            target_level = initial_feature_level(&raft, &peer_statuses).await;
                         }
                     }
                     Err(refusal) => return Err(refused(refusal)),

@@ -119,6 +119,8 @@ impl PeerProbe {
         }
         let peers = Arc::clone(&self.networks.peers);
         let is_member = |member: &Member| *member == self.own || others.contains_key(member);
+        // `retain` drops the marks of former members, and returns whether the remaining marks differ from the saved
+        // ones.
         let has_unsaved_marks = peers.high_water.retain(is_member);
         if has_unsaved_marks {
             // `save` logs its own failures.
@@ -129,6 +131,7 @@ impl PeerProbe {
     /// Probes all other members concurrently, and drops the records of former members.
     async fn probe_all(&self) {
         let others = self.other_members();
+        // First forget the mismatched settings and the addresses of masters that have left the cluster.
         let former_members = self.mismatches.timing.remove_former_members(&others);
         for node in former_members {
             let differs = false;
@@ -141,6 +144,7 @@ impl PeerProbe {
             .peers
             .addresses
             .retain(|member| *member == self.own || others.contains_key(member));
+        // Then probe the current members, and record each response or its absence.
         let probes = others.iter().map(|(member, info)| async move {
             match self.probe_member(*member, info).await {
                 Some(response) => {
@@ -263,6 +267,8 @@ impl PeerProbe {
             self.listens_on_advertised_ports,
             response,
         );
+        // A member may respond at one address while it advertises another. `advertised_to_probe` returns the
+        // advertised address only if a second probe is needed to find out whether that address works too.
         match addresses.advertised_to_probe(member, response, address) {
             // The member has just responded at its advertised address, so that needs no second probe.
             None if response.raft_address == address => {

@@ -1,11 +1,16 @@
 //! The task that begins and ends this master's terms as leader, and publishes leadership changes.
 //!
-//! It watches openraft's core. When this master is elected, it proposes `BeginTerm`. The master is published as leader
-//! only after that entry is applied here, and only while a majority responds. It stops being published as soon as the
-//! core reports that it was deposed, or when the watchdog (in `health`) has found it unfit for too long.
+//! The task watches openraft's *core*, the task that runs the Raft protocol. When this master is elected, it proposes
+//! the log entry `BeginTerm`. The master is published as leader only after that entry is applied here. It stops being
+//! published as soon as the core reports that it was deposed, or when the watchdog (in `health`) has found it *unfit*
+//! for too long: no majority responds, or its core or disk does not keep up.
 //!
-//! Each uninterrupted period in which the master is published as leader is a *session*. The task also transfers
-//! leadership when the leader's disk is stalled or low on space, and halts the master after a fatal error.
+//! Each uninterrupted period in which the master is published as leader is a *session*. A term can have several
+//! sessions, if an unfit leader recovers before another master is elected.
+//!
+//! The task can also end a term itself, in two ways. It transfers leadership to another master when the leader's disk
+//! is stalled or low on space. It halts the master after a fatal error, or if the data directory turns out to have been
+//! rolled back to an older copy.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -108,22 +113,33 @@ struct PendingBegin {
 }
 
 impl TermTask {
-    /// Runs until the core stops.
+    /// Runs until the core stops or the master halts.
+    ///
+    /// Each pass of the loop samples the core, proposes `BeginTerm` if this master was just elected, publishes the
+    /// leadership and checks the disk. It then waits until the core changes, the timer ticks or `BeginTerm` is applied.
     pub(crate) async fn run(self) {
-        let mut server = self.server_changes.clone();
+        let mut core_changes = self.server_changes.clone();
         // Leases expire and failures occur without a notification, so the task also polls.
         let configured = self.timing.configured();
         let mut tick = tokio::time::interval(configured.poll_interval());
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+
         // An election sets `pending_begin`. Once its entry is applied, `term_start` is set instead.
         let mut pending_begin: Option<PendingBegin> = None;
         let mut term_start: Option<TermStart> = None;
+        // The metrics count at most one campaign in each term.
         let mut last_campaign_term = 0;
         let mut disk_transfers = DiskTransfers::default();
-        // The observer follows each election, to publish whom this master replaced and why: the `takeover`.
-        let in_flight_max = configured.heartbeat;
-        let silence_min = configured.election_min;
-        let mut observer = TakeoverObserver::new(self.master.node, in_flight_max, silence_min);
+
+        // A new leader publishes a *takeover*: which master it replaced, and why. The observer follows each election to
+        // find that out. It assumes that a leader's messages can still arrive for one heartbeat interval after its
+        // connection broke, and regards a leader as silent after the shortest election timeout.
+        let message_delay_max = configured.heartbeat;
+        let leader_silence_min = configured.election_min;
+        let mut observer =
+            TakeoverObserver::new(self.master.node, message_delay_max, leader_silence_min);
+        // The former leader is looked up at the election, because `BeginTerm` replaces it in the replicated state. It
+        // becomes part of the takeover once that entry is applied.
         let mut former_leader = None;
         let mut takeover = None;
         loop {
@@ -133,6 +149,7 @@ impl TermTask {
                 last_campaign_term = view.term;
                 metrics::campaigned();
             }
+            // Forget a term in which this master is no longer the elected leader.
             term_start = term_start.filter(|start| view.is_elected_in(start.term));
             pending_begin = pending_begin.filter(|pending| view.is_elected_in(pending.term));
             let is_newly_elected = view.elected && term_start.is_none() && pending_begin.is_none();
@@ -150,9 +167,9 @@ impl TermTask {
             self.transfer_if_disk_is_unfit(&view, term_start, &mut disk_transfers);
 
             tokio::select! {
-                changed = server.changed() => if changed.is_err() { break },
+                changed = core_changes.changed() => if changed.is_err() { break },
                 _ = tick.tick() => {
-                    if let Some(reason) = self.poll_fatal_error() {
+                    if let Some(reason) = self.update_metrics_and_poll_fatal_error() {
                         self.halt(reason);
                         break;
                     }
@@ -178,7 +195,7 @@ impl TermTask {
                 }
             }
         }
-        if let Some(reason) = self.poll_fatal_error() {
+        if let Some(reason) = self.update_metrics_and_poll_fatal_error() {
             self.halt(reason);
         }
         self.publish_stop();
@@ -272,6 +289,8 @@ impl TermTask {
             self.vitals.set_leading(serving.is_some());
             self.gate.send_replace(serving.is_some());
         }
+        // The session's number follows from the leadership that was published last. The closure has that value, so it
+        // also builds the session, which is published on its own channel afterwards.
         let mut session = None;
         self.leadership.send_if_modified(|current| {
             let term = Term(view.term);
@@ -306,7 +325,9 @@ impl TermTask {
     /// A session begins only on a fit master. It survives a short time of unfitness, and ends when the watchdog makes
     /// the master step down.
     fn may_hold_session(&self, view: &CoreView) -> bool {
-        if self.vitals.is_leading() {
+        let is_published_as_leader = self.vitals.is_leading();
+        if is_published_as_leader {
+            // This stays true until the watchdog makes the master step down.
             self.vitals.has_session()
         } else {
             view.unfit_reason.is_none()
@@ -421,8 +442,9 @@ impl TermTask {
         });
     }
 
-    /// Updates the index metrics, and returns the fatal error of the core, if any.
-    fn poll_fatal_error(&self) -> Option<String> {
+    /// Updates the metrics of the log indexes, and returns the fatal error of the core, if any. openraft reports both
+    /// in the same value.
+    fn update_metrics_and_poll_fatal_error(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics::indexes(

@@ -1,4 +1,7 @@
 //! Read-only views of the log for other tasks: purge index, memory use, high-water mark.
+//!
+//! A *high-water mark* says how far a master's log has come. A master whose disk is behind the mark that it has
+//! acknowledged earlier knows that the disk was rolled back.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,7 +29,7 @@ pub(crate) struct LogGauge {
 }
 
 impl LogGauge {
-    /// Bytes of entries in memory, and writes that wait for the writer thread.
+    /// Returns two numbers: the bytes of the entries in memory, and the count of writes queued for the writer thread.
     pub(crate) fn memory_use(&self) -> (usize, usize) {
         let queued = self
             .requests
@@ -54,7 +57,7 @@ impl LogGauge {
         }
     }
 
-    /// The last entry known to be committed, while this master voted in no later term.
+    /// The index of the last entry known to be committed, provided that this master's newest vote is in `term`.
     pub(crate) fn committed_in(&self, term: u64) -> Option<u64> {
         let log = self.shared.read();
         let is_current_term = log.vote.is_some_and(|vote| vote.leader_id.term == term);

@@ -18,12 +18,14 @@ impl Writer {
         let mut purged = false;
         let mut next = Some(first);
         while let Some(request) = next {
-            let outcome = match request {
+            let request_result = match request {
                 WriteRequest::Truncate(from, done) => {
                     let result = self.sync_and_truncate(&mut group, from);
                     reply(done, result)
                 }
                 WriteRequest::Purge(at) => {
+                    // A purge removes the oldest entries. It takes the same steps as a truncation, which removes the
+                    // newest ones, but its requester does not wait for a reply.
                     purged = true;
                     let result = self.sync_and_acknowledge(&mut group).and_then(|()| {
                         failpoint!("log.purge");
@@ -37,7 +39,7 @@ impl Writer {
                     self.execute_last(&mut group)
                 }
             };
-            if let Err(error) = outcome {
+            if let Err(error) = request_result {
                 group.fail(&error);
                 return Err(error);
             }

@@ -48,7 +48,8 @@ impl Writer {
             free_bytes = self.disk_monitor().map_or(0, |disk_monitor| disk_monitor.disk_space().free_bytes),
             "disk full: log writes wait until there is free space"
         );
-        // Tell the detector of stalled disks that this wait is for space. A full disk is reported separately.
+        // `shared.watch` detects a stalled disk by the age of the write in progress. Tell it that this wait is for
+        // space, because a full disk is reported separately.
         self.shared.watch.set_waiting_for_space(true);
         self.set_write_blocked(true);
         let result = loop {
@@ -78,7 +79,8 @@ impl Writer {
         }
     }
 
-    /// Reopens the log, waits for disk space, and writes the group.
+    /// Reopens the log, waits for disk space, and writes the group. `error` is the failure of the previous attempt; it
+    /// is returned only if this writer has no means to reopen its engine.
     fn reopen_and_rewrite(&mut self, group: &mut WriteGroup, error: &io::Error) -> io::Result<()> {
         let recovered = self.reopen_engine(group, error)?;
         // Unsynced entries are cut off and written again. If an unsynced purge has reached the disk, the log may now
@@ -102,12 +104,14 @@ impl Writer {
         group: &mut WriteGroup,
         cause: &io::Error,
     ) -> io::Result<RecoveredLog> {
-        // The shared reader is withdrawn too, since it would keep the old engine's files open.
+        // `shared.disk` is the handle through which other tasks read the log. It is withdrawn too, since it would
+        // otherwise keep the old engine's files open.
         self.shared.disk.send_replace(None);
         self.engine = None;
         let mut delay = RETRY_FIRST;
         loop {
             let Some(reopen) = &self.reopen else {
+                // Not expected: `retry_after_full_disk` has checked that the engine can be reopened.
                 return Err(io::Error::new(cause.kind(), cause.to_string()));
             };
             match (reopen.open)() {

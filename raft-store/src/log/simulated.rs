@@ -1,4 +1,8 @@
-//! The log writer in the simulator, which has no threads: a task writes, or the caller if the disk syncs inline.
+//! The log writer in the simulator, which has no threads.
+//!
+//! Normally an async task executes the queued write requests, after the delay of the simulated disk. A disk can instead
+//! be set to *sync inline*: the caller that submits a request then executes it immediately, without waiting for the
+//! task.
 
 use std::future::poll_fn;
 use std::io;
@@ -70,6 +74,7 @@ impl TaskWriter {
 
 impl WriterState {
     fn hold_during_delay(&mut self, request: WriteRequest) {
+        // Starts the timer that detects a stalled disk, so that the simulated delay counts as part of the write.
         self.writer.shared.watch.write_requested();
         self.dequeued_request = Some(request);
     }
@@ -103,6 +108,8 @@ impl WriterState {
 }
 
 impl Writer {
+    /// Writes a request with the queued ones that share its sync. If they purged entries, the engine then *tidies*: it
+    /// frees the storage of those entries, in small steps, until none is left.
     fn write_group_and_tidy(&mut self, request: WriteRequest) -> io::Result<()> {
         let mut needs_tidying = self.write_group(request)?.purged;
         self.note_write_finished();

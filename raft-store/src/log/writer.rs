@@ -97,16 +97,22 @@ impl Writer {
         }
     }
 
-    /// Writes groups of requests until the queue is closed. In between, frees purged data and measures the log's size.
+    /// Serves requests until the queue is closed. Each turn of the loop does up to three things:
+    ///
+    /// 1. It measures the size of the log, if a measurement is due.
+    /// 2. It receives a request, and writes the group that begins with it.
+    /// 3. It performs a step of tidying, if one is needed and either no request came or `TIDY_INTERVAL` has passed.
     fn serve(&mut self) -> io::Result<()> {
         let mut needs_tidying = true;
         let mut tidied_at = Instant::now();
+        // The time of the last measurement of the log's size. `None` makes the next one due immediately.
         let mut measured_at = None::<Instant>;
         let mut has_unmeasured_writes = false;
-        // The queue has no blocking receive with a timeout.
+        // This runtime is only for `receive_until`, because the queue has no blocking receive with a timeout.
         let timer = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .build()?;
+        // The size and the start time of the previous group decide how long the next one is delayed.
         let mut last_group = GroupOutcome::default();
         let mut group_started_at = Instant::now();
         loop {

@@ -64,20 +64,23 @@ impl Consensus {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // The members that have metrics, which must be cleared when they leave or this master stops leading.
         let mut exported_nodes = BTreeSet::new();
-        // An obstacle that lasts is logged once, not at each check.
-        let mut last_message = None;
+        // An *obstacle* is the reason why a change must wait or has failed. It is logged once, not at each check.
+        let mut last_obstacle = None;
         let mut silence = SilenceTracker::default();
         loop {
             tick.tick().await;
             let (members, term) = self.members_with_term();
             if !members.leads {
                 metrics::clear_autopilot_metrics(&std::mem::take(&mut exported_nodes));
-                last_message = None;
+                last_obstacle = None;
                 continue;
             }
             let member_states = members.member_states();
             let now = Instant::now();
             let config = self.autopilot_config();
+
+            // Add this check to the history of the members' health, and decide from that whether the voters should
+            // change.
             let plan = {
                 let mut history = self.health_history();
                 history.note(term, &member_states, config.max_trailing_entries, now);
@@ -95,23 +98,25 @@ impl Consensus {
                 &mut exported_nodes,
             );
             log_silence_changes(&mut silence, &members, term, now);
-            // Outdated addresses of members are corrected only if no change of voters waits or has failed.
-            let message = match self.execute_plan(&plan).await {
-                Some(message) => Some(message),
+
+            // Carry out the plan. If it meets no obstacle, also correct the outdated addresses of members.
+            let obstacle = match self.execute_plan(&plan).await {
+                Some(obstacle) => Some(obstacle),
                 None => self.correct_addresses().await.err().map(|error| {
                     format!("to correct the address of a member was not possible: {error}")
                 }),
             };
-            if message != last_message {
-                if let Some(text) = &message {
+            if obstacle != last_obstacle {
+                if let Some(text) = &obstacle {
                     tracing::info!("autopilot: {text}");
                 }
-                last_message = message;
+                last_obstacle = obstacle;
             }
         }
     }
 
-    /// Executes the planned change, if any. Returns a message for the log if it must wait or fails.
+    /// Executes the planned change, if any. If the change must wait or fails, returns the obstacle as a text for the
+    /// log.
     async fn execute_plan(&self, plan: &AutopilotPlan) -> Option<String> {
         let ids = |nodes: &BTreeSet<NodeId>| NodeIdList(nodes.clone()).to_string();
         let change = match plan {

@@ -137,6 +137,8 @@ impl Consensus {
             .await
     }
 
+    /// One attempt of [`Self::change_members`]. It first drops members from the request that are already gone: those
+    /// removed by an interrupted change that this attempt completes, and then those removed by an earlier request.
     async fn change_once(
         &self,
         change: &MembershipChange,
@@ -179,6 +181,7 @@ impl Consensus {
         let learners_to_remove: BTreeSet<u64> =
             change.remove.difference(&old_voters).map(|n| n.0).collect();
         if !learners_to_remove.is_empty() {
+            // No voter loses its vote in this write, so `FormerVoters` has no effect.
             self.write_change(
                 ChangeMembers::RemoveNodes(learners_to_remove),
                 FormerVoters::KeepAsLearners,

@@ -1,11 +1,16 @@
-//! The address book of members, with verification of advertised addresses.
+//! The address book in which each master records where it can reach the other members of the Raft cluster.
 //!
-//! An address is verified when the member responds there with its node id and incarnation. The configured address, the
-//! one in the membership and the advertised one are all tried. So a master that restarts at another address is found
-//! again, and one whose address is mistyped in `--peers` is not lost.
+//! A master learns a member's address from four sources, any of which may be wrong or outdated:
 //!
-//! An address is *found* if the member has responded there, *claimed* if it has only been named in a call or by another
-//! master, and *advertised* if the member reports it as its own in a response.
+//! - the *configured* address is the one in this master's `--peers`;
+//! - the replicated membership stores an address in the member's `MemberInfo`;
+//! - a *claimed* address was named in a call from the member, or by another master;
+//! - the *advertised* address is the one that the member reports as its own when it responds.
+//!
+//! All of them are tried. An address is verified when the member responds there with its node id and its incarnation,
+//! which identifies its data directory. The address of the last such response is the *found* address. So a master that
+//! restarts at another address is found again, and one whose address is mistyped in `--peers` is not lost. The leader
+//! also uses the book to correct the membership.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,7 +31,8 @@ const SHARE_FOR: Duration = Duration::from_secs(5);
 /// Interval at which a member's advertised address is retried while it responds at another one.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The addresses that a member advertises for itself.
+/// The addresses that a member advertises for itself. All but `raft` are left empty if they cannot be trusted; see
+/// `from_response`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AdvertisedAddresses {
     pub(crate) raft: String,
@@ -75,15 +81,15 @@ impl AddressBook {
 
     /// Returns the address at which a member last responded.
     pub(crate) fn last_responding_address(&self, member: Member) -> Option<String> {
-        let addresses = self.lock();
-        let (found, _) = addresses.get(&member)?.found.as_ref()?;
+        let records = self.lock();
+        let (found, _) = records.get(&member)?.found.as_ref()?;
         Some(found.clone())
     }
 
     /// Returns the address at which each member last responded.
     pub(crate) fn all_found(&self) -> Vec<(NodeId, String)> {
-        let addresses = self.lock();
-        let found = addresses.iter().filter_map(|(member, record)| {
+        let records = self.lock();
+        let found = records.iter().filter_map(|(member, record)| {
             let (found, _) = record.found.as_ref()?;
             Some((member.node, found.clone()))
         });
@@ -92,15 +98,15 @@ impl AddressBook {
 
     /// Records the address at which a member responded.
     pub(crate) fn note_response(&self, member: Member, address: &str) {
-        let mut addresses = self.lock();
-        let record = addresses.entry(member).or_default();
+        let mut records = self.lock();
+        let record = records.entry(member).or_default();
         record.found = Some((address.to_owned(), Instant::now()));
     }
 
     /// Returns the addresses to report to other masters.
     pub(crate) fn to_proto(&self) -> Vec<proto::Address> {
-        let addresses = self.lock();
-        let entries = addresses.iter().filter_map(|(member, record)| {
+        let records = self.lock();
+        let entries = records.iter().filter_map(|(member, record)| {
             let (found, at) = record.found.as_ref()?;
             (at.elapsed() < SHARE_FOR).then(|| proto::Address {
                 member: Some(convert::member_to_proto(*member)),
@@ -179,8 +185,8 @@ impl AddressBook {
         {
             return None;
         }
-        let addresses = self.lock();
-        let previous = addresses
+        let records = self.lock();
+        let previous = records
             .get(&member)
             .and_then(|record| record.advertisement.as_ref());
         let was_checked_recently = previous.is_some_and(|previous| {
@@ -218,7 +224,8 @@ impl AddressBook {
         let is_reached_there =
             entries.any(|at| at.member == own_member && at.raft_address == advertised.raft);
         if is_reached_there {
-            // The response that this master would give to a probe, so that it is recorded like any other member.
+            // `note_advertised` takes a member's response to a probe. Build the one that this master would give, so
+            // that its own addresses are checked and recorded like those of any other member.
             let own_response = proto::IdentifyResponse {
                 raft_address: advertised.raft.clone(),
                 http_address: advertised.http.clone(),
@@ -234,8 +241,8 @@ impl AddressBook {
 
     /// Returns a member's advertised addresses, if it responded there.
     pub(crate) fn verified_addresses(&self, member: Member) -> Option<AdvertisedAddresses> {
-        let addresses = self.lock();
-        let advertisement = addresses.get(&member)?.advertisement.as_ref()?;
+        let records = self.lock();
+        let advertisement = records.get(&member)?.advertisement.as_ref()?;
         let advertised = &advertisement.addresses;
         (advertisement.is_reachable && advertised.has_client_addresses())
             .then(|| advertised.clone())
@@ -243,16 +250,16 @@ impl AddressBook {
 
     /// Returns a member's advertised address, if it does not respond there.
     pub(crate) fn unreachable_advertised(&self, member: Member) -> Option<String> {
-        let addresses = self.lock();
-        let advertisement = addresses.get(&member)?.advertisement.as_ref()?;
+        let records = self.lock();
+        let advertisement = records.get(&member)?.advertisement.as_ref()?;
         let advertised = &advertisement.addresses;
         (!advertisement.is_reachable).then(|| advertised.raft.clone())
     }
 
     /// Returns the corrected membership record of a member, if it differs from `info`.
     pub(crate) fn correction(&self, member: Member, info: &MemberInfo) -> Option<MemberInfo> {
-        let addresses = self.lock();
-        let record = addresses.get(&member)?;
+        let records = self.lock();
+        let record = records.get(&member)?;
         let advertisement = record.advertisement.as_ref()?;
         let advertised = &advertisement.addresses;
         let mut corrected = info.clone();
@@ -273,7 +280,7 @@ impl AddressBook {
 }
 
 impl AdvertisedAddresses {
-    /// Whether `http`, `agent` and `hostname` were taken from the member's response.
+    /// Whether `from_response` trusted the addresses for clients and agents. Otherwise it left them empty.
     fn has_client_addresses(&self) -> bool {
         !self.http.is_empty()
     }

@@ -162,6 +162,7 @@ where
                 () = sleep_until(paced_until), if paced_until.is_some() => self.paced_until = None,
                 // Checks for a stall several times per timeout.
                 () = tokio::time::sleep(self.network.append_timeout() / 6), if is_waiting => {
+                    // The backoff doubles the basic timeout for each recent stall, up to a limit.
                     let timeout = self.network.append_backoff.timeout(self.network.append_timeout());
                     if self.last_progress.elapsed() > timeout {
                         return Some(Err(self.handle_stall(timeout)));
@@ -175,6 +176,7 @@ where
     fn handle_request(&mut self, request: Option<AppendEntriesRequest<TypeConfig>>) {
         match request {
             Some(request) if request.entries.is_empty() => {
+                // Such a request only carries the commit index, which the next request with entries carries too.
                 let until = match &self.held_request {
                     // The deadline stays, or a series of empty requests would never be sent.
                     Some(superseded) => superseded.until,
@@ -265,16 +267,17 @@ where
     /// Records what the member acknowledges. Fails if the member lacks entries that it acknowledged before. openraft
     /// assumes that to be impossible, and must not see such a response.
     fn check_acknowledged_index(&self, response: &proto::AppendResponse) -> Result<(), RpcError> {
-        let marks = &self.network.peers.high_water;
+        // A high-water mark is the highest log position that a member has acknowledged.
+        let high_water_marks = &self.network.peers.high_water;
         let member = self.network.target;
         match &response.result {
             Some(ResponseKind::Matched(matched)) => {
                 if let Some(at) = &matched.log_id {
-                    marks.note_acknowledged(member, &self.vote, at.index);
+                    high_water_marks.note_acknowledged(member, &self.vote, at.index);
                 }
             }
             Some(ResponseKind::Conflict(at)) => {
-                let is_rolled_back = marks.note_conflict(member, &self.vote, at.index);
+                let is_rolled_back = high_water_marks.note_conflict(member, &self.vote, at.index);
                 if is_rolled_back {
                     return Err(rolled_back_error());
                 }

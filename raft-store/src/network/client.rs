@@ -1,9 +1,11 @@
 //! The gRPC client for other masters: Regency's implementation of openraft's network traits.
 //!
 //! The kind of error controls openraft's retries: after "unreachable" it backs off, after anything else it retries
-//! immediately. So "unreachable" is used only when no connection could be made, or when the peer rejects this master,
-//! which will not change soon. Appends have their own timeout: openraft passes its heartbeat interval as the deadline,
-//! and a follower whose disk needs longer for one write is no reason to start over.
+//! immediately. So "unreachable" is used for failures that an immediate retry would not fix: no connection could be
+//! made, the peer rejects this master, this master has no cluster yet, or the peer has lost acknowledged entries.
+//!
+//! Appends have their own timeout. openraft passes its heartbeat interval as the deadline, which would otherwise cancel
+//! an append whenever the follower's disk needs longer than that for one write.
 
 #![allow(
     clippy::result_large_err,
@@ -117,6 +119,8 @@ pub(crate) struct PeerNetwork {
     /// The target's membership record when this client was created.
     info: MemberInfo,
     pub(super) address: String,
+    /// Selects the connection and the timeout for appends, which include heartbeats. Other calls choose their own
+    /// connection (votes always use `Control`), which is why some methods take a `purpose` as a parameter.
     pub(super) purpose: ChannelPurpose,
     pub(super) timing: Arc<AdaptiveTiming>,
     pub(super) outgoing: Arc<OutgoingSnapshots>,
@@ -125,13 +129,15 @@ pub(crate) struct PeerNetwork {
     pub(super) transfer: Option<SnapshotTransfer>,
     /// Calls in a row that were not answered in time.
     timeouts: AtomicU32,
-    /// The number of times that the append timeout of this follower is doubled.
+    /// Extends the result of `append_timeout` for an open stream of appends, by doubling it for each recent stall.
     pub(super) append_backoff: AppendBackoff,
 }
 
 impl PeerNetwork {
-    /// Returns how long an append may stay unanswered while no other response arrives either.
+    /// Returns how long an append may stay unanswered while no other response arrives either. This is the basic
+    /// timeout, before `append_backoff` extends it.
     pub(super) fn append_timeout(&self) -> Duration {
+        // A follower syncs entries to its disk before it responds, so use the timeouts that allow for that sync.
         let timing = self.timing.for_log_syncs();
         match self.purpose {
             // openraft never cancels a heartbeat, and sends the next one only after it (`HeartbeatSend::send` in its
@@ -272,7 +278,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let responses = futures::stream::unfold(appends, |appends| async move {
                 let mut appends = appends?;
                 let response = appends.next().await?;
-                let rest = matches!(response, Ok(Ok(_))).then_some(appends);
+                // The outer result is that of the RPC. The inner one is an error if the follower has rejected the
+                // append because of a conflicting entry or a higher vote.
+                let is_accepted = matches!(response, Ok(Ok(_)));
+                let rest = is_accepted.then_some(appends);
                 Some((response, rest))
             });
             Ok(responses.boxed())

@@ -7,6 +7,9 @@
 //! its disk, and halts as soon as it learns of it.
 //!
 //! A member's *mark* is the highest term and the highest committed index that its disk is known to have held.
+//!
+//! Marks travel in the `Identify` call, with which masters periodically probe each other. The response has all marks
+//! that the responding master knows. The request reports the sender's own rollback, if it has detected one.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -94,7 +97,8 @@ struct MarkTable {
 }
 
 /// The last two samples of what is durable on this master's disk. When a leader replaces entries, the new ones look
-/// durable before their write completes. So a sample becomes this master's mark only two samples later.
+/// durable before their write completes. So a sample becomes this master's mark only two samples later, which gives
+/// the write time to complete. Otherwise a crash during that write could be mistaken for a rollback.
 #[derive(Default, Clone, Copy)]
 struct DiskSamples {
     older: HighWater,
@@ -266,6 +270,8 @@ impl HighWaterMarks {
             table.raise_mark(member, HighWater { term, index });
         }
         table.advance_follower(member, position);
+        // A member that acknowledges entries again no longer counts as rolled back: its proper disk may have been put
+        // back. Normally the map is empty, and there is nothing to look up.
         if !table.rolled_back.is_empty() {
             table.rolled_back.remove(&member);
         }
@@ -294,7 +300,8 @@ impl HighWaterMarks {
         true
     }
 
-    /// Drops former members, and returns whether there are changes to save.
+    /// Forgets the masters that are no longer members. Returns whether the marks now differ from the saved ones, for
+    /// this or any other reason, so that the caller knows whether to call [`Self::save`].
     pub(crate) fn retain(&self, is_member: impl Fn(&Member) -> bool) -> bool {
         let mut table = self.table();
         table.marks.retain(|member, _| is_member(member));

@@ -44,7 +44,7 @@ struct ChannelKey {
     purpose: ChannelPurpose,
 }
 
-/// Addresses and channels.
+/// This master's channels to the other masters, their addresses, and the data that all its connections share.
 #[derive(Debug)]
 pub(crate) struct Peers {
     configured: BTreeMap<NodeId, PeerSpec>,
@@ -58,9 +58,11 @@ pub(crate) struct Peers {
     pub(crate) addresses: AddressBook,
     /// How far each member is known to have acknowledged the log, to detect one that has lost entries.
     pub(crate) high_water: HighWaterMarks,
-    /// The reports that masters exchange for operators.
+    /// The wall clock times and notices that masters send each other, for display to operators.
     pub(crate) reports: super::reports::ProcessReports,
-    /// Whether this master's last leadership transfer was because of its disk. The transfer request tells the successor.
+    /// Whether this master's last leadership transfer was because of its disk. openraft's transfer request has no
+    /// field for a reason, so the code that starts a transfer leaves it here for the connection that sends the
+    /// request.
     because_of_disk: AtomicBool,
 }
 
@@ -136,8 +138,11 @@ impl Peers {
             .unwrap_or_else(|| info.raft.clone())
     }
 
-    /// Returns the addresses of `node` for clients and agents: those that it advertises if they are verified, else the
-    /// configured ones, else those in the membership (`info`).
+    /// Returns the addresses of `node` for clients and agents, from the first of three sources that has them:
+    ///
+    /// 1. the addresses that the member advertises, if they are verified;
+    /// 2. this master's configuration;
+    /// 3. the member's entry in the Raft membership, `info`.
     pub(crate) fn master_address(
         &self,
         node: NodeId,

@@ -1,4 +1,8 @@
 //! Conversion of a stopped master's log to another log engine.
+//!
+//! The old log stays in the directory `log` while it is copied to `log.new` (the *incomplete* path). The verified copy
+//! is renamed to `log.ENGINE` (the *pending* path). Writing the new engine into the data directory's identity file then
+//! commits the conversion. Finally the old log moves to `log.before` (the *replaced* path), and the copy to `log`.
 
 use std::io;
 use std::ops::Range;
@@ -231,14 +235,16 @@ fn each_batch(
     } = entry_indexes(recovered);
     while next < end {
         let records = reader.read(next..end, READ_BYTES_MAX)?;
+        // Advance `next` over the consecutive indexes. If the batch is empty or has a gap, `next` stops at the missing
+        // entry.
         for record in &records {
             if record.at.index != next {
                 break;
             }
             next += 1;
         }
-        let has_reached_batch_end = records.last().is_some_and(|last| last.at.index + 1 == next);
-        if !has_reached_batch_end {
+        let is_batch_complete = records.last().is_some_and(|last| last.at.index + 1 == next);
+        if !is_batch_complete {
             let text = format!("entry {next} is missing");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }

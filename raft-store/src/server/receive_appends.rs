@@ -40,16 +40,17 @@ impl RaftService {
         let service = self.clone();
         // The response headers must not wait for the first request, which may be large.
         let responses = async_stream(move |responses| async move {
+            // The first request is read here, because its envelope decides whether the sender is admitted.
             let Some(message) = incoming.message().await? else {
                 return Ok(());
             };
             let service = &service;
             let raft = service.admit(&transport, message.envelope.as_ref()).await?;
-            let (requests, decoded) = mpsc::channel(APPENDS_AHEAD);
+            let (requests, queued_requests) = mpsc::channel(APPENDS_AHEAD);
             let decode =
                 service.decode_requests(raft, message, incoming, arrivals, requests, &responses);
             let respond = async {
-                let mut results = pin!(raft.stream_append(ReceiverStream::new(decoded)));
+                let mut results = pin!(raft.stream_append(ReceiverStream::new(queued_requests)));
                 while let Some(result) = results.next().await {
                     let result = result.map_err(stopped)?;
                     let is_sent = service.send_response(&responses, &result).await;
@@ -59,14 +60,15 @@ impl RaftService {
                 }
                 Ok::<(), Status>(())
             };
+            // Both futures are polled until `respond` ends or `decode` fails.
             tokio::pin!(decode, respond);
             let mut decoding = true;
             loop {
                 tokio::select! {
                     // After the leader has closed its side, the requests already received still get responses.
-                    decoded = &mut decode, if decoding => {
+                    outcome = &mut decode, if decoding => {
                         decoding = false;
-                        decoded?;
+                        outcome?;
                     }
                     outcome = &mut respond => return outcome,
                 }

@@ -75,18 +75,18 @@ fn open(
     progress.begin(StartStep::Directory);
     let identity = Identity::open(dir, node, log.engine, id_generator)?;
     // A conversion of the log to another storage engine may have been interrupted.
-    let path = log_dir::finish_conversion(dir, log.engine)
+    let log_path = log_dir::finish_conversion(dir, log.engine)
         .map_err(EngineError::io("settle the log in", dir))?;
     progress.begin(StartStep::Log);
     if identity.cluster().is_some() {
         // A master joins a cluster only after its log was created, so the log must exist.
-        engine::expect_log(log.engine, &path)?;
+        engine::expect_log(log.engine, &log_path)?;
     }
     let started_at = Instant::now();
-    let (engine, recovered) = open_log(&path, log, progress.work_counter())?;
+    let (engine, recovered) = open_log(&log_path, log, progress.work_counter())?;
     let is_log_used = recovered.vote.is_some() || recovered.last.is_some();
     if identity.cluster().is_none() && is_log_used {
-        return Err(StartError::IdentityLost { path });
+        return Err(StartError::IdentityLost { path: log_path });
     }
     if let Some(purged) = recovered.purged {
         // The identity file lists log entries that must not be applied. Purged entries need no such mark.
@@ -95,20 +95,21 @@ fn open(
     progress.begin(StartStep::Snapshot);
     let snapshots = SnapshotStore::open(&dir.join("snapshots"), version)?
         .with_snapshots_kept(log.snapshots_kept);
+    // The directories of the log and the snapshots both exist now. They hold secrets, so they are made private.
     permissions::restrict(dir);
     let newest = snapshots.load_newest(identity.cluster())?;
     let startup_read_time = started_at.elapsed();
-    let snapshot = newest
+    let snapshot_index = newest
         .as_ref()
         .and_then(|(loaded, _)| loaded.meta.last_log_id)
         .map(|at| at.index);
     // The entries that were purged from the log survive only in a snapshot, so the newest must cover them.
     if let Some(purged) = recovered.purged
-        && snapshot.is_none_or(|snapshot| snapshot < purged.index)
+        && snapshot_index.is_none_or(|index| index < purged.index)
     {
         return Err(StartError::StateLost {
             purged: purged.index,
-            snapshot,
+            snapshot: snapshot_index,
         });
     }
     if let Some((loaded, _)) = &newest {
@@ -116,7 +117,7 @@ fn open(
     }
     Ok(OpenedDataDir {
         identity,
-        log_path: path,
+        log_path,
         engine,
         recovered,
         snapshots,

@@ -84,7 +84,8 @@ impl Consensus {
         }
     }
 
-    /// Everything of [`Self::start_with`] that happens on replication's own runtime.
+    /// Carries out the startup sequence. Outside the simulator, this runs on the runtime that is dedicated to
+    /// replication, so the tasks that it spawns run there too.
     async fn set_up(
         config: Config,
         clock: Arc<dyn Clock>,
@@ -92,13 +93,16 @@ impl Consensus {
         progress: StartProgress,
     ) -> Result<ConsensusInner, StartError> {
         let openraft_config = raft::build_openraft_config(&config.timing, &config.log)?;
+
+        // Step 1: open the storage, and start to monitor it.
         let opened = open::open_on_blocking_thread(&config, &id_generator, &progress).await?;
         let storage = Storage::new(opened, &config, progress.work_counter())?;
         let timing = AdaptiveTiming::new(config.timing, config.limits.disk_stall_max);
         let timing = Arc::new(timing);
         let vitals = Arc::new(Vitals::new(Arc::clone(&timing), storage.log.disk_watch()));
         gauges::publish_limits(&config.limits, &config.log);
-        // This also creates the semaphore that bounds the proposals in flight.
+        // One of the gauges measures the semaphore that limits the bytes of proposals in flight, so `spawn_gauges`
+        // creates that semaphore and returns it.
         let in_flight_permits = tasks::spawn_gauges(&config.limits, &storage.log, &storage.effects);
         // These handles are taken now, because the Raft core will own the log and the state machine.
         let log_gauge = storage.log.gauge();
@@ -107,6 +111,8 @@ impl Consensus {
         let states = storage.machine.states();
         let commit_age = storage.machine.commit_age();
         let identity = storage.identity;
+
+        // Step 2: check with the peers that the data directory may be used, before this master takes part in Raft.
         let networks = raft::networks(
             &config,
             &identity,
@@ -131,6 +137,8 @@ impl Consensus {
                 forgotten: rollback,
             });
         }
+
+        // Step 3: start the Raft core, which is the main task of openraft.
         progress.begin(StartStep::Core);
         let raft = raft::start(
             &config,
@@ -141,13 +149,14 @@ impl Consensus {
         )
         .await?;
 
+        // Step 4: collect the components that the background tasks share, and spawn these tasks.
         let contact = Arc::new(LeaderContact::new());
         let build_version = BuildVersion {
             version: config.version.clone(),
             feature_level_max: config.log.feature_level_max,
         };
         let read_index = ReadIndex::start(raft.clone(), networks.clone(), config.node.0);
-        let tasks = TaskContext {
+        let task_context = TaskContext {
             server_changes: ServerChanges::start(&raft),
             raft,
             networks,
@@ -172,17 +181,17 @@ impl Consensus {
             peers_may_change_address: config.listens.is_some(),
             listens_on_advertised_ports: config.listens_on_advertised_ports(),
         };
-        tasks.spawn_elections();
-        tasks.spawn_log_purger(purger_gauge, raft::retention_limits(&config.log));
-        let config_mismatches = tasks.spawn_peer_probe(storage.audit.every_entries());
+        task_context.spawn_elections();
+        task_context.spawn_log_purger(purger_gauge, raft::retention_limits(&config.log));
+        let config_mismatches = task_context.spawn_peer_probe(storage.audit.every_entries());
         // The gate says whether this master may serve as leader. It starts closed (`false`).
         let (serving_gate, gate_rx) = watch::channel(false);
         let LeadershipChannels {
             leadership,
             session,
             halted,
-        } = tasks.spawn_term_task(Arc::clone(&clock), config.process, serving_gate.clone());
-        let stop_server = tasks.spawn_server(
+        } = task_context.spawn_term_task(Arc::clone(&clock), config.process, serving_gate.clone());
+        let stop_server = task_context.spawn_server(
             config.listener,
             config.process,
             tasks::ServedStorage {
@@ -192,14 +201,17 @@ impl Consensus {
             },
             leadership.clone(),
         );
-        tasks.spawn_bootstrap(id_generator, config.bootstrap);
-        let watchdog = tasks.start_watchdog(serving_gate, config.limits.stall_abort_after)?;
+        task_context.spawn_bootstrap(id_generator, config.bootstrap);
+        let watchdog =
+            task_context.start_watchdog(serving_gate, config.limits.stall_abort_after)?;
+
+        // Step 5: keep the components that the methods of `Consensus` need.
         Ok(ConsensusInner {
-            raft: tasks.raft,
-            identity: tasks.identity,
-            peers: Arc::clone(&tasks.networks.peers),
-            networks: tasks.networks,
-            read_index: tasks.read_index,
+            raft: task_context.raft,
+            identity: task_context.identity,
+            peers: Arc::clone(&task_context.networks.peers),
+            networks: task_context.networks,
+            read_index: task_context.read_index,
             clock,
             timing,
             limits: config.limits,
@@ -210,23 +222,24 @@ impl Consensus {
             leadership,
             session,
             halted,
-            states: StateReader::new(tasks.states),
+            states: StateReader::new(task_context.states),
             effects: storage.effects,
             entries: storage.entries,
-            contact: tasks.contact,
-            commit_age: tasks.commit_age,
+            contact: task_context.contact,
+            commit_age: task_context.commit_age,
             audit: storage.audit,
             autopilot: config.autopilot,
             health_history: Mutex::default(),
             mismatches: config_mismatches,
-            peer_statuses: tasks.peer_statuses,
+            peer_statuses: task_context.peer_statuses,
             outgoing: storage.outgoing,
             snapshots: storage.snapshots,
             disk_monitor: storage.disk_monitor,
             writer: Arc::new(storage.writer),
             stop_server,
-            gate: ServingGate::new(tasks.vitals, gate_rx),
+            gate: ServingGate::new(task_context.vitals, gate_rx),
             watchdog: Mutex::new(Some(watchdog)),
+            // `start_with` owns the runtime, and stores it here afterwards.
             runtime: Mutex::new(None),
         })
     }

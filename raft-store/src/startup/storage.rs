@@ -1,4 +1,7 @@
 //! Assembly of the log store, the state machine and the disk monitor from an opened data directory.
+//!
+//! A master does this once, at startup. Because the log's caches can make the heap large, this module also starts the
+//! background task that switches the heap to huge pages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,15 +26,20 @@ pub(super) struct Storage {
     pub(super) writer: WriterHandle,
     pub(super) snapshots: SnapshotStore,
     pub(super) machine: StateMachine,
+    /// Carries the effects of applied entries to the leader's runtime, which acts on them.
     pub(super) effects: EffectSink,
+    /// Delivers the state after every applied entry, for the publisher of change events.
     pub(super) entries: EntrySink,
+    /// Compares the digests of this master's state with those that other masters report.
     pub(super) audit: Arc<StateAudit>,
+    /// The newest snapshot, and those that are being sent to other masters.
     pub(super) outgoing: Arc<OutgoingSnapshots>,
+    /// The time that it took to read the log and the newest snapshot.
     pub(super) startup_read_time: Duration,
 }
 
 impl Storage {
-    /// Starts the log writer thread and the disk monitor.
+    /// Starts the log writer thread, the disk monitor and the task that enables huge pages.
     pub(super) fn new(
         opened: OpenedDataDir,
         config: &Config,

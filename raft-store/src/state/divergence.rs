@@ -48,6 +48,7 @@ pub(super) fn find_unresolved(
 ) -> Option<StateDivergence> {
     let mut is_newest_round = true;
     let mut result: Option<StateDivergence> = None;
+    // The rounds are examined from the newest to the oldest.
     for (index, round) in reports.iter().rev() {
         let voter_reports = round.iter().filter(|(node, _)| voters.contains(&node.0));
         let digests: BTreeMap<NodeId, u128> = voter_reports.copied().collect();
@@ -56,9 +57,11 @@ pub(super) fn find_unresolved(
             *counts.entry(*digest).or_default() += 1;
         }
         let Some(largest_group) = counts.values().copied().max() else {
+            // No current voter has reported in this round.
             continue;
         };
         if largest_group * 2 > voters.len() {
+            // A majority agrees, which resolves any difference in this round and in all older ones.
             break;
         }
         let n_missing = voters.len() - digests.len();
@@ -67,9 +70,11 @@ pub(super) fn find_unresolved(
         is_newest_round = false;
         let all_reports_agree = counts.len() == 1;
         if all_reports_agree {
+            // This round is merely incomplete, so an older difference may still be unresolved.
             continue;
         }
-        // The newest differing round is the one that is reported. An older one only rules out a majority.
+        // The result describes the newest round with a difference. If that round can still reach a majority, the search
+        // continues: an older unresolved difference has had its time, and marks the majority as impossible.
         let divergence = result.get_or_insert(StateDivergence {
             index: *index,
             digests,
