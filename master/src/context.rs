@@ -158,10 +158,14 @@ impl MasterContext {
     /// leader.
     pub(crate) fn leader_for_reads(&self) -> Option<Arc<Leader>> {
         let leader = self.leader.borrow().clone();
+        // `has_session` is true while this master leads and has not stepped down, even if the gate holds its responses.
         leader.filter(|_| self.gate.has_session())
     }
 
-    /// The built-in frameworks and their scalers, which run while this master leads.
+    /// Returns the background tasks for services, jobs and scaling, which run while this master leads.
+    ///
+    /// Each task works in *rounds*: it reads the newest state, makes its decisions, and commits them. Each of the
+    /// `…Rounds` types below holds the handles that one task needs.
     pub(crate) fn framework_duties(&self) -> Vec<Duty> {
         let services = ServiceRounds {
             services: Arc::clone(&self.services),
@@ -208,7 +212,7 @@ impl MasterContext {
 
     /// The limits of a store of documents. A replicated setting in `state` overrides the size from this master's flags.
     pub(crate) fn store_capacity(&self, store: Store, state: &State) -> Capacity {
-        let flags = match store {
+        let configured_size = match store {
             Store::Jobs => self.jobs.limits.store,
             Store::Secrets => StoreSize::new(
                 self.credentials.secrets_max,
@@ -216,7 +220,7 @@ impl MasterContext {
             ),
             _ => store.default_size(),
         };
-        store.capacity(state, flags)
+        store.capacity(state, configured_size)
     }
 
     /// Returns the local, non-replicated state of this process.

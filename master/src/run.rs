@@ -1,4 +1,8 @@
 //! Start-up and shutdown of a master: from flags to running servers.
+//!
+//! `run` goes through numbered stages. It checks the flags and binds the ports (1, 2), starts Raft (3), serves agents
+//! (4), builds the shared context and serves clients (5 to 7), starts the tasks that act while this master leads (8),
+//! and then waits for a reason to shut down (9).
 
 mod effective_flags;
 
@@ -51,7 +55,8 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let ids: Arc<dyn IdGenerator> = Arc::new(RandomIds);
     let process_id = ids.uuid();
-    // Check the flags, and read the files that they name.
+
+    // 1. Check the flags, and read the files that they name.
     let this_peer = own_peer(&flags)?;
     let (tls, access) = flags.security.load(flags.id, flags.ip)?;
     // The defaults are written back, so that the flags which this master reports show the ports in use.
@@ -63,16 +68,18 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let clusters = crate::clusters::PeerClusters::start(&flags, &access)?;
     let hostname = text::non_blank(flags.hostname.as_deref()).unwrap_or(&this_peer.host);
     let hostname = hostname.to_owned();
-    let ip = advertised_ip::resolve(&flags, &this_peer);
+    // `flags.ip` is the address to listen on, which need not be one that clients can connect to.
+    let ip_for_clients = advertised_ip::resolve(&flags, &this_peer);
     flags.credentials.check(&tls)?;
     let secret_keys = KeyFile::open(flags.credentials.secrets_key_file.as_deref())?;
-    let leader_config = LeaderConfig {
+    // The engines that run apps and jobs need replication, so they are added in stage 5.
+    let leader_config_without_engines = LeaderConfig {
         secret_keys: secret_keys.clone(),
         ..LeaderConfig::new(&flags, allocator_options(&flags)?)
     };
     let identity = Arc::new(MasterIdentity {
         process: uuid::Uuid::from_u128(process_id).to_string(),
-        ip: ip.unwrap_or(flags.ip),
+        ip: ip_for_clients.unwrap_or(flags.ip),
         port: this_peer.http,
         hostname: hostname.clone(),
         version: VERSION.to_owned(),
@@ -82,32 +89,32 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         domain: flags.domain.clone(),
     });
 
-    // Raise the limit on open files, and divide it among the kinds of connections.
+    // 2. Prepare for connections. Raise the limit on open files, and divide it among the kinds of connections.
     let file_budget = FileBudget::raise();
     let clients_max = &mut flags.http.capacity.http_connections_max;
     *clients_max = file_budget.clients.min(*clients_max);
-    // Bind all ports first, so that a port in use fails the start before the log is opened.
-    let http_listener = bind(flags.ip, http_port, "--port")?;
-    let agent_listener =
-        bind(flags.ip, agent_port, "--agent-port")?.with_tls(tls.acceptor(Port::Agent));
-    let raft_listener =
-        bind(flags.ip, raft_port, "--raft-port")?.with_tls(tls.acceptor(Port::Raft));
     let request_memory_max = flags.security.access.request_memory_bytes_max;
-    let agent_listener = agent_listener.with_memory(request_memory_max);
-    let raft_listener = raft_listener.with_memory(request_memory_max);
+    // Bind all ports first, so that a port in use fails the start before the log is opened.
+    let bound_http_port = bind(flags.ip, http_port, "--port")?;
+    let agent_listener = bind(flags.ip, agent_port, "--agent-port")?
+        .with_tls(tls.acceptor(Port::Agent))
+        .with_memory(request_memory_max);
+    let raft_listener = bind(flags.ip, raft_port, "--raft-port")?
+        .with_tls(tls.acceptor(Port::Raft))
+        .with_memory(request_memory_max);
     let zookeeper = match flags.zk_facade.zk_facade_port {
         Some(port) => Some(bind(flags.ip, port, "--zk-facade-port")?),
         None => None,
     };
     warn_if_other_ports_advertised(&this_peer, raft_port, http_port, agent_port);
 
-    // Start replication.
+    // 3. Start replication.
     let config = Config {
         node: NodeId(flags.id),
         data_dir: flags.data_dir.clone(),
         listener: raft_listener,
         hostname,
-        ip,
+        ip: ip_for_clients,
         listens: Some(ListenPorts {
             http: http_port,
             agent: agent_port,
@@ -128,14 +135,23 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         clock: Arc::clone(&clock),
     });
 
-    let excluded = leader_config.options.fair_sharing_excluded.clone();
-    let stats = StatsCache::new(&consensus.state().get().state, excluded, identity.started);
+    // The statistics for metrics start from the current state, and then follow each applied log entry.
+    let resources_excluded_from_shares = leader_config_without_engines
+        .options
+        .fair_sharing_excluded
+        .clone();
+    let stats = StatsCache::new(
+        &consensus.state().get().state,
+        resources_excluded_from_shares,
+        identity.started,
+    );
     let stats = Arc::new(stats);
 
-    // Serve agents.
-    // `leader` is `Some` only while this master leads; the supervisor below sets it.
+    // 4. Serve agents.
+    // `leader` is `Some` only while this master leads; the supervisor of stage 8 sets it.
     let (leader_sender, leader) = watch::channel(None);
     let (stop, stopped) = watch::channel(false);
+    // A leader that no agent can reach hands its leadership to another master.
     let reachability = Arc::new(AgentReachability::default());
     regency_runtime::spawn(monitor_isolation(leader.clone(), Arc::clone(&reachability)));
     let handshake_timeout = flags.admission.agent_handshake_timeout;
@@ -161,7 +177,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         stopped.clone(),
     )?;
 
-    // Build the context that handlers and background tasks share.
+    // 5. Build the context that handlers and background tasks share.
     let services = Services::new(&flags.services);
     let jobs = Jobs::new(
         &flags,
@@ -174,7 +190,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     );
     let leader_config = LeaderConfig {
         engines: Some(Arc::new(BuiltinEngines(Arc::clone(&jobs)))),
-        ..leader_config
+        ..leader_config_without_engines
     };
     let cx = MasterContext::from(MasterComponents {
         endpoints: crate::endpoints::EndpointFeed::new(&flags.services),
@@ -207,13 +223,13 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         access,
     });
 
-    // Serve clients, and start the background tasks.
-    let http_listener = http_listener
+    // 6. Prepare the listener for HTTP clients, and serve the clients that look for the leader in ZooKeeper.
+    let http_socket = bound_http_port
         .into_net()
         .await
         .context("cannot use the listener for clients")?;
     let http_listener = regency_http::server::Listener::new(
-        http_listener,
+        http_socket,
         tls.acceptor(Port::Http),
         flags.http.capacity,
     );
@@ -227,6 +243,9 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         let flags = flags.zk_facade.clone();
         zk_facade::start(zookeeper, flags, cx, stopped.clone())?;
     }
+
+    // 7. Start the background tasks that run on every master, and then the HTTP server.
+    // The event hub turns each log entry that is applied from now on into events for subscribers.
     let applied = consensus.state().get();
     let index = applied.index;
     let state = applied.state.clone();
@@ -240,7 +259,6 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         cx.clone(),
         Arc::clone(&events),
     ));
-    let builtin_frameworks = cx.framework_duties();
     // Masters exchange reports, which reveal flags that should be the same on all of them and are not.
     let flags_to_compare = shared_flags(&flags, &cx.identity.flags, tls.mode());
     regency_runtime::spawn(crate::problems::report_process(
@@ -248,8 +266,12 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         flags_to_compare,
         reachability,
     ));
+    // Keep this master's view of the jobs up to date.
     regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
+    // Log frameworks that get no offers.
     regency_runtime::spawn(starvation::watch(cx.clone()));
+    // Stage 8 needs these. They are built here because the router takes ownership of `cx`.
+    let builtin_frameworks = cx.framework_duties();
     let router = http_server::router(cx, events);
     let connection_timeouts = flags.http.connection_timeouts();
     let http_task = regency_runtime::spawn(http_server::serve(
@@ -259,7 +281,8 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         leader,
         stopped,
     ));
-    // The supervisor starts the leader's work, with the built-in frameworks, each time this master is elected.
+
+    // 8. The supervisor starts the leader's work, with the built-in frameworks, each time this master is elected.
     let supervisor = regency_runtime::spawn(supervise(
         consensus.clone(),
         clock,
@@ -272,6 +295,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         let consensus = consensus.clone();
         regency_runtime::spawn(async move { consensus.autopilot().await })
     };
+    // Log periods in which no write can be committed.
     regency_runtime::spawn(write_outage::watch(consensus.clone()));
     ClusterEvent::MasterStarted {
         node: flags.id,
@@ -281,7 +305,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     .log();
     regency_telemetry::systemd::notify_ready();
 
-    // Run until a signal, the removal of this master, or a failure.
+    // 9. Run until a signal, the removal of this master, or a failure.
     let result = tokio::select! {
         signal = stop_signal() => {
             log_stopping(flags.id, signal.context("cannot wait for signals")?.to_string());

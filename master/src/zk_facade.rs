@@ -38,7 +38,7 @@ impl LeaderSource for FacadeSource {
         let Ok(Ok(index)) = barrier else {
             return false;
         };
-        // The facade publishes a term shortly after it is applied, so wait for that too.
+        // Find the newest term as of the barrier.
         let term = self
             .cx
             .consensus
@@ -47,6 +47,7 @@ impl LeaderSource for FacadeSource {
             .await
             .ok()
             .and_then(|applied| term(&applied.state));
+        // The facade publishes a term shortly after it is applied, so wait for that too.
         let mut leader_state = self.leader_state.clone();
         let caught_up = leader_state
             .wait_for(|leader_state| leader_state.view.as_ref().map(|v| v.term) >= term);
@@ -70,14 +71,14 @@ pub(crate) fn start(
         .into_tokio()
         .context("cannot use the listener for ZooKeeper clients")?;
     let (sender, leader_state) = watch::channel(LeaderState::default());
-    let master = FacadeSource {
+    let source = FacadeSource {
         cx: cx.clone(),
         leader_state,
     };
     let limits = flags.limits();
     regency_runtime::spawn(async move {
         tokio::select! {
-            () = regency_zookeeper::serve(listener, master, flags.zk_facade_path, limits, stop) => {}
+            () = regency_zookeeper::serve(listener, source, flags.zk_facade_path, limits, stop) => {}
             () = publish_leader_changes(&cx, &sender) => {}
         }
     });
@@ -111,14 +112,15 @@ fn term(state: &State) -> Option<u64> {
 /// Updates the published leader state; returns whether it changed.
 fn update(leader_state: &mut LeaderState, state: &State, leader: &CurrentLeader) -> bool {
     let mut changed = false;
-    let has_no_leader = matches!(leader, CurrentLeader::Nowhere);
+    let knows_leader = !matches!(leader, CurrentLeader::Nowhere);
     let published_term = leader_state.view.as_ref().map(|view| view.term);
+    let has_published_before = published_term.is_some();
     let newer_term = state
         .term()
         .filter(|record| Some(record.term.0) > published_term);
     // A master that just started finds an old leader in its log, so it publishes no leader until it knows of a current
     // one.
-    let may_publish = published_term.is_some() || !has_no_leader;
+    let may_publish = has_published_before || knows_leader;
     if may_publish && let Some(record) = newer_term {
         leader_state.view = Some(LeaderView {
             term: record.term.0,
@@ -134,9 +136,9 @@ fn update(leader_state: &mut LeaderState, state: &State, leader: &CurrentLeader)
     let leads = matches!(leader, CurrentLeader::Here(_));
     changed |= leads != leader_state.leads;
     leader_state.leads = leads;
-    let had_no_leader = leader_state.leader_unknown_since.is_some();
-    if has_no_leader != had_no_leader {
-        leader_state.leader_unknown_since = has_no_leader.then(Instant::now);
+    let knew_leader = leader_state.leader_unknown_since.is_none();
+    if knows_leader != knew_leader {
+        leader_state.leader_unknown_since = (!knows_leader).then(Instant::now);
         changed = true;
     }
     changed

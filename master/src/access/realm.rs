@@ -73,7 +73,10 @@ fn realm_of_request(
     let affects_tasks = matches!(route, RouteAccess::Workload | RouteAccess::Secrets);
     let authenticates_only_frameworks =
         || !authenticates(strictest) && authenticates(Realm::Scheduler);
+    // The first arm that matches decides. Some routes are recognized by their path, and others by the `RouteAccess`
+    // that they are marked with.
     match parts[..] {
+        // These routes have a fixed realm, whatever the method.
         ["health" | "livez" | "readyz" | "redirect" | "version" | "version.json" | "ping"] => {
             Realm::Open
         }
@@ -85,8 +88,10 @@ fn realm_of_request(
             "teardown" | "reserve" | "unreserve" | "create-volumes" | "destroy-volumes" | "weights",
         ]
         | ["maintenance", "schedule"] => Realm::ReadWrite,
+        // On these routes, even reads are authenticated like writes.
         ["logging", ..] => strictest,
         _ if route == RouteAccess::Confidential => strictest,
+        // On all other routes, the realm depends on whether the method reads or writes.
         _ if method.is_safe() => Realm::ReadOnly,
         // These writes decide what runs, so they must not be open while frameworks have to authenticate.
         _ if affects_tasks && authenticates_only_frameworks() => Realm::Scheduler,

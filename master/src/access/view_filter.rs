@@ -103,7 +103,10 @@ impl ViewFilter {
         }
     }
 
-    /// Removes the hidden tasks from the input of an explanation, which afterwards can explain only tasks.
+    /// Removes what the caller may not see from the data with which `regency explain` answers a query about a task.
+    ///
+    /// Do not use the result for a query about a role or a framework. Those answers come from the allocator's view of
+    /// the cluster, which is not filtered here, so they require [`Self::authorize_unfiltered_view`].
     pub(crate) fn filter_tasks(&self, input: &mut ExplainInput) {
         if self.hides_nothing() {
             return;

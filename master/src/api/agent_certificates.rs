@@ -31,6 +31,7 @@ pub(super) async fn issue(
     let csr = SigningRequest::parse(&csr).map_err(|reason| Error::invalid("/csr", reason))?;
     let name = name.unwrap_or_else(|| csr.derived_name());
     let hosts = csr.hosts.join(",");
+    // The ACLs are checked for the name in the new certificate, because the agent will register under that name.
     cx.access
         .caller(Some(&name))
         .authorize(Action::RegisterAgents, None)?;
@@ -59,13 +60,15 @@ pub(super) async fn issue(
     }))
 }
 
-/// Checks the agent's join token, or else its certificate. Returns the agent's name, if that credential has one.
+/// Checks the agent's join token, or else its certificate. Returns the agent's name, if that credential has one, and
+/// the use of the token, if the credential was a token.
 async fn authenticate(
     request: &RequestContext,
     token: Option<String>,
 ) -> Result<(Option<String>, Option<TokenJoin>), WorkloadError> {
     let forbidden = |reason: &str| Error::Forbidden(reason.to_owned());
-    match (request.head.extensions.get(), token) {
+    let transport = request.head.extensions.get::<Transport>();
+    match (transport, token) {
         (Some(Transport::Tls(_)), Some(text)) => {
             let leader = request.require_leader().await?;
             let digest = SecretDigest::new(text.as_bytes());

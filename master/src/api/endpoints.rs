@@ -1,4 +1,5 @@
-//! The route `/regency/endpoints`, and the task that publishes for its streams. No request is forwarded to the leader.
+//! The route `/regency/endpoints`, and the background loop that publishes changes to its streams. Every master answers
+//! from its own state; no request is forwarded to the leader.
 //!
 //! The route lists the addresses of tasks. Its stream is lines of JSON: the whole list first, and then the changes.
 //!
@@ -39,6 +40,7 @@ const PAUSE_PER_FOLLOWER: Duration = Duration::from_micros(800);
 /// A master counts as behind if no read barrier succeeds for this long, which is longer than an election.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(1500);
 const BARRIER_RETRY: Duration = Duration::from_millis(100);
+/// How long a new follower waits for `publish` to provide a list that is recent enough to begin its stream.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn get(request: RequestContext) -> Result<Response, WorkloadError> {
@@ -118,13 +120,15 @@ async fn follow(request: RequestContext, index: u64) -> Result<Response, Workloa
             "this cluster has had no leader yet",
         ));
     }
-    let (start, follower) = timeout(JOIN_TIMEOUT, cx.endpoints.join(rights.principal(), index))
-        .await
-        .map_err(|_| WorkloadError::unavailable("this master hears no leader"))?
-        .ok_or_else(|| {
-            WorkloadError::unavailable("this master has reached --max-endpoint-streams")
-        })?;
-    let first_line = spawn_on_read_pool(move || start.complete_line()).await?;
+    let (stream_start, follower) =
+        timeout(JOIN_TIMEOUT, cx.endpoints.join(rights.principal(), index))
+            .await
+            .map_err(|_| WorkloadError::unavailable("this master hears no leader"))?
+            .ok_or_else(|| {
+                WorkloadError::unavailable("this master has reached --max-endpoint-streams")
+            })?;
+    // The first line is the whole list, which may take long to encode.
+    let first_line = spawn_on_read_pool(move || stream_start.complete_line()).await?;
     let changes = stream::unfold(follower, |mut follower: Follower| async {
         Some((follower.next_line().await?, follower))
     });
@@ -133,8 +137,10 @@ async fn follow(request: RequestContext, index: u64) -> Result<Response, Workloa
     Ok((headers, Body::from_stream(lines.map(Ok::<_, Infallible>))).into_response())
 }
 
+/// The endpoints and masters in the newest applied state. Unchanged data is shared with the previous snapshot.
 fn snapshot(cx: &MasterContext) -> Snapshot {
     let previous_snapshot = cx.endpoints.snapshot();
+    // The catalog, the parsed form of the apps, may lag behind the applied state, so this copy is brought up to date.
     let (_, mut catalog) = cx.services.feed.newest();
     let applied = cx.consensus.state().get();
     catalog.advance(&applied.state);

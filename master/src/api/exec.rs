@@ -36,6 +36,8 @@ const ID_BYTES_MAX: usize = 64;
 /// The size limit of agent responses that are not streams.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
+/// Starts a session, and streams the command's output as the response. Only the leader does this, because it commits an
+/// audit record before it calls the agent.
 pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadError> {
     let ExecRequest {
         session,
@@ -60,11 +62,19 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
     let permit = permit.ok_or_else(|| {
         WorkloadError::unavailable("as many commands as --exec-sessions-max allows are running")
     })?;
-    // Without the arguments, which may hold passwords.
+
+    // The audit record omits the program's arguments, which may hold passwords.
     let object = format!("{} {program:.200}", session.task);
     commit_audit_record(&leader, request.rights.principal(), "exec", object).await?;
+
     let variables = Vec::from_iter(term.map(|term| json!({"name": "TERM", "value": term})));
-    let mut fields = json!({"command": {"shell": false, "value": program, "arguments": command, "environment": {"variables": variables}}});
+    let command_info = json!({
+        "shell": false,
+        "value": program,
+        "arguments": command,
+        "environment": {"variables": variables},
+    });
+    let mut fields = json!({"command": command_info});
     if let Some(size) = window {
         fields["container"] = json!({"type": "MESOS", "tty_info": {"window_size": size}});
     }
@@ -75,6 +85,7 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
             AGENT_TIMEOUT,
         )
         .await?;
+
     let caller = request.caller().clone();
     let task_identity = target.run_as;
     // The output ends when the caller loses access. The session keeps its permit for as long as the output lasts.
@@ -93,6 +104,7 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
         .into_response())
 }
 
+/// Passes standard input, a new terminal size, or both to the command of a session.
 pub(super) async fn input(request: RequestContext) -> Result<Json<Value>, WorkloadError> {
     let ExecInput {
         session,
@@ -121,6 +133,7 @@ pub(super) async fn input(request: RequestContext) -> Result<Json<Value>, Worklo
     Ok(Json(json!({})))
 }
 
+/// Waits for the command of a session to end, and returns its exit status.
 pub(super) async fn wait(request: RequestContext) -> Result<Json<ExecExit>, WorkloadError> {
     let target = SessionContainer::find(&request, &request.typed_body()?)?;
     let call = target.encode_call("wait_nested_container", json!({}));

@@ -62,6 +62,11 @@ pub(crate) struct Forwarder {
 }
 
 /// Handles a request locally, or returns the leader's response.
+///
+/// Each pass of the loop runs the local handler and, if that redirects, sends the request to the leader that it names.
+/// Another pass follows in two cases, each with its own time limit. If that master cannot be reached or no longer
+/// leads, the search for a leader continues for `LEADER_SEARCH_TIMEOUT`. If it is replaced while a repeatable request
+/// waits for its response, a new search begins, unless `ANSWER_TIMEOUT` has passed since the request was received.
 pub(crate) async fn to_leader(
     State(forwarder): State<Forwarder>,
     request: Request,
@@ -77,7 +82,7 @@ pub(crate) async fn to_leader(
         Ok(body) => body,
         Err(error) => return error.into_response(),
     };
-    let start = Instant::now();
+    let received_at = Instant::now();
     let mut search_deadline = None;
     loop {
         // Created before the handler names a leader, so that no leader change is missed.
@@ -88,8 +93,8 @@ pub(crate) async fn to_leader(
         };
         let is_repeatable =
             head.method.is_safe() || local_response.extensions().get::<Idempotent>().is_some();
-        // The search for a reachable leader begins at the first redirect, and not at `start`, because the local handler
-        // may have waited for an election.
+        // The search for a reachable leader begins at the first redirect, and not at `received_at`, because the local
+        // handler may have waited for an election.
         let deadline =
             *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
         // A frozen leader never responds, so the wait ends when another master leads. If the request cannot be
@@ -105,7 +110,7 @@ pub(crate) async fn to_leader(
             biased;
             result = forwarder.send(&leader, &head, body.clone()) => result,
             () = replaced => {
-                let may_resend = is_repeatable && start.elapsed() < ANSWER_TIMEOUT;
+                let may_resend = is_repeatable && received_at.elapsed() < ANSWER_TIMEOUT;
                 if !may_resend {
                     return unknown_outcome(&leader, "another master leads now");
                 }
@@ -141,8 +146,10 @@ pub(crate) async fn to_leader(
     }
 }
 
-/// Pauses for [`RETRY_INTERVAL`], or for a repeatable request only until a new leader is elected. Any other request is a
-/// write of Mesos' API, which gains nothing by arriving early: its handler does not wait until a new leader is ready.
+/// Pauses for [`RETRY_INTERVAL`]. For a repeatable request, the pause ends early when a new leader is elected.
+///
+/// The other requests are writes of the Mesos API. Their handlers do not wait for a newly elected leader to become
+/// ready, so sending them sooner would gain nothing.
 async fn pause_before_retry(successor: &mut SuccessorWatch, leader: &str, is_repeatable: bool) {
     tokio::select! {
         () = sleep(RETRY_INTERVAL) => {}

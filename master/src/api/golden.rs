@@ -1,8 +1,9 @@
 //! Golden tests of the scheduler API: statuses, headers, error texts and event shapes of a running master, compared
 //! with captures of a real Mesos. The comparison is that of `tests/golden`.
 //!
-//! A *shape* is a captured request with what our response must share with that of Mesos: status, headers, and the text
-//! or the paths and types of the JSON keys. A *situation* is a folder of shapes.
+//! Each file below `tests/golden/shapes` holds one `Exchange`: a captured request, and the status, the headers and the
+//! body's `Shape` that our response must share with that of Mesos. A *shape* is either a literal text, or the paths and
+//! types of the JSON keys. A *situation* is a folder of such files.
 
 #[path = "../../tests/golden/coverage.rs"]
 #[allow(dead_code, reason = "the other counts are for other tests")]
@@ -30,13 +31,13 @@ use self::shape::{
 };
 use super::testing::{TestMaster, first_record};
 
-/// The shapes of a situation, in the order of their names.
-fn shapes(situation: &str) -> Vec<(String, Exchange)> {
+/// The exchanges of a situation with their names, in the order of these names.
+fn captured_exchanges(situation: &str) -> Vec<(String, Exchange)> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/golden/shapes")
         .join(situation);
     let entries = std::fs::read_dir(folder).expect("there are shapes of the situation");
-    let mut shapes: Vec<(String, Exchange)> = entries
+    let mut exchanges: Vec<(String, Exchange)> = entries
         .map(|entry| {
             let path = entry.expect("the folder can be read").path();
             let name = path.file_stem().expect("a name").to_string_lossy();
@@ -44,8 +45,8 @@ fn shapes(situation: &str) -> Vec<(String, Exchange)> {
             (format!("{situation}/{name}"), Exchange::read(&text))
         })
         .collect();
-    shapes.sort_by(|one, other| one.0.cmp(&other.0));
-    shapes
+    exchanges.sort_by(|one, other| one.0.cmp(&other.0));
+    exchanges
 }
 
 /// The captured request, with its masked ids replaced by those of the test master.
@@ -123,18 +124,20 @@ async fn collect_event_paths(
 
 #[tokio::test]
 async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differences() {
+    // Responses are compared first, and then events. They share a test because their deviations are judged together,
+    // against one list of known differences.
     let mut deviations = Vec::new();
     let mut n_cases = 0;
     let mut master = TestMaster::start().await;
-    for (case, expected) in shapes("errors-of-frameworks") {
+    for (case, expected) in captured_exchanges("errors-of-frameworks") {
         deviations.extend(compare(&master, &case, &expected).await);
         n_cases += 1;
     }
-    for (case, expected) in shapes("subscribe-errors") {
+    for (case, expected) in captured_exchanges("subscribe-errors") {
         deviations.extend(compare(&master, &case, &expected).await);
         n_cases += 1;
     }
-    for (case, expected) in shapes("session") {
+    for (case, expected) in captured_exchanges("session") {
         let name = case.rsplit('/').next().unwrap_or_default();
         // Capture 90 tears the framework down. Those from 93 on need a live one, so a new master is started for 93 and
         // for each stream.
@@ -144,22 +147,26 @@ async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differe
         deviations.extend(compare(&master, &case, &expected).await);
         n_cases += 1;
     }
+    // The events are collected over the whole life of a framework, on a fresh master.
     let mut master = TestMaster::start().await;
     master.run_lifecycle().await;
-    let mut ours = BTreeMap::new();
-    collect_event_paths(&mut master, &mut ours, |event| {
+    let mut paths_by_type = BTreeMap::new();
+    collect_event_paths(&mut master, &mut paths_by_type, |event| {
         // A FAILURE without an executor reports the loss of the agent.
         event["type"] == "FAILURE" && event["failure"]["executor_id"].is_null()
     })
     .await;
     master.fail_over().await;
-    collect_event_paths(&mut master, &mut ours, |event| event["type"] == "ERROR").await;
-    for (folder, ours) in [
-        ("framework-stream", ours),
+    collect_event_paths(&mut master, &mut paths_by_type, |event| {
+        event["type"] == "ERROR"
+    })
+    .await;
+    for (folder, stream_paths) in [
+        ("framework-stream", paths_by_type),
         ("framework-stream-older", legacy_framework_events().await),
     ] {
-        for (case, expected) in shapes(folder) {
-            deviations.extend(compare_event(&case, &expected, &ours));
+        for (case, expected) in captured_exchanges(folder) {
+            deviations.extend(compare_event(&case, &expected, &stream_paths));
             n_cases += 1;
         }
     }
@@ -168,16 +175,19 @@ async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differe
 
 /// The events sent to a framework with one role and no capabilities.
 async fn legacy_framework_events() -> BTreeMap<String, Paths> {
-    let mut ours = BTreeMap::new();
+    let mut paths_by_type = BTreeMap::new();
     let mut master = TestMaster::start().await;
     master.subscribe_legacy().await;
-    collect_event_paths(&mut master, &mut ours, |event| event["type"] == "OFFERS").await;
+    collect_event_paths(&mut master, &mut paths_by_type, |event| {
+        event["type"] == "OFFERS"
+    })
+    .await;
     master.launch_as_legacy().await;
     // A framework without capabilities gets TASK_LOST instead of TASK_DROPPED.
     let expected = ["TASK_ERROR", "TASK_KILLED", "TASK_LOST"];
     let mut states = BTreeSet::new();
     while states.len() < expected.len() {
-        collect_event_paths(&mut master, &mut ours, |event| {
+        collect_event_paths(&mut master, &mut paths_by_type, |event| {
             let state = event["update"]["status"]["state"].as_str();
             state.is_some_and(|state| states.insert(state.to_owned()))
         })
@@ -185,21 +195,24 @@ async fn legacy_framework_events() -> BTreeMap<String, Paths> {
     }
     assert!(states.iter().eq(expected), "{states:?}");
     master.lose_agent().await;
-    collect_event_paths(&mut master, &mut ours, |event| event["type"] == "FAILURE").await;
-    ours
+    collect_event_paths(&mut master, &mut paths_by_type, |event| {
+        event["type"] == "FAILURE"
+    })
+    .await;
+    paths_by_type
 }
 
 fn compare_event(
     case: &str,
     expected: &Exchange,
-    ours: &BTreeMap<String, Paths>,
+    paths_by_type: &BTreeMap<String, Paths>,
 ) -> Vec<Deviation> {
     let Shape::Json(_, expected) = &expected.body else {
         panic!("an event is JSON");
     };
     let name = case.rsplit('/').next().expect("a type");
     let none = Paths::new();
-    let found = missing(expected, ours.get(name).unwrap_or(&none));
+    let found = missing(expected, paths_by_type.get(name).unwrap_or(&none));
     let found = found.into_iter().map(|(path, what)| Deviation {
         case: case.to_owned(),
         path,

@@ -24,6 +24,14 @@ use crate::write_queue::{Change, PlanBase};
 
 type Reply = Result<Json<RestoreChanges>, WorkloadError>;
 
+/// Ends holds. The body of the request selects which:
+///
+/// | `apps` | `discard_drains` | released apps | held drains |
+/// |---|---|---|---|
+/// | empty | false | all | are resumed |
+/// | empty | true | none | are discarded |
+/// | given | false | those given | stay held |
+/// | given | true | those given | are discarded |
 pub(super) async fn release(request: RequestContext) -> Reply {
     request.authorize_cluster_administrator()?;
     let body: ReleaseRequest = request.typed_body()?;
@@ -47,8 +55,7 @@ pub(super) async fn release(request: RequestContext) -> Reply {
     Ok(Json(write.await?.result))
 }
 
-/// Plans the release of `apps`, and of the drains unless `drains` is `None`. A request that names no app and resumes
-/// the drains releases all apps.
+/// Plans one log entry of a release, following the table at [`release`]. If `drains` is `None`, the drains stay held.
 fn plan_release(
     base: &mut PlanBase,
     apps: &[PathId],
@@ -64,7 +71,8 @@ fn plan_release(
     let mut release = drains.map_or_else(HoldRelease::default, |mode| {
         restore::release(&base.state, mode, base.now)
     });
-    let releases_apps = !apps.is_empty() || drains == Some(DrainRelease::Resume);
+    let releases_everything = drains == Some(DrainRelease::Resume);
+    let releases_apps = releases_everything || !apps.is_empty();
     if releases_apps {
         add_app_releases(&mut release, base, apps, bytes_max)?;
     }
@@ -98,7 +106,8 @@ fn audited_object(apps: &[PathId], drains: Option<DrainRelease>) -> String {
     )
 }
 
-/// Adds the releases of as many apps as fit into `bytes_max`, and counts the others as remaining.
+/// Adds the releases of as many apps as fit into `bytes_max`, and counts the others as remaining. An empty `apps` means
+/// all apps.
 fn add_app_releases(
     release: &mut HoldRelease,
     base: &mut PlanBase,
@@ -114,7 +123,8 @@ fn add_app_releases(
             .into_iter()
             .map(|id| format!("app {id} is released, and follows its definition in the backup")),
     );
-    // The writes also cover apps that are not held, but were still being compared with the agents' reports.
+    // After a restore, each app is compared with the agents' reports, and is held if they contradict it. Each write
+    // ends that comparison for one app, held or not, so this count may include more apps than those listed above.
     if !writes.is_empty() {
         release.changes.push(format!(
             "{} app(s) can no longer be held by this restore",
@@ -126,8 +136,11 @@ fn add_app_releases(
     Ok(())
 }
 
-/// The plan for one part of a change. Only the last part stores its result for retries, because the client
-/// sends the same idempotency key again for the remaining parts.
+/// The plan for one part of a change. `change` is written to the log, and `descriptions` explain it to the operator in
+/// the response.
+///
+/// Only the last part stores its result for retries, because the client sends the same idempotency key again for the
+/// remaining parts, and would otherwise get the first result back.
 fn partial_plan(
     action: &'static str,
     object: &str,
@@ -189,13 +202,13 @@ pub(super) async fn destroy_orphan_machine(request: RequestContext) -> Reply {
         let name = request.path_value("name");
         let report = request.cx.scaling.group_report();
         let order = regency_scaling::request::destroy_orphan(&base.state, &report.status, name)?;
-        let changes = vec![format!("destroying machine {name}")];
+        let descriptions = vec![format!("destroying machine {name}")];
         let remaining = 0;
         Ok(partial_plan(
             "destroy_orphan_machine",
             name,
             vec![order].into(),
-            changes,
+            descriptions,
             remaining,
         ))
     });

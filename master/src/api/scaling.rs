@@ -24,16 +24,15 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Reply<T> = Result<Json<T>, WorkloadError>;
 
+/// Returns the autoscaler's status for one app.
 pub(super) async fn autoscale(request: RequestContext) -> Reply<AutoscaleStatus> {
     request.require_leader().await?;
     let cx = &request.cx;
     let app = request.path_value("app");
     let id = PathId::new(app).map_err(|_| Error::unknown("App", app))?;
     let catalog = cx.services.catalog(&cx.consensus);
-    let status = cx
-        .scaling
-        .autoscaler()
-        .status(catalog.app(&id, &request.rights)?.0);
+    let (service, _definition) = catalog.app(&id, &request.rights)?;
+    let status = cx.scaling.autoscaler().status(service);
     Ok(Json(status.ok_or_else(|| {
         Error::NotFound(format!("App '{id}' has no 'autoscale'"))
     })?))
@@ -93,6 +92,7 @@ async fn change_group(
         .authorize(Action::AdministerCluster, Some(operation::AGENT_GROUPS))?;
     let write = request.write(Store::Scaling, move |request, base| {
         let name = request.path_value("name");
+        // The write has no result of its own, hence `()`: the response comes from the scaler's next report.
         Ok(WritePlan::new(
             action,
             name,

@@ -33,13 +33,14 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
     let cx = &request.cx;
     let state = cx.consensus.state().get().state.clone();
     let ids = select_agents(&state, request.parameters.all("agent").next())?;
+    // A measurement counts against the same limit as the requests for files that this master forwards to agents.
     let _permit = cx.agent_files.requests.try_acquire().map_err(|_| {
         WorkloadError::unavailable(
             "as many requests to agents as --agent-file-requests-max allows are in progress",
         )
     })?;
-    let first = BTreeMap::from_iter(read_all(&cx.http, &state, CONTAINERS, ids).await);
-    let responsive_agents: Vec<_> = first
+    let first_by_agent = BTreeMap::from_iter(read_all(&cx.http, &state, CONTAINERS, ids).await);
+    let responsive_agents: Vec<_> = first_by_agent
         .iter()
         .filter(|(_, reading)| reading.is_ok())
         .map(|(id, _)| id.clone())
@@ -55,12 +56,13 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
         tokio::time::sleep(INTERVAL)
     );
     let mut machines = BTreeMap::from_iter(machines);
-    let mut second =
+    let mut second_by_agent =
         BTreeMap::from_iter(read_all(&cx.http, &state, CONTAINERS, responsive_agents).await);
-    let agents = first.into_iter().filter_map(|(id, first)| {
-        let readings = first.and_then(|first| {
-            let second_reading = second.remove(&id).transpose()?.unwrap_or_default();
-            Ok([first, second_reading])
+    let agents = first_by_agent.into_iter().filter_map(|(id, first_result)| {
+        // If either reading failed, the agent is listed with that error. A missing second reading counts as empty.
+        let readings = first_result.and_then(|first_reading| {
+            let second_reading = second_by_agent.remove(&id).transpose()?.unwrap_or_default();
+            Ok([first_reading, second_reading])
         });
         Some(AgentUsage {
             machine: machines.remove(&id).and_then(Result::ok),

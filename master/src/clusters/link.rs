@@ -123,8 +123,10 @@ impl PeerLink {
         };
         let error = health.failure.as_ref().map(|it| it.last_error.clone());
         // If all three masters of a peer hang, a poll fails only after three timeouts. To report the peer sooner, its
-        // summary counts as overdue once the poll has had time to skip one such master.
-        let age_max = POLL_INTERVAL + self.timeout * 3 / 2;
+        // summary counts as overdue once the poll has had one timeout for a master that hangs, and half of a timeout
+        // for the answer of the next master.
+        let time_to_skip_one_master = self.timeout * 3 / 2;
+        let age_max = POLL_INTERVAL + time_to_skip_one_master;
         let last_success = health.last_success.as_ref();
         let is_overdue = last_success.is_none_or(|it| it.at.elapsed() > age_max);
         ClusterEntry {
@@ -174,7 +176,8 @@ impl PeerLink {
             None => health.last_success.is_some(),
         };
         drop(timeout(self.timeout, changes.wait_for(is_health_known)).await);
-        // Whether or not the wait timed out, the current health decides.
+        // Whether or not the wait timed out, the current health decides. `describe` reports an error if the last poll
+        // failed, or if the summary is missing or overdue.
         match self.describe().error {
             Some(error) => Err(anyhow!(error)),
             None => Ok(()),

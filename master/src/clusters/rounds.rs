@@ -31,6 +31,10 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Enough for any response: a peer stops adding reports at 256 KiB, and the largest report has less than 1 MiB.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
 
+/// The loops of all peers, in the form of an engine for the leader's workload driver.
+///
+/// The driver calls an engine's `round` repeatedly, and restarts the engine after a failure. The loops set their own
+/// pace, so this engine has a single round that lasts until one of them fails.
 #[derive(Clone)]
 pub(crate) struct PeerRounds {
     pub(crate) clusters: Arc<PeerClusters>,
@@ -122,7 +126,9 @@ impl PeerLoop {
         let PeerRounds { clusters, jobs } = &self.rounds;
         // The name of this cluster.
         let home = clusters.home.as_deref().unwrap_or_default();
-        // These rights are used only to check the permissions of the jobs' authors.
+        // A run may go to a peer only while the author of its job still has the rights that the job needs. The
+        // dispatcher checks each author by name, so the caller here is anonymous and only provides the ACLs. If no ACLs
+        // are enforced, every author is allowed.
         let rights = WorkloadRights(clusters.access.caller(None));
         let rights: &dyn Rights = if rights.has_acls() {
             &rights
@@ -151,8 +157,15 @@ impl PeerLoop {
         let decision = cx.spawn_decision(move |_, now| {
             let jobs = &this.rounds.jobs;
             let mut dispatcher = this.dispatcher();
-            let result = dispatcher.receive(&exchange, result, now);
-            dispatcher.writes(&jobs.catalog(), &exchange, &result, jobs.limits, now)
+            // The dispatcher records the response, or turns it into an error if it does not fit the request.
+            let checked_result = dispatcher.receive(&exchange, result, now);
+            dispatcher.writes(
+                &jobs.catalog(),
+                &exchange,
+                &checked_result,
+                jobs.limits,
+                now,
+            )
         });
         let writes = decision.await?;
         if writes.is_empty() {

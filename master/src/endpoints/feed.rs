@@ -1,7 +1,9 @@
-//! The lines of `/regency/endpoints?follow=true`. Each is encoded once, and a follower is only a position in them.
+//! The lines of the stream `/regency/endpoints?follow=true`. Each line is encoded once, and shared by all clients.
 //!
 //! A *follower* is a client of this stream. It receives the complete list first, then a line for each change or
-//! heartbeat.
+//! heartbeat. For each follower, the feed remembers only the number of its next line.
+//!
+//! Each line begins with its *position* in the Raft log: the JSON fields `cluster` and `index`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -28,7 +30,7 @@ pub(crate) struct EndpointFeed {
     pub(crate) joined: Notify,
     /// Where a new follower begins; `None` while nothing is published.
     start: watch::Sender<Option<StreamStart>>,
-    log: watch::Sender<LineLog>,
+    buffer: watch::Sender<LineBuffer>,
 }
 
 /// A snapshot, and the number of the first line after it.
@@ -43,7 +45,7 @@ pub(crate) struct StreamStart {
 
 /// The newest lines. All lines are numbered in the order in which they were published.
 #[derive(Debug, Default)]
-struct LineLog {
+struct LineBuffer {
     /// The number of the oldest line that is kept.
     first_line: usize,
     lines: VecDeque<Bytes>,
@@ -52,7 +54,7 @@ struct LineLog {
 
 #[derive(Debug)]
 pub(crate) struct Follower {
-    log: watch::Receiver<LineLog>,
+    buffer: watch::Receiver<LineBuffer>,
     next_line: usize,
     _slot: Slot,
 }
@@ -64,7 +66,7 @@ impl EndpointFeed {
             kept_bytes_max: flags.endpoint_changes_kept_bytes,
             joined: Notify::new(),
             start: watch::Sender::new(None),
-            log: watch::Sender::default(),
+            buffer: watch::Sender::default(),
         }
     }
 
@@ -73,7 +75,7 @@ impl EndpointFeed {
     }
 
     pub(crate) fn kept_bytes(&self) -> usize {
-        self.log.borrow().bytes
+        self.buffer.borrow().bytes
     }
 
     /// The snapshot that was published last.
@@ -92,7 +94,7 @@ impl EndpointFeed {
         if let Some(list) = &changes {
             self.append(list);
         }
-        let next_line = self.log.borrow().next_line_number();
+        let next_line = self.buffer.borrow().next_line_number();
         let encoded_endpoints = match previous_start {
             Some(previous) if changes.is_none() => previous.encoded_endpoints,
             _ => Arc::default(),
@@ -113,31 +115,31 @@ impl EndpointFeed {
 
     fn append(&self, list: &EndpointList) {
         let line = encode(list);
-        self.log.send_modify(|log| {
+        self.buffer.send_modify(|buffer| {
             // Trim before appending, so that followers that keep up get the new line whatever the limit is.
-            while (log.bytes > self.kept_bytes_max || log.lines.len() >= LINES_MAX)
-                && let Some(oldest) = log.lines.pop_front()
+            while (buffer.bytes > self.kept_bytes_max || buffer.lines.len() >= LINES_MAX)
+                && let Some(oldest) = buffer.lines.pop_front()
             {
-                log.bytes -= oldest.len();
-                log.first_line += 1;
+                buffer.bytes -= oldest.len();
+                buffer.first_line += 1;
             }
-            log.bytes += line.len();
-            log.lines.push_back(line);
+            buffer.bytes += line.len();
+            buffer.lines.push_back(line);
         });
     }
 
     /// Ends all streams: skipping a line number makes every follower see a gap.
     pub(crate) fn close(&self) {
         self.start.send_replace(None);
-        self.log.send_modify(|log| {
-            *log = LineLog {
-                first_line: log.next_line_number() + 1,
-                ..LineLog::default()
+        self.buffer.send_modify(|buffer| {
+            *buffer = LineBuffer {
+                first_line: buffer.next_line_number() + 1,
+                ..LineBuffer::default()
             }
         });
     }
 
-    /// Waits for a snapshot with at least this log index. `None` if there are too many followers.
+    /// Adds a follower, once there is a snapshot with at least this Raft index. `None` if there are too many followers.
     pub(crate) async fn join(
         &self,
         principal: Option<&str>,
@@ -152,7 +154,7 @@ impl EndpointFeed {
             .await;
         let start = start.expect("the sender is part of the feed").clone()?;
         let follower = Follower {
-            log: self.log.subscribe(),
+            buffer: self.buffer.subscribe(),
             next_line: start.next_line,
             _slot: slot,
         };
@@ -173,7 +175,7 @@ impl StreamStart {
     }
 }
 
-impl LineLog {
+impl LineBuffer {
     /// The number that the next line will get.
     fn next_line_number(&self) -> usize {
         self.first_line + self.lines.len()
@@ -184,17 +186,17 @@ impl Follower {
     /// Waits for the next line. Returns `None` if the feed was closed, or no longer keeps that line.
     pub(crate) async fn next_line(&mut self) -> Option<Bytes> {
         let number = self.next_line;
-        let log = self
-            .log
-            .wait_for(|log| log.next_line_number() > number)
+        let buffer = self
+            .buffer
+            .wait_for(|buffer| buffer.next_line_number() > number)
             .await
             .ok()?;
         self.next_line += 1;
-        let Some(offset) = number.checked_sub(log.first_line) else {
+        let Some(offset) = number.checked_sub(buffer.first_line) else {
             ::metrics::counter!(ENDPOINT_GAPS).increment(1);
             return None;
         };
-        Some(log.lines[offset].clone())
+        Some(buffer.lines[offset].clone())
     }
 }
 

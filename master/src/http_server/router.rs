@@ -41,13 +41,16 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .merge(forwarded)
         .merge(pages)
         .fallback(operator::not_found)
+        // `body::read`, below, enforces the size limit of each route instead.
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(cx, api::record_log_level))
         .layer(from_fn(api::routes::check_query))
         // Calls wait while no quorum has recently confirmed this leader.
         .layer(from_fn_with_state(HeldRequests::new(gate), hold_in_doubt))
         .layer(from_fn(api::record_latency));
-    // An outer router, so that the following layers run before routing. The last layer added runs first.
+    // The following layers belong to an outer router, so that they run before routing. The last layer added runs first.
+    // A request is thus stripped of its cluster prefix, prepared for access control and authenticated. Then its body is
+    // read, it is forwarded if it is for a peer cluster, and a browser is given the overview page for `/`.
     let mut outer_router = Router::new().fallback_service(routes);
     if has_pages {
         outer_router = outer_router.layer(map_request(api::overview_for_browsers));
@@ -87,7 +90,8 @@ fn attach_route_access(mut request: Request) -> Request {
     let path = request.uri().path();
     let access = match api::routes::find(request.method(), path) {
         Ok(route_match) => route_match.route.access,
-        // The actions of web pages are not in the table of API routes, but they too decide what runs.
+        // The actions of web pages are not in the table of API routes. They start and stop tasks, so they are protected
+        // like the API routes that do so.
         Err(_) if path.starts_with("/ui/actions/") => RouteAccess::Workload,
         Err(_) => RouteAccess::default(),
     };

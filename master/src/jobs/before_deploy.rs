@@ -46,12 +46,13 @@ impl Rounds for BeforeDeployRounds {
             cx.spawn_decision(move |leader, now| rounds.next_writes(leader, now))
         };
         // Decide first without the engines' locks, so that an idle round delays neither engine.
-        let (_, apps) = self.services.feed.newest();
-        if !apps.is_used() || decide().await?.is_none() {
+        let (_log_index, apps) = self.services.feed.newest();
+        let cluster_uses_services = apps.is_used();
+        if !cluster_uses_services || decide().await?.is_none() {
             return Ok(NextRound::AfterPause);
         }
-        // Lock both engines and decide again. Otherwise the writes of a busy engine could invalidate this entry every
-        // time.
+        // Lock both engines and decide again. Otherwise a busy engine could change the documents between the decision
+        // and its commit, and so invalidate the writes in every round.
         let _services = self.services.engine.lock().await;
         let _jobs = self.jobs.engine.lock().await;
         let Some(writes) = decide().await? else {
@@ -67,6 +68,7 @@ impl Rounds for BeforeDeployRounds {
 impl BeforeDeployRounds {
     fn next_writes(&self, leader: &Leader, now: ClusterTime) -> Option<Vec<DocumentWrite>> {
         let apps = self.services.catalog(&leader.consensus);
+        // This is the leader's time of day, and whether a majority of the masters agrees with it.
         let (wall, is_wall_agreed) = self.jobs.wall_and_agreement();
         let jobs = AppJobs {
             catalog: &self.jobs.catalog(),

@@ -17,7 +17,7 @@ use crate::leader::{EngineSnapshot, Engines};
 use crate::metrics::jobs::TRANSACTIONS_REFUSED;
 use crate::metrics::pools::PREEMPTED;
 
-/// The engines of one master.
+/// Both engines of one master. The service engine is reached through the field `services` of `Jobs`.
 #[derive(Debug)]
 pub(crate) struct BuiltinEngines(pub(crate) Arc<Jobs>);
 
@@ -72,6 +72,8 @@ impl Jobs {
             .propose(Command::Transaction(transaction))
             .await;
         drop(engine_guard);
+        // The outer result says whether the proposal is known to be committed, and the inner one whether the state
+        // accepted the transaction.
         match verdict {
             Ok(Ok(_)) => {
                 ::metrics::counter!(PREEMPTED).increment(n_kills as u64);

@@ -130,7 +130,8 @@ impl JobRounds {
         }
     }
 
-    /// Decides a round and carries it out.
+    /// Lets the engine decide a round, and carries it out: queues the requests for `stderr` files, commits the round's
+    /// transaction and its other calls concurrently, and informs the engine if the transaction was refused.
     async fn commit_round(&self, cx: &RoundContext) -> Result<RoundOutcome, EngineError> {
         let mut engine = Arc::clone(&self.jobs.engine).lock_owned().await;
         let rounds = self.clone();
@@ -141,7 +142,8 @@ impl JobRounds {
                 engine,
             )
         });
-        let ((round, agreement), mut engine) = decision.await?;
+        let ((round, clock_agreement), mut engine) = decision.await?;
+
         let session = cx.session();
         let has_transaction = round.has_transaction();
         let mut has_work = has_transaction || !round.calls.is_empty();
@@ -151,9 +153,11 @@ impl JobRounds {
                 ::metrics::counter!(STDERR_LOST).increment(1);
             }
         }
+
         let to_wire = |call: Call| call.into_wire(cx.leader.cluster, JOBS, &session.framework);
-        // Launches, kills and acknowledgements share one transaction with the documents that record them.
-        // An outer error fails the round. An inner error is a refusal, which is passed to the engine below.
+        // Launches, kills and acknowledgements share one transaction with the documents that record them. Its result is
+        // nested: an outer error fails the whole round, while an inner error means that the transaction was refused,
+        // which the engine can handle. A round without a transaction succeeds on both levels.
         let transaction = async {
             if !has_transaction {
                 return Ok(Ok(()));
@@ -168,21 +172,25 @@ impl JobRounds {
                 .into_iter()
                 .map(|call| session.call(to_wire(call))),
         );
-        let (verdict, call_results) = join(transaction, separate_calls).await;
+        let (transaction_result, call_results) = join(transaction, separate_calls).await;
         call_results.into_iter().collect::<Result<(), _>>()?;
-        if let Err(failure) = verdict? {
+
+        if let Err(failure) = transaction_result? {
             tracing::debug!(%failure, "transaction of job engine refused");
             ::metrics::counter!(TRANSACTIONS_REFUSED).increment(1);
             engine.transaction_refused(match &failure {
                 TransactionFailure::InvalidTask { task, message } => Some((task, message)),
                 TransactionFailure::Refused(_) => None,
             });
+            // The transaction changed nothing, so the engine tries again only after the usual pause.
             has_work = false;
         } else if has_work {
             // Ended and launched attempts change the demands of runs, even if the set of waiting runs is the same.
             cx.leader.allocation_requests.request_round_for_demands();
         }
-        let successor = match agreement {
+
+        // An outvoted clock keeps schedules from firing. Without schedules, this master can go on leading.
+        let successor = match clock_agreement {
             ClockAgreement::Outvoted(node) if engine.has_schedules() => Some(node),
             _ => None,
         };
@@ -205,7 +213,7 @@ fn decide_and_publish(
     let start = Instant::now();
     let catalog = jobs.catalog();
     let wall = jobs.clock.wall();
-    let agreement = jobs.clock_agreement(wall);
+    let clock_agreement = jobs.clock_agreement(wall);
     let round = engine.round(Inputs {
         catalog: &catalog,
         is_attached: &|agent| leader.attachments.is_attached(agent),
@@ -216,7 +224,7 @@ fn decide_and_publish(
         limits: jobs.limits,
         now,
         wall,
-        is_wall_agreed: agreement == ClockAgreement::Agreed,
+        is_wall_agreed: clock_agreement == ClockAgreement::Agreed,
     });
     if round.prunes_for_room {
         // The round removes runs early because the document store is short of space.
@@ -234,5 +242,5 @@ fn decide_and_publish(
         leader.allocation_requests.request_round_for_demands();
     }
     ::metrics::histogram!(ROUND_SECONDS).record(start.elapsed());
-    (round, agreement)
+    (round, clock_agreement)
 }

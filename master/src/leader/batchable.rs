@@ -18,6 +18,9 @@ pub(super) trait Batchable: Clone + Send + Sync + 'static {
     fn batch(commands: Vec<Self>) -> Command;
 
     /// The result of each command, from the batch's outcome and a state in which the batch is applied.
+    ///
+    /// A `Verdict` is itself a `Result`: the outcome of an applied command, or its refusal. The outer error means that
+    /// the verdict is unknown.
     fn results(
         commands: &[Self],
         outcome: Outcome,
@@ -65,7 +68,8 @@ impl Batchable for RegisterAgent {
     }
 
     /// An atomic batch has no outcome for each command, so each agent's id is looked up by the epoch in its
-    /// registration. If the agent was superseded immediately, the result is unknown, and the agent tries again.
+    /// registration, which identifies the agent's checkpoint directory. The lookup fails if another agent has since
+    /// registered at the same address and replaced it. The result is then unknown, and the agent tries again.
     fn results(commands: &[Self], _: Outcome, state: &State) -> Vec<Result<Verdict, ProposeError>> {
         let result = |registration: &Self| {
             let agent = state.agent_of_epoch(registration.epoch);

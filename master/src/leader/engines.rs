@@ -37,8 +37,10 @@ type JobAuthorizer = dyn Fn(&Definition) -> Result<(), Denial> + Send;
 /// The input of one round of the planner.
 pub(crate) struct EngineSnapshot {
     pub(crate) apps: regency_services::Catalog,
+    /// The apps that needed resources in their engine's last round; `None` before its first round of this term.
     pub(crate) waiting_apps: Option<Arc<WaitingApps>>,
     pub(crate) jobs: regency_jobs::Catalog,
+    /// The runs that needed resources in their engine's last round; `None` before its first round of this term.
     pub(crate) waiting_runs: Option<WaitingRuns>,
     pub(crate) authorize_job: Box<JobAuthorizer>,
     pub(crate) default_roles: AcceptedRoles,
@@ -83,13 +85,13 @@ pub(crate) struct PlannerReport {
     pub(crate) assignments: Assignments,
     /// The agents on which demands wait for resources that are on offer to external frameworks.
     pub(crate) awaited_agents: BTreeSet<AgentId>,
-    /// The pools that normally lend their unused quota guarantee to other pools, but are not idle now: an external
-    /// framework has recently wanted offers in them.
+    /// The pools (top-level roles) that normally lend their unused quota guarantee to other pools, but have paused that
+    /// because an external framework has recently wanted offers in them.
     pub(crate) paused_lenders: BTreeSet<String>,
 }
 
 impl Leader {
-    /// The status of the planner's last round.
+    /// The status of the planner's last round. `self.planner` is the watch channel on which it is published.
     pub(crate) fn planner_report(&self) -> Arc<PlannerReport> {
         Arc::clone(&self.planner.borrow())
     }
@@ -109,7 +111,9 @@ impl Leader {
         }
     }
 
-    /// Calls `read` with what only the leader knows: which agents are attached, and which pools are idle.
+    /// Calls `read` with what only the leader knows: which agents are attached, and which pools are *idle*. A pool
+    /// lends its unused guarantee only while it is idle, and every pool counts as idle unless the planner has paused
+    /// its lending.
     pub(crate) fn with_leader_knowledge<T>(
         &self,
         read: impl FnOnce(LeaderKnowledge<'_>) -> T,

@@ -105,6 +105,8 @@ impl ExclusionCache {
         let agents = changed_agents
             .iter()
             .filter_map(|id| self.agents.get_key_value(id));
+        // Every constrained role has an entry here, even if it excludes none of these agents. So the loop also clears
+        // the exclusions that no longer apply.
         for (role, now_excluded) in compute_excluded(framework, agents) {
             let excluded = cache_entry.excluded.entry(role).or_default();
             for id in changed_agents {

@@ -23,14 +23,16 @@ impl Leader {
             &local_state.connected_frameworks,
             domain,
         );
+        // A framework is not offered the agents that its offer constraints rule out, nor an agent whose offer it has
+        // just let expire. These two calls record both kinds of exclusion in the view.
         ExclusionCache::default().apply_to(&state, &mut view);
         self.held_offers().exclude(&mut view, now);
-        // The explanation predicts the next full round: an allocation over all agents, in which declined resources are
-        // offered again. Annotating the view as such a round would change the history of declines, so the loop below
-        // marks the declines in the view alone.
-        let is_full_round = false;
+        // The explanation predicts the next full round: an allocation over all agents, in which declined resources
+        // are offered again. But it must not start that round, which would change the history of declines. So the
+        // declines are only copied into the view, and the loop below marks the copies as a full round would.
+        let starts_full_round = false;
         self.decline_history()
-            .annotate(&mut view, is_full_round, now);
+            .annotate(&mut view, starts_full_round, now);
         for decline in view.agents.iter_mut().flat_map(|agent| &mut agent.declined) {
             decline.may_be_offered_again = true;
         }

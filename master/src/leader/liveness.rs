@@ -15,7 +15,10 @@ use regency_workload::restore;
 
 use super::Leader;
 
+/// The interval between two checks for silent agents.
 const PERIOD: Duration = Duration::from_secs(1);
+/// An agent that has attached counts as responsive if its last contact is more recent than this.
+const RESPONSIVE_WITHIN: Duration = PERIOD;
 /// Agents that attach (connect to this leader) within this time share the log entry that clears their suspicion.
 const CLEARING_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -33,7 +36,7 @@ async fn clear_suspicions_on_attachment(leader: &Leader) {
             let applied = leader.state();
             let responsive_agents = arrivals.iter().filter(|agent| {
                 let presence = leader.presence(agent, now_ms);
-                presence.has_had_contact && presence.silent < PERIOD
+                presence.has_had_contact && presence.silent < RESPONSIVE_WITHIN
             });
             clear_suspicions(responsive_agents.filter_map(|it| applied.state.agent(it)))
         };
@@ -56,6 +59,10 @@ async fn commit(leader: &Leader, commands: Vec<Command>) {
     }
 }
 
+/// Checks in each period which agents have been silent for too long, and commits the resulting commands.
+///
+/// A cluster that was restored from a backup needs two precautions until its first agent reports: the suspicions in the
+/// backup are cleared at the start, and each check moves the time from which silence is counted up to the present.
 async fn detect_silent_agents(leader: &Leader) {
     // The first round comes as soon as agents have had time to return, since the term may end within one `PERIOD`.
     let first_tick = tokio::time::Instant::now() + RETURN_WAIT_MIN;
@@ -77,6 +84,8 @@ async fn detect_silent_agents(leader: &Leader) {
     let mut schedule = LivenessSchedule::new(leader.config.agent_timeout);
     loop {
         period.tick().await;
+        // Silence is measured on this process's clock (`now_ms`). Suspicions are dated in cluster time (`now`), which
+        // the next leader can compare with its own.
         let now_ms = leader.clock.monotonic_ms();
         let Some(now) = leader.consensus.cluster_time() else {
             continue;

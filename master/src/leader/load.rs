@@ -32,8 +32,8 @@ pub(crate) struct LeaderLoad {
     pub(crate) attaching: AdmissionQueue,
     /// Limits the agents whose reports are processed at the same time.
     pub(crate) reporting: AdmissionQueue,
-    /// The highest number of registered agents in this term. It never falls, so that no agent has a longer ping
-    /// timeout than the leader.
+    /// The highest number of registered agents in this term. The ping interval and timeout grow with this number. It
+    /// never falls, because an agent could otherwise be left with a longer ping timeout than the leader's.
     n_agents_max: AtomicUsize,
     /// Whether an attachment was deferred since the last sample of the load.
     has_deferred_attachment: AtomicBool,
@@ -130,10 +130,13 @@ impl Leader {
     fn backlog(&self) -> Backlog {
         let consensus = self.consensus.backlog();
         let n_unproposed = self.batcher.n_waiting() + self.registration_batcher.n_waiting();
+        // A write waits in two queues: first for its result, and then for the leader to carry out its effects. The
+        // longer queue is reported.
+        let n_awaiting_result = consensus.proposals + n_unproposed;
         Backlog {
             attachments: self.load.attaching.n_waiting(),
             reports: self.load.reporting.n_waiting(),
-            commits: (consensus.proposals + n_unproposed).max(consensus.effect_batches),
+            commits: n_awaiting_result.max(consensus.effect_batches),
         }
     }
 
@@ -145,6 +148,8 @@ impl Leader {
         let n_agents = self.state().state.n_agents();
         load.n_agents_max.fetch_max(n_agents, Relaxed);
         let observation = Observation {
+            // The gate is open while this master may respond as leader. It closes when the master cannot be sure that
+            // it still leads.
             in_doubt: !self.consensus.gate().is_open(),
             port_is_full: port.is_full(),
             port_fell_behind: fell_behind,

@@ -103,12 +103,14 @@ async fn lead(
     leadership: &mut watch::Receiver<Leadership>,
     initial_leadership: &Leadership,
 ) {
+    // After a restore from a backup, outdated apps and jobs must be put on hold before any duty acts on them. Without a
+    // restore this does nothing. After a failure, `supervise` calls this function again.
     if let Err(error) = restore::prepare(consensus).await {
         tracing::warn!(%error, "cannot prepare restored cluster; retrying");
         tokio::time::sleep(restore::PERIOD).await;
         return;
     }
-    let effects = consensus.effects();
+    let applied_effects = consensus.effects();
     let state = consensus.state().get();
     let Some(cluster) = state.state.cluster() else {
         tracing::error!("leading without a cluster id in the state");
@@ -143,10 +145,14 @@ async fn lead(
         failover: takeover::FailoverProgress::new(&state.state, began_ms),
         has_ended: watch::Sender::new(false),
     });
-    // Three duties are not in `duties`, because each consumes a value of this term: `effects`, `stream_end_receiver`
-    // and `takeover`.
+
+    // Three duties are started separately from `duties`, because each consumes a value that belongs to this term:
+    // `applied_effects`, `stream_end_receiver` and `takeover`.
     let mut tasks = TaskSet::new();
-    tasks.spawn_infallible("effects", effects::run(Arc::clone(&leader), effects));
+    tasks.spawn_infallible(
+        "effects",
+        effects::run(Arc::clone(&leader), applied_effects),
+    );
     tasks.spawn_infallible(
         "departures",
         frameworks::handle_stream_ends(Arc::clone(&leader), stream_end_receiver),
@@ -170,6 +176,7 @@ async fn lead(
     leader.allocation_requests.request_full_round();
     let publication = PublishedLeader::new(current_leader, &leader);
 
+    // Serve until leadership is lost or a duty fails.
     let mut gate = consensus.gate();
     let mut has_failed = false;
     loop {
@@ -195,6 +202,8 @@ async fn lead(
             }
         }
     }
+
+    // The leader is withdrawn first, so that no new request finds it while its duties stop.
     drop(publication);
     let served_seconds = leader.serving_ms() / 1000;
     leader.close();

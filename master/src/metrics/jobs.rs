@@ -1,4 +1,7 @@
-//! The metrics of jobs. No label names a job, since their number has no bound; the list of problems does.
+//! The Prometheus metrics of jobs: their definitions, and the current values of the gauges.
+//!
+//! No label contains the name of a job, because the number of jobs has no bound. Operators find the names of the jobs
+//! that need attention at `/regency/problems`.
 
 use regency_jobs::Catalog;
 use regency_telemetry::Gauges;
@@ -9,6 +12,7 @@ use crate::metrics::RESULT;
 use crate::metrics::services::series_by_label;
 
 const STATE: &str = "state";
+/// The states of unfinished runs. Their order must match that of the array `unfinished` in `Catalog::counts`.
 const STATES: [&str; 4] = ["waiting", "held", "running", "stopping"];
 const RESULTS: [&str; 2] = ["succeeded", "failed"];
 

@@ -37,9 +37,9 @@ pub(crate) const CALL: &str = "call";
 pub(crate) const CODE: &str = "code";
 /// Label: the type of an event, by its Mesos name in lower case.
 pub(crate) const EVENT: &str = "event";
-/// Label.
+/// Label: why something happened, such as the closing of a stream.
 pub(crate) const REASON: &str = "reason";
-/// Label.
+/// Label: how a request or an attempt ended.
 pub(crate) const RESULT: &str = "result";
 /// Label: a part of an allocation.
 pub(crate) const STAGE: &str = "stage";
@@ -72,6 +72,8 @@ regency_telemetry::catalogue! {
     AGENTS_ATTACHED = "regency_master_agents_attached", FromZero, Process;
     /// Agents removed from the registry: gone or unreachable for too long, or too many.
     AGENTS_FORGOTTEN = "regency_master_agents_forgotten_total", Counter, Process;
+    // An agent is `attached` if it agrees with the replicated state, `resynced` if the leader requests its full state,
+    // and `adopted` if it comes from a former cluster.
     /// Attachments of agents, by result: `attached` without a difference, `resynced`, or `adopted` with the agent's
     /// state; `deferred` if an overloaded leader told the agent to come back.
     ATTACHMENTS = "regency_master_agent_attachments_total", Counter, Process,

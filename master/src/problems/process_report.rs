@@ -36,11 +36,13 @@ pub(crate) async fn report_process(
             .notice()
             .into_iter()
             .chain(access.acls_digest.map(|it| (ACLS_DIGEST_NOTICE, it)));
-        let entries = cx
-            .tls
-            .status()
-            .notices(wall.0)
+        let own_tls_notices = cx.tls.status().notices(wall.0);
+        let link_tls_notices = cx.clusters.tls_notices(wall.0);
+        // If two notices have the same kind, the later one is kept. Notices about the TLS files for links to other
+        // clusters therefore go first, so that a notice about the master's own TLS files replaces them.
+        let entries = link_tls_notices
             .into_iter()
+            .chain(own_tls_notices)
             .chain(access_notices)
             .chain(cx.clusters.notice())
             .chain([
@@ -50,9 +52,6 @@ pub(crate) async fn report_process(
             .chain(foreign_master_notices.borrow().clone())
             .chain(reachability.notices())
             .chain(cx.secret_keys.notice(&cx.consensus.state().get().state));
-        // Of two notices of one kind the later wins. Notices about the TLS files for links to other clusters therefore
-        // go first, so that one about the master's own TLS files replaces them.
-        let entries = cx.clusters.tls_notices(wall.0).into_iter().chain(entries);
         let notices: Notices = entries
             .map(|(kind, text)| (kind.to_owned(), text))
             .collect();

@@ -18,6 +18,8 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
     };
     let whole_cluster = || "cluster".to_owned();
     let (members, health) = consensus.health();
+    // `health.problems` has the problems of single members and of the whole cluster, as plain texts. To find the member
+    // that a text is about, it is looked up in `health.members`, which is in the same order as `members.members`.
     for text in &health.problems {
         let mut member_healths = members.members.iter().zip(&health.members);
         let Some((member, member_health)) =
@@ -49,6 +51,8 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
         };
         add(runbook, master_subject(node), text);
     }
+
+    // Settings that must be the same on all masters.
     let leader_timing = consensus.timing();
     for (node, member_setting) in consensus.timing_disagreements() {
         let text = format!(
@@ -63,6 +67,8 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
         );
         add("member-unhealthy", master_subject(node), text);
     }
+
+    // Conditions that endanger, delay or prevent writes.
     for (node, text) in consensus.disk_alarms() {
         add("disk-low", master_subject(node), text);
     }
@@ -95,6 +101,9 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
             format!("nothing can be written: {reason}"),
         );
     }
+
+    // Each master reports whether its `--peers` include a separate cluster of the same origin, as when one backup was
+    // restored twice. Such clusters compete for the same agents.
     problems.extend(members.members.iter().filter_map(|member| {
         let report = consensus.process_report(member.node)?;
         peers::problem_from_notice(member.node, &report, peers::SAME_ORIGIN_PEERS_NOTICE)

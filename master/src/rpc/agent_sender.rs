@@ -63,6 +63,7 @@ impl AgentSender {
 
     /// Waits while the leadership is in doubt: only a confirmed leader may send messages with its term.
     pub(super) async fn wait_for_confirmed_leadership(&self) -> Result<(), SessionEnded> {
+        // A master that does not lead sends with term 0, which claims no leadership and needs no confirmation.
         let may_speak = self.header.term == 0 || self.gate.wait_while_in_doubt().await;
         if may_speak { Ok(()) } else { Err(SessionEnded) }
     }
@@ -115,6 +116,8 @@ impl AgentSender {
         let n_absent = n_agents.saturating_sub(leader.attachments.n_attached());
         let mut delay = retry_after(n_absent.max(leader.load.attaching.n_waiting()));
         if is_new_agent {
+            // This puts the agent behind the new agents that were deferred before it, and returns the time until its
+            // turn.
             let registration_delay = leader
                 .load
                 .registrations()

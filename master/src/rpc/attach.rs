@@ -3,6 +3,13 @@
 //! An agent *attaches* by opening a stream and sending an `Attach` request. The leader admits a limited number of
 //! agents at a time, each with a *permit*, and *defers* those that wait too long. An admitted agent is served by a
 //! *session*. An agent may instead send `WatchLeader`, to receive the address of the leader after each election.
+//!
+//! A cluster that is restored from a backup gets a new id. An agent of the original cluster may join it, but only at an
+//! address from the agent's `--master` flag. When the agent calls an address that it learned from its cluster instead,
+//! it sets `own_cluster_only` in its request.
+//!
+//! Every master, even a follower, also counts the requests that reach it. A leader that no agent reaches uses this
+//! *reachability* to transfer leadership to a master that agents do reach.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,11 +64,11 @@ impl AttachService {
         };
         // The stream comes with a handle for starting the async task that reads it.
         incoming.take_task().start(async move {
-            let caller = outgoing.clone();
+            let channel_to_agent = outgoing.clone();
             tokio::select! {
                 biased;
                 // Nothing more is done for an agent that has gone.
-                () = caller.closed() => {}
+                () = channel_to_agent.closed() => {}
                 () = self.serve(certificate_name.as_deref(), incoming, outgoing) => {}
             }
         });
@@ -135,8 +142,9 @@ impl AttachService {
         certificate_name.is_some() || !self.access.needs_certificate
     }
 
-    /// Whether the agent's certificate and cluster id are acceptable.
-    fn has_acceptable_identity(
+    /// Whether the request shows that this cluster's agents can reach this master, judging by its certificate and
+    /// cluster id. This does not decide whether the agent is admitted.
+    fn counts_for_reachability(
         &self,
         certificate_name: Option<&str>,
         attach: &wire::Attach,
@@ -148,8 +156,8 @@ impl AttachService {
             // A new agent names no cluster.
             None => true,
             Some(cluster) if applied.state.cluster() == Some(cluster) => true,
-            // An agent joins a restored copy of its cluster only at an address from its operator. At an address that it
-            // learned from its cluster, it sets `own_cluster_only`.
+            // An agent of another cluster counts if it is willing to join this one, which is a restored copy of its
+            // own.
             Some(cluster) => !attach.own_cluster_only && is_restored_from(cluster),
         };
         belongs_to_cluster && self.meets_certificate_requirement(certificate_name)
@@ -166,7 +174,12 @@ impl AttachService {
             .map(|leader| leader.agent.clone())
     }
 
-    /// Admits an agent, or sends it a refusal. The returned future completes when the agent's permission is revoked.
+    /// Admits an agent, or sends it a refusal and returns `None`. The returned future completes when the agent's
+    /// permission is revoked.
+    ///
+    /// The conditions are checked in this order: the stream began with an `Attach` (otherwise `attach` is `None`), this
+    /// master leads (otherwise `leader` is `None`), a permit becomes free in time, the request is valid, the agent is
+    /// willing to join this cluster, and it is authorized. `certificate_name` is `None` if it has no agent certificate.
     async fn admit<'a>(
         &'a self,
         leader: Option<&'a Arc<Leader>>,
@@ -179,9 +192,8 @@ impl AttachService {
             sender.refuse(refusal).await;
             return None;
         };
-        // A leader that no agent reaches transfers leadership to a master that agents do reach. So followers count
-        // requests too, but only those of this cluster's agents.
-        if self.has_acceptable_identity(certificate_name, &attach) {
+        // The request is counted before the check for leadership, because followers must count it too.
+        if self.counts_for_reachability(certificate_name, &attach) {
             self.reachability.count_request();
         }
         let Some(leader) = leader else {
@@ -215,6 +227,7 @@ impl AttachService {
         sender
             .pending
             .set_requester(leader, &attach.spec.address, &attach.spec.hostname);
+        // `former_cluster` returns the agent's cluster only if that differs from the leader's.
         if own_cluster_only && let Some(cluster) = attach.former_cluster(leader.cluster) {
             let message = format!(
                 "the agent belongs to cluster {cluster}, which had a master at this address; it joins another \
@@ -225,6 +238,8 @@ impl AttachService {
                 .await;
             return None;
         }
+        // The watch for a revocation reacts only to later changes of the ACLs, so it is created before the check.
+        // Otherwise a change between the two would be missed.
         let revocation = self.access.permission_revoked(certificate_name, &attach);
         let authorization = self
             .access

@@ -40,14 +40,18 @@ pub(super) async fn serve(
     let _open = OpenWatch::count();
     let mut leadership = consensus.leadership();
     while let Some(cluster) = consensus.cluster_id() {
-        // A watch never makes an agent unreachable, so the agent timeout does not apply.
+        // Hints take their timing from the schedule of the leader's pings, which slows down as the cluster grows. The
+        // agent timeout normally caps that schedule, but not here, since a watch never makes an agent unreachable.
         let no_agent_timeout = Duration::MAX;
         let n_agents = consensus.state().get().state.n_agents();
         let schedule = PingSchedule::for_cluster(n_agents, no_agent_timeout);
+        // A repeated hint is only a sign of life, so it is sent once per ping timeout, and not once per ping.
         let repeat_interval = schedule.timeout;
         let hint = current_hint(&leadership.borrow(), repeat_interval);
         let term = hint.term;
         let is_last = hint.repeat_ms == 0;
+        // The envelope's `term` and `leader` describe the sender, whether or not it leads. A hint claims no authority,
+        // so that term is 0. The term and address of the actual leader are inside the hint.
         let message = Box::new(wire::MasterMessage {
             cluster_id: cluster.to_bytes().to_vec().into(),
             term: 0,

@@ -1,4 +1,7 @@
-//! The ping schedule of an attached agent.
+//! The pings that the leader sends to an attached agent, and their schedule.
+//!
+//! The schedule has the interval between pings, and the timeout after which a silent stream is closed. That timeout is
+//! extended while a large command is sent again to an agent that has just attached.
 //!
 //! An agent's *phase* is the fraction of the interval after which it gets its first ping. The time of each ping is
 //! rounded down to the start of a *slot* of 50 ms. For example, with an interval of 1 s, phase 8 of 64 means 125 ms.
@@ -30,8 +33,8 @@ pub(super) struct Pinger {
     follows_schedule: bool,
     member_addresses: watch::Receiver<Vec<String>>,
     next_ping_at: Instant,
-    /// The agent, while its timeout is extended for a large command that is sent again.
-    agent_with_large_command: Option<AgentId>,
+    /// The agent, from its attachment until a check finds that none of its unconfirmed commands needs a longer timeout.
+    agent_to_check_for_large_commands: Option<AgentId>,
 }
 
 impl Pinger {
@@ -43,27 +46,27 @@ impl Pinger {
             member_addresses,
             follows_schedule,
             next_ping_at: Instant::now(),
-            agent_with_large_command: None,
+            agent_to_check_for_large_commands: None,
         }
     }
 
-    /// Starts the schedule. The attachment's `generation` selects the phase of the first ping.
+    /// Starts the schedule. `generation` is the serial number that the leader gave this attachment. It selects the
+    /// phase, so that agents which attach one after the other get different phases.
     pub(super) fn start_schedule(&mut self, leader: &Leader, agent: &AgentId, generation: u64) {
-        // Assume that a large command awaits confirmation. `current_schedule` clears the field if there is none.
-        self.agent_with_large_command = Some(agent.clone());
-        self.schedule = self.current_schedule(leader);
+        self.agent_to_check_for_large_commands = Some(agent.clone());
+        self.schedule = self.evaluate_schedule(leader);
         let phase = (generation % u64::from(PHASES)) as u32;
         self.next_ping_at = slot_within(leader, self.schedule.interval * phase / PHASES);
     }
 
-    /// The cluster's schedule, with a timeout that is long enough to transfer the agent's largest unconfirmed command.
+    /// Returns the cluster's schedule, with a timeout that is long enough to transfer the agent's largest unconfirmed
+    /// command. Once the normal timeout is enough, later calls no longer check the commands.
     ///
     /// An agent that attaches is sent its unconfirmed commands again. Agents up to 0.3.0 apply their timeout to whole
-    /// messages, so on a slow link they would disconnect during a large one each time. Once no command needs a longer
-    /// timeout, this clears `agent_with_large_command` and stops checking.
-    fn current_schedule(&mut self, leader: &Leader) -> PingSchedule {
+    /// messages, so on a slow link they would otherwise disconnect during a large command each time.
+    fn evaluate_schedule(&mut self, leader: &Leader) -> PingSchedule {
         let mut schedule = leader.ping_schedule();
-        if let Some(id) = self.agent_with_large_command.take() {
+        if let Some(id) = self.agent_to_check_for_large_commands.take() {
             let applied = leader.state();
             let transfer_duration = applied
                 .state
@@ -74,7 +77,8 @@ impl Pinger {
                 .min(leader.config.agent_timeout);
             if timeout > schedule.timeout {
                 schedule.timeout = timeout;
-                self.agent_with_large_command = Some(id);
+                // The large command is still unconfirmed, so the next call must check again.
+                self.agent_to_check_for_large_commands = Some(id);
             }
         }
         schedule
@@ -82,7 +86,7 @@ impl Pinger {
 
     /// The silence after which the leader closes the stream.
     pub(super) fn timeout(&mut self, leader: &Leader) -> Duration {
-        self.current_schedule(leader).timeout
+        self.evaluate_schedule(leader).timeout
     }
 
     pub(super) fn next_ping_at(&self) -> Instant {
@@ -117,7 +121,7 @@ impl Pinger {
             self.next_ping_at = slot_within(leader, self.schedule.interval);
             return Ok(());
         }
-        let schedule = self.current_schedule(leader);
+        let schedule = self.evaluate_schedule(leader);
         if self.follows_schedule && schedule != self.schedule {
             self.schedule = schedule;
             sender

@@ -105,8 +105,10 @@ impl<'a> SessionDriver<'a> {
     ) -> Result<(), SessionEnded> {
         let context = leader_context(leader, &admission.attach);
         let mailbox = Arc::new(Mailbox::default());
+        // First the attach request is answered. The loop below then handles one event at a time.
         let beginning = Box::pin(async {
-            // The braces around `admission` move the whole box, so that it is freed here.
+            // The box is moved into a temporary, which is freed at the end of this statement. Without the braces, only
+            // its fields would be moved, and the allocation would stay.
             let AdmittedAgent {
                 attach,
                 pings,
@@ -347,8 +349,8 @@ impl<'a> SessionDriver<'a> {
         });
         let Some(claim) = claim else { return Ok(()) };
         let reason = match propose(self.leader, claim, None).await {
-            Ok(Ok(_)) => return Ok(()),
-            Ok(Err(_)) => {
+            Ok(Ok(_outcome)) => return Ok(()),
+            Ok(Err(_refusal)) => {
                 format!("agent {agent} was removed, or belongs to another certificate name")
             }
             Err(error) => error.message,
@@ -359,10 +361,12 @@ impl<'a> SessionDriver<'a> {
         Err(SessionEnded)
     }
 
-    /// Enters the session into the leader's attachments, unless the term is over.
+    /// Enters the session into the leader's attachments and starts its pings. Logs a reconnection if the agent was only
+    /// briefly absent. Fails if the leader's term is over.
     fn register_attachment(&mut self, agent: AgentId) -> Result<(), SessionEnded> {
         let now_ms = self.leader.clock.monotonic_ms();
         let attachments = &self.leader.attachments;
+        // The absence is measured first, because `attach` replaces the record of the previous attachment.
         let last_contact_ms = attachments
             .last_contact_ms(&agent)
             .filter(|_| attachments.has_detached(&agent));

@@ -115,6 +115,7 @@ impl GroupRounds {
             .await
             .map_err(|_| SessionError::Closed)?;
         let rounds = self.clone();
+        // The spawned closure must own the scaler, so it hands the scaler back together with the result.
         let decision = cx.spawn_decision(move |leader, now| {
             (
                 rounds.decide(leader, &leader.state().state, &mut scaler, now),
@@ -152,12 +153,12 @@ impl GroupRounds {
         let services = &self.services;
         let default_roles = services.flags.accepted_resource_roles_default_behavior;
         let region = workload::region(leader);
-        let report = services.last_round.borrow().clone().unwrap_or_default();
+        let services_report = services.last_round.borrow().clone().unwrap_or_default();
         let catalog = services.catalog(&leader.consensus);
         let planner = leader.planner_report();
         let job_catalog = self.jobs.catalog();
         self.jobs.view(&Unrestricted, None, |jobs| {
-            let mut pending = report.waiting.pending_tasks(&catalog, region);
+            let mut pending = services_report.waiting.pending_tasks(&catalog, region);
             pending.extend(jobs.pending_tasks());
             scaler.round(ScalerInputs {
                 state,
@@ -188,16 +189,15 @@ impl GroupRounds {
         let Some(program) = self.scaling.program.clone() else {
             return;
         };
-        let masters: Vec<_> = leader
-            .consensus
-            .health()
-            .0
+        let (membership, _quorum_health) = leader.consensus.health();
+        // A new machine needs the address at which each master listens for agents.
+        let master_addresses: Vec<_> = membership
             .members
             .iter()
             .map(|it| it.agent.clone())
             .collect();
         call.environment
-            .insert("MACHINE_MASTERS", masters.join(","));
+            .insert("MACHINE_MASTERS", master_addresses.join(","));
         regency_runtime::spawn(async move {
             let result = program.call(&call).await;
             // The receiver is gone if the term has ended; the next leader then repeats the call.

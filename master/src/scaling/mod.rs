@@ -1,5 +1,8 @@
-//! The host of the autoscaler of apps and of the scaler of agent groups. Both run at the leader, and are restarted after
-//! a failure.
+//! Automatic scaling of apps and of agent groups, and the state that it shares with the HTTP handlers.
+//!
+//! The *autoscaler* chooses the instance counts of apps from their load. The *scaler* grows and shrinks *agent groups*,
+//! which are sets of machines. It does so through the operator's *machine program* (`--machine-program`), which creates
+//! and destroys machines. The leader runs each of the two in a loop of *rounds*, and restarts a loop that fails.
 //!
 //! | file | job |
 //! |---|---|
@@ -26,16 +29,16 @@ use self::program::MachineProgram;
 use self::prometheus::Prometheus;
 use crate::flags::{MasterFlags, ScalingFlags};
 
-/// The state that handlers and the two drivers share.
+/// The state that the HTTP handlers and the two loops share.
 #[derive(Debug)]
 pub(crate) struct Scaling {
     pub(crate) flags: ScalingFlags,
     prometheus: Option<Prometheus>,
     program: Option<MachineProgram>,
     autoscaler: Mutex<Autoscaler>,
-    /// `None` before the first round of a term.
+    /// The report of the last round of agent groups; `None` before the first round of a term.
     pub(crate) last_round: watch::Sender<Option<Arc<GroupReport>>>,
-    /// Wakes the driver of groups after a request.
+    /// Wakes the loop of agent groups after a request.
     pub(crate) groups_changed: Notify,
 }
 

@@ -72,10 +72,12 @@ pub(crate) fn check_owner(
     }
 }
 
-/// Returns the command that makes the caller the owner of a framework that has none.
+/// Returns the command that makes the caller the owner of a framework that has none. The command is committed before
+/// the SUBSCRIBE itself.
 ///
-/// `stated_principal` is the principal in the SUBSCRIBE. If it differs from the framework's principal, the call will be
-/// refused. An owner that was set first would persist anyway, and lock the framework out.
+/// `stated_principal` is the principal in that SUBSCRIBE. If it differs from the framework's principal, the call is
+/// going to be refused, so no command is returned. Otherwise the refused caller would remain the owner, and would
+/// lock out the real framework.
 pub(super) fn set_owner_command(
     state: &State,
     framework: &FrameworkId,
@@ -134,6 +136,7 @@ pub(super) fn mark_denied_operations(
                     }
                 }
             }
+            // A conversion changes reservations or persistent volumes.
             Operation::Convert(spec) => {
                 if let Ok(operation) = &spec.operation
                     && let Err(denied) = permissions::authorize_operation(caller, operation)

@@ -80,8 +80,11 @@ async fn revive(leader: &Leader, call: ReviveOffers) -> Result<(), ProposeError>
     result
 }
 
-/// Records that a framework knows its id, which any call proves; an unconfirmed framework is not awaited for long. For
-/// calls that change nothing else, an empty DECLINE is proposed, once in the framework's life.
+/// Records that a framework has received its id, which any call proves. Until then its failover timeout is capped,
+/// because it may have missed SUBSCRIBED and subscribed again under another id.
+///
+/// This function is for calls that propose no command of their own. It proposes an empty DECLINE in their place, once
+/// in the framework's life.
 async fn record_id_confirmed(leader: &Leader, state: &State, framework: &FrameworkId) {
     if state.framework(framework).is_none_or(|f| f.has_used_its_id) {
         return;
@@ -109,7 +112,8 @@ pub(super) async fn propose(
         Command::AnswerInverseOffers(call) => call.offers.clone(),
         _ => Vec::new(),
     };
-    let killed_task = match &command {
+    // The task id and agent id of a KILL are kept, to answer the framework if the task turns out to be unknown.
+    let killed_task: Option<reconcile::ReconcileItem> = match &command {
         Command::KillTask(call) => Some((
             call.task.task.to_string(),
             call.agent.as_ref().map(ToString::to_string),

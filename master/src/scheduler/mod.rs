@@ -3,6 +3,9 @@
 //!
 //! A successful call has been applied; the answers to a RECONCILE follow as events. Only malformed calls fail. Other
 //! mistakes, such as an invalid task, are reported by events, as in Mesos.
+//!
+//! Concurrent calls could overtake each other on their way into the Raft log. So the leader keeps a *queue* of each
+//! framework's calls in progress, in which a call waits for the earlier calls that would undo it or falsify its answer.
 
 pub(crate) mod authorize;
 mod call_action;
@@ -83,8 +86,9 @@ pub(crate) async fn call(
     } else {
         calls::carry_out(cx, framework, call, call_type).await?;
     }
-    // An applied entry shows the queue that earlier proposals with an unknown outcome are settled. A lookup, such as
-    // RECONCILE, may succeed without an entry, so it only leaves the queue, by being dropped.
+    // `end_with_verdict` reports to the queue that this call's log entry was applied. The queue then knows that earlier
+    // calls which ended with an unknown outcome are settled too. A lookup, such as RECONCILE, may succeed without a log
+    // entry and proves no such thing, so it just leaves the queue when `queued_call` is dropped.
     if let Some(queued_call) = queued_call
         && kind != Some(CallKind::Lookup)
     {

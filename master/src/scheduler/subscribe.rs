@@ -62,6 +62,7 @@ pub(crate) async fn subscribe(
     }
     let subject = authorize::acl_subject(cx.access, caller, &registration.spec);
     permissions::authorize_subscription(&subject, &registration.spec).map_err(refused)?;
+
     let principal = registration.spec.principal.clone();
     let mut queued_call = None;
     if let Some(id) = &registration.framework {
@@ -79,6 +80,8 @@ pub(crate) async fn subscribe(
     let command = command(leader, registration, subscribe.suppressed_roles, stream);
     let verdict = propose(leader, command).await.map_err(failed)?;
     if let Some(queued_call) = queued_call {
+        // The entry was applied, so the framework's later calls may proceed. After an error above, dropping the
+        // queued call lets them proceed too, but leaves its outcome unknown.
         queued_call.end_with_verdict();
     }
     let framework = match verdict.map_err(refused)? {
@@ -90,6 +93,7 @@ pub(crate) async fn subscribe(
     };
     // A new framework has only now got its id. It needs an owner before any client learns that id.
     claim_ownership(cx, &framework, principal.as_deref()).await?;
+
     let body = open_stream(leader, &framework, stream, content).map_err(|error| match error {
         OpenStreamError::NoTerm => failed(CallError::NoLeader),
         OpenStreamError::FailedOver => refused("Framework failed over"),
@@ -148,6 +152,8 @@ async fn propose(leader: &Arc<Leader>, command: Command) -> Result<Verdict, Prop
     verdict.await
 }
 
+/// Builds the command that stores a subscription in the replicated state. `suppressed` has the roles in which the
+/// framework wants no offers.
 pub(super) fn command(
     leader: &Leader,
     mut parsed: ParsedRegistration,
@@ -169,6 +175,8 @@ pub(super) fn command(
 /// The reason why a committed subscription gets no stream.
 #[derive(Debug)]
 pub(super) enum OpenStreamError {
+    /// The state has no record of a leader's term, from which the SUBSCRIBED event takes its description of the
+    /// master.
     NoTerm,
     /// A later SUBSCRIBE of the same framework has replaced this one.
     FailedOver,

@@ -1,6 +1,10 @@
-//! The catalog of services and their recent events, updated with each applied entry.
+//! The newest catalog of services, and the recent events for the clients of `/v2/events`.
 //!
-//! A stream is only a position in these events, so a client that does not read costs no memory.
+//! The *catalog* is the view of all apps and their instances that is derived from the replicated state. Each master
+//! updates it after every log entry that it applies, and turns the differences into events.
+//!
+//! All event streams read from one shared history. A stream keeps only its position in that history, so no events are
+//! queued for a client that stops reading.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -51,20 +55,26 @@ impl ServiceFeed {
         }
     }
 
-    /// Advances to the state after an entry. If entries were skipped, their events are unknown, and the history
-    /// starts again. If the caller does not know that the entry `follows_previous`, its index decides.
+    /// Updates the catalog to `state`, the state after the log entry `index`, and records the resulting events. If
+    /// entries were skipped, their events are unknown, so the history is cleared.
+    ///
+    /// `follows_previous` is true if the caller knows that no entry was skipped since the last call. False does not
+    /// prove a gap: the first entry that the caller receives never has this mark. In that case the indexes are
+    /// compared.
     pub(crate) fn follow(&self, index: u64, state: &State, follows_previous: bool) {
         let (last_index, before) = self.newest();
         let mut after = before.clone();
         after.advance(state);
+        let cluster_uses_services = after.is_used();
+        // The catalog is always stored. The closure's result only decides whether the receivers are woken.
         self.catalog.send_if_modified(|newest| {
             *newest = (index, after.clone());
-            after.is_used()
+            cluster_uses_services
         });
         let has_skipped_entries = !follows_previous && index != last_index + 1;
         if has_skipped_entries {
             self.log.send_replace(EventLog::after(index));
-        } else if after.is_used() {
+        } else if cluster_uses_services {
             self.append(index, events::between(&before, &after));
         }
     }

@@ -1,7 +1,11 @@
 //! The rounds of the service engine at the leader.
 //!
-//! In a *round*, the engine decides from the newest state, and this module carries its decisions out. The *planner*
-//! assigns offers to the apps that wait for resources; what they wait for is their *demand*.
+//! The leader runs the service engine in a loop. In each *round*, the engine reads the *catalog*, which is its view of
+//! the apps in the newest replicated state, and decides what to do. This module supplies the engine's inputs, commits
+//! its decisions, and sets the pause before the next round.
+//!
+//! The resources that an app waits for are its *demand*. This module publishes the demands to the *planner*, which
+//! assigns offers to them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +27,14 @@ use crate::metrics::services::{ENGINE_RESTARTS, ROUND_SECONDS};
 use crate::workload::driver::{NextRound, OnNewEntry, Pace, RoundContext, Rounds};
 use crate::workload::{self, EngineError, WorkloadRights};
 
-/// The longest pause between rounds: back-offs end and agents attach without a log entry.
+/// The longest pause between rounds while no app is waiting. The engine has to poll, because no log entry wakes it when
+/// an agent connects or when a back-off (the delay of launches after a failure) ends.
 const IDLE_MAX: Duration = Duration::from_millis(200);
 
 /// The longest pause grows by this much for each waiting app, unless one is in a back-off. Apps that wait only for
 /// resources need no polling, because the planner wakes the engine for them.
 const PAUSE_PER_APP: Duration = Duration::from_millis(2);
+/// The largest number of waiting apps that count towards the pause.
 const PAUSE_APPS_MAX: usize = 400;
 
 /// The handles that the engine's rounds need beside the leader.
@@ -49,10 +55,15 @@ impl Rounds for ServiceRounds {
     }
 
     fn pace(&self) -> Pace<'_> {
-        let waiting = self.services.waiting().filter(|it| !it.has_backoffs());
-        let n_apps = waiting.map_or(0, |it| it.queue().take(PAUSE_APPS_MAX).count());
+        // If any app is in a back-off, no app extends the pause. Otherwise the end of the back-off would be noticed
+        // late.
+        let waiting_without_backoffs = self.services.waiting().filter(|it| !it.has_backoffs());
+        let n_apps =
+            waiting_without_backoffs.map_or(0, |it| it.queue().take(PAUSE_APPS_MAX).count());
         Pace {
             pause_max: IDLE_MAX + PAUSE_PER_APP * n_apps as u32,
+            // A new log entry ends the pause, but after an idle round only with a short delay, because most entries
+            // concern other frameworks.
             on_new_entry: OnNewEntry::Wake {
                 undelayed_rounds: 0,
             },
@@ -60,7 +71,8 @@ impl Rounds for ServiceRounds {
         }
     }
 
-    /// Waits for the first document, so that a cluster without apps has no framework for them.
+    /// Waits until the cluster has an app or a group, and then creates the engine for this term. Otherwise a cluster
+    /// that never uses apps would still register the built-in framework that runs them.
     async fn begin_term(&self) {
         let mut catalogs = self.services.feed.catalogs();
         let is_used = catalogs.wait_for(|(_, it)| it.is_used()).await.is_ok();
@@ -91,6 +103,7 @@ impl Rounds for ServiceRounds {
         })
     }
 
+    /// After a round has panicked, makes later rounds skip the app that the engine was working on.
     async fn recover(&self, leader: &Leader) {
         let catalog = self.services.catalog(&leader.consensus);
         let mut engine = self.services.engine.lock().await;
@@ -100,7 +113,7 @@ impl Rounds for ServiceRounds {
     }
 }
 
-/// Returns whether anything was done.
+/// Makes the calls and commits the changes that the engine has decided on. Returns whether anything was done.
 async fn carry_out_round(cx: &RoundContext, round: Round) -> Result<bool, EngineError> {
     let mut had_work =
         !round.calls.is_empty() || !round.writes.is_empty() || round.needs_timestamp_entry;
@@ -145,7 +158,7 @@ async fn commit_stops(cx: &RoundContext, stops: Vec<StopPermission>) -> Result<b
     Ok(is_any_accepted)
 }
 
-/// Removes instances from names and routes, some time before their kills. Returns whether any was accepted.
+/// Removes instances from DNS names and routes, some time before their kills. Returns whether any was accepted.
 async fn commit_withdrawals(
     cx: &RoundContext,
     withdrawals: Vec<Transaction>,
@@ -180,8 +193,10 @@ fn decide_and_publish(
     let round = engine.round(RoundInputs {
         catalog: &rounds.services.catalog(&leader.consensus),
         is_attached: &|agent| leader.attachments.is_attached(agent),
+        // An app is launched with the rights of the principal that wrote its definition.
         authorize: &|definition| {
-            WorkloadRights(rounds.access.caller(definition.author.as_deref())).check_launch(
+            let author = rounds.access.caller(definition.author.as_deref());
+            WorkloadRights(author).check_launch(
                 &definition.app.run_as(),
                 &leader.state().state,
                 &leader.config.secret_keys,

@@ -141,6 +141,8 @@ pub(super) fn detail_page(
         path: "/slave/log".to_owned(),
     };
     let certificate_name = context.state().owner(&OwnedId::Agent(agent.id.clone()));
+    // A page can have one part that is fetched from the leader. Here it is the agent's resource usage. Its element has
+    // the id `why`, as on the pages where that part explains why something waits.
     let usage_html = &context.leader_query_html;
     let buttons = html! {
         a.button href=(log.viewer_url()) { "Log" }

@@ -17,13 +17,16 @@ use super::page_context::PageContext;
 /// Maximum number of addresses under one title.
 const ADDRESSES_MAX: usize = 10;
 
-/// The content of `/regency/endpoints?app=ID`, which is open to all who may see the app.
+/// Renders the section. It shows the same data as the API route `/regency/endpoints?app=ID`, which is open to all who
+/// may see the app.
 pub(super) fn section(context: &PageContext, app: &PathId) -> Markup {
     let has_acls = context.rights.has_acls();
+    // The section lists no masters, so the snapshot needs none.
+    let masters = Vec::new();
     let snapshot = Snapshot::new(
         context.index,
         context.catalog.clone(),
-        Vec::new(),
+        masters,
         has_acls,
         context.endpoint_cache.as_ref(),
     );

@@ -28,8 +28,12 @@ pub(super) fn timeline(state: &State) -> Markup {
     }
 }
 
-/// One bar for each master, and one for the outages. Positions are milliseconds since the first recorded change. The
-/// changes are visited from the newest, because each term ends where the outage before the next one begins.
+/// Draws one lane for each master, and one for the *outages*, the times between two terms in which no writes were
+/// possible. Positions are milliseconds since the first recorded change.
+///
+/// A change records when a term began and how long the outage before it lasted, but not when the term ended. The
+/// changes are therefore visited from the newest to the oldest. Each adds a term and an outage, and the start of that
+/// outage is the end of the term that is visited next.
 fn lanes(state: &State) -> Option<Markup> {
     let first_change = state.leader_changes().next()?.wall;
     let since_first = |wall: WallTime| wall.0.saturating_sub(first_change.0) as f64;
@@ -43,14 +47,15 @@ fn lanes(state: &State) -> Option<Markup> {
         vec![Segment::new(Colour::Primary, term_end..total_ms)],
     );
     let mut outages = Vec::new();
-    let mut leader_before_next_change = None;
+    let mut leader_replaced_by_later_change = None;
     let mut has_unrecorded_leaders = false;
     for change in state.leader_changes().rev() {
         let term_start = since_first(change.wall);
-        // Master 1 was elected here, but the next recorded change is from master 2 to 3. Then master 2 led for a part
-        // of this segment, and was replaced before it recorded its own change.
+        // Normally the later change replaces the master that this change elected. Suppose instead that this change
+        // elected master 1, and the later one is from master 2 to master 3. Then master 2 led for a part of this
+        // segment, and was replaced before it recorded its own change.
         let hides_unrecorded_leader =
-            leader_before_next_change.is_some_and(|node| node != change.to.node);
+            leader_replaced_by_later_change.is_some_and(|node| node != change.to.node);
         let colour = if hides_unrecorded_leader {
             Colour::Secondary
         } else {
@@ -61,7 +66,7 @@ fn lanes(state: &State) -> Option<Markup> {
             .or_default()
             .push(Segment::new(colour, term_start..term_end));
         has_unrecorded_leaders |= hides_unrecorded_leader;
-        leader_before_next_change = change.from.as_ref().map(|from| from.node);
+        leader_replaced_by_later_change = change.from.as_ref().map(|from| from.node);
         let outage_ms = change.outage().map_or(0.0, |ms| ms.0 as f64);
         let outage_start = (term_start - outage_ms).max(0.0);
         outages.push(Segment::new(Colour::Bad, outage_start..term_start));

@@ -36,13 +36,15 @@ pub(super) fn page(context: &PageContext) -> Markup {
     let state = context.state();
     let apps: Vec<_> = AppRow::all(context).collect();
     let jobs = jobs::visible_jobs(context);
+    // The problems were fetched from the leader beforehand, and rendered by `problem_list`.
+    let problems_html = &context.leader_query_html;
     html! {
         h1 { "Overview" }
         div aria-live="polite" {
             @if let Some(reason) = &context.status_line.outage {
                 p.note.bad { a href=(Page::Masters.path()) { "Nothing can be written: " (reason) } }
             }
-            @if let Some(problems) = &context.leader_query_html { div #problems { (problems) } }
+            @if let Some(problems) = problems_html { div #problems { (problems) } }
         }
         div.cards {
             section.card #service-counts {
@@ -147,6 +149,8 @@ fn leader_card(context: &PageContext) -> Markup {
             p { "Tasks keep running. Nothing is offered or launched until a majority of the masters elects a leader." }
         };
     };
+    // Just after an election, the newest term and leader change in the state may still be those of the previous leader.
+    // They are displayed only if they belong to the current one.
     let term = context
         .state()
         .term()
@@ -167,6 +171,7 @@ fn leader_card(context: &PageContext) -> Markup {
 /// The page that shows the subject of a problem.
 fn subject_page(problem: &Problem) -> Page {
     let subject = &problem.subject;
+    // Each kind of problem has its own runbook, so the runbook's name identifies the kind.
     match (problem.area, problem.runbook.as_str()) {
         (_, "peer-cluster-unreachable") => Page::Clusters,
         (_, "volume-lost") => Page::Volumes,

@@ -29,7 +29,7 @@ pub(super) struct PageContext {
     pub(super) is_filtered: bool,
     /// The services, unfiltered: a page must read them with `rights`.
     pub(super) catalog: Catalog,
-    /// The jobs, unfiltered too. With `None`, pages show no jobs.
+    /// The jobs, unfiltered too. It is `None` only in tests, whose pages then show no jobs.
     pub(super) jobs: Option<Arc<Jobs>>,
     pub(super) rights: WorkloadRights,
     /// The endpoints that were last published, unfiltered. They spare a page from reading the names of all apps.
@@ -127,7 +127,10 @@ impl PageContext {
             rights: WorkloadRights(visitor.caller.clone()),
             endpoint_cache: cx.endpoints.snapshot(),
             is_filtered: false,
-            health: local.is_leader.then(|| consensus.health().1),
+            health: local.is_leader.then(|| {
+                let (_members, health) = consensus.health();
+                health
+            }),
             local,
         }
     }
@@ -146,9 +149,9 @@ impl PageContext {
 
     /// Reads the jobs with the visitor's rights.
     pub(super) fn read_jobs<T>(&self, read: impl FnOnce(&JobView<'_>) -> Option<T>) -> Option<T> {
-        self.jobs
-            .as_ref()?
-            .view(&self.rights, Some(&self.rights.0), read)
+        // The rights decide which jobs are visible. The caller is needed to check who may read the stderr of failures.
+        let WorkloadRights(caller) = &self.rights;
+        self.jobs.as_ref()?.view(&self.rights, Some(caller), read)
     }
 
     /// The other masters, where browsers reach them.

@@ -27,16 +27,16 @@ pub(super) struct SandboxPath {
     pub(super) path: String,
 }
 
-/// A part of a file.
+/// The part of a file that one page shows.
 #[derive(Debug, Default)]
 struct Excerpt {
     text: String,
-    /// End offset of the preceding part, if that is still available.
+    /// End offset of the preceding excerpt, if that is still available.
     earlier_end: Option<u64>,
     end: u64,
 }
 
-/// The body of `/files/read`.
+/// An agent's response to `/files/read`, from which an excerpt is cut.
 #[derive(Debug, Deserialize)]
 struct FileChunk {
     offset: u64,
@@ -117,31 +117,32 @@ impl SandboxPath {
         end: Option<u64>,
     ) -> Result<Excerpt, ApiFailure> {
         // A read without a range returns the size of the file as its offset.
-        let size: FileChunk = visitor
+        let size_response: FileChunk = visitor
             .get_from_agent_files(cx, &self.agent, "read", &self.path_parameter())
             .await?;
-        let end = end.unwrap_or(u64::MAX).min(size.offset);
+        let file_size = size_response.offset;
+        let end = end.unwrap_or(u64::MAX).min(file_size);
         let begin = end.saturating_sub(EXCERPT_BYTES);
-        let mut part = self.read(cx, visitor, begin, end).await?;
-        let has_earlier_part = begin > 0 && part.offset == begin;
-        let was_beginning_rotated_away = part.offset > begin;
+        let mut chunk = self.read(cx, visitor, begin, end).await?;
+        let has_earlier_excerpt = begin > 0 && chunk.offset == begin;
+        let was_beginning_rotated_away = chunk.offset > begin;
         if was_beginning_rotated_away {
             // The agent has sent the full length from a later offset, which may reach beyond `end`.
-            part = self.read(cx, visitor, part.offset, end).await?;
+            chunk = self.read(cx, visitor, chunk.offset, end).await?;
         }
-        let partial_line = if has_earlier_part {
-            leading_partial_line(&part.data).unwrap_or_default()
+        let partial_line = if has_earlier_excerpt {
+            leading_partial_line(&chunk.data).unwrap_or_default()
         } else {
             LineLength::default()
         };
         Ok(Excerpt {
-            text: part.data[partial_line.text_bytes..].to_owned(),
-            earlier_end: has_earlier_part.then_some(begin + partial_line.file_bytes),
+            text: chunk.data[partial_line.text_bytes..].to_owned(),
+            earlier_end: has_earlier_excerpt.then_some(begin + partial_line.file_bytes),
             end,
         })
     }
 
-    /// Reads no further than `end`, where the next part or the script continues, even if the file has grown since.
+    /// Reads no further than `end`, where the next excerpt or the script continues, even if the file has grown since.
     async fn read(
         &self,
         cx: &MasterContext,
@@ -208,7 +209,7 @@ struct LineLength {
 /// `None` if that would leave little of this excerpt, or if the line is not UTF-8, so that its length is not known.
 fn leading_partial_line(text: &str) -> Option<LineLength> {
     let line = &text[..=text.find('\n')?];
-    // Each byte of a character that began in the earlier part has become one replacement character.
+    // Each byte of a character that began in the earlier excerpt has become one replacement character.
     let rest = line.trim_start_matches(char::REPLACEMENT_CHARACTER);
     let n_replaced_bytes = line.chars().count() - rest.chars().count();
     let bytes = (n_replaced_bytes + rest.len()) as u64;

@@ -153,7 +153,8 @@ impl<'a> TaskRow<'a> {
             .map_or("", |agent| &agent.spec.hostname)
     }
 
-    /// Empty without the result of a health check, and for a healthy task that is not running.
+    /// The result of the task's last health check, `healthy` or `unhealthy`. The text is empty if there is no result,
+    /// or if a task that was healthy is not running.
     pub(super) fn health(&self) -> &'static str {
         match last_agent_status(self.task).and_then(|status| status.healthy) {
             Some(true) if self.task.state == TaskState::Running => "healthy",
@@ -225,10 +226,12 @@ pub(super) fn table(mut rows: Vec<TaskRow<'_>>, table_query: &TableQuery) -> Mar
 pub(super) fn newest_tasks_table(
     caption: &str,
     mut rows: Vec<TaskRow<'_>>,
-    full_list: &str,
+    full_list_url: &str,
 ) -> Markup {
     sort_newest_first(&mut rows);
     // Repeated failures of tasks with one name go last, so that one crash loop does not hide all other failures.
+    // The closure runs once for each row, newest first, and remembers the names that it has seen. It returns true for
+    // a repeated failure. The sort is stable, so the rows otherwise keep their order.
     let mut failed_names = BTreeSet::new();
     rows.sort_by_cached_key(|row| {
         if !has_failed(row.task.state) {
@@ -237,7 +240,7 @@ pub(super) fn newest_tasks_table(
         let is_first_failure = failed_names.insert((&row.framework.id, &row.task.name));
         !is_first_failure
     });
-    preview_table(caption, &columns(), &rows, full_list)
+    preview_table(caption, &columns(), &rows, full_list_url)
 }
 
 fn sort_newest_first(rows: &mut [TaskRow<'_>]) {

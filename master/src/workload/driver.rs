@@ -215,6 +215,9 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
             n_idle_in_a_row = 0;
             continue;
         }
+
+        // The round was idle, so the driver pauses until the engine is woken, a new log entry is applied, or
+        // `pause_max` has passed. The two counters decide only whether the reaction to a new entry is delayed.
         let pace = engine.pace();
         n_idle_in_a_row = n_idle_in_a_row.saturating_add(1);
         n_pauses_since_start = n_pauses_since_start.saturating_add(1);
@@ -237,6 +240,7 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
         tokio::select! {
             biased;
             () = wake_signal => n_idle_in_a_row = 0,
+            // Only an error matters here, because the next round reads the newest state itself.
             changed = new_entry => drop(changed.map_err(|_| SessionError::Closed)?),
             () = sleep(pace.pause_max) => {}
         }

@@ -74,6 +74,7 @@ pub(crate) fn run_as(state: &State, task: &Task) -> RunAs {
     let framework_user = state
         .framework(&task.key.framework)
         .map_or(regency_workload::framework::USER, |it| &it.spec.user);
+    // Only the values of secrets are removed here. Their names, which the ACLs need, remain.
     let mut info = query::task::task_info_without_secrets(task);
     if let Some(executor) = state.executor_of(task) {
         info.executor = Some(query::executor::executor_info_without_secrets(executor));
@@ -82,6 +83,8 @@ pub(crate) fn run_as(state: &State, task: &Task) -> RunAs {
         secrets: crate::secrets::delivery::referenced_names(&mut info),
         user: task_user(&info, framework_user).to_owned(),
         roles: vec![task.role.clone()],
+        // This field would require the rights to reserve disk and create volumes. Callers only inspect an existing
+        // task or run a command in it, which does neither.
         has_volumes: false,
     }
 }

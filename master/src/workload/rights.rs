@@ -12,17 +12,23 @@ use crate::secrets::{KeyFile, delivery};
 pub(crate) struct WorkloadRights(pub(crate) Caller);
 
 /// The ACL actions that running an app or job requires, each with its object: a role, a user or a secret.
-fn required_actions(app: &RunAs) -> impl Iterator<Item = (Action, &str)> {
-    let for_each_role = |action| app.roles.iter().map(move |role| (action, &**role));
+fn required_actions(run_as: &RunAs) -> impl Iterator<Item = (Action, &str)> {
+    let for_each_role = |action| run_as.roles.iter().map(move |role| (action, &**role));
     let for_volumes =
         for_each_role(Action::ReserveResources).chain(for_each_role(Action::CreateVolumes));
     for_each_role(Action::RegisterFrameworks)
-        .chain([(Action::RunTasks, &*app.user)])
-        .chain(for_volumes.filter(|_| app.has_volumes))
-        .chain(app.secrets.iter().map(|name| (Action::UseSecrets, &**name)))
+        .chain([(Action::RunTasks, &*run_as.user)])
+        .chain(for_volumes.filter(|_| run_as.has_volumes))
+        .chain(
+            run_as
+                .secrets
+                .iter()
+                .map(|name| (Action::UseSecrets, &**name)),
+        )
 }
 
 impl WorkloadRights {
+    /// Whether the caller may view all frameworks and all roles. Lists of cluster problems are filtered by this.
     pub(crate) fn sees_frameworks_and_roles(&self) -> bool {
         self.may_view_frameworks() && self.0.is_allowed_for_all_objects(Action::ViewRoles)
     }
@@ -31,12 +37,12 @@ impl WorkloadRights {
     /// in every scheduling round, so it uses `Caller::may`: `authorize` would record the same denial each time.
     pub(crate) fn check_launch(
         &self,
-        app: &RunAs,
+        run_as: &RunAs,
         state: &State,
         keys: &KeyFile,
     ) -> Result<(), Denial> {
         let first_denied =
-            required_actions(app).find(|(action, object)| !self.0.may(*action, Some(object)));
+            required_actions(run_as).find(|(action, object)| !self.0.may(*action, Some(object)));
         if let Some((action, object)) = first_denied {
             let principal = self.principal().map(str::to_owned);
             let denied = AccessDenied::Unauthorized {
@@ -46,7 +52,7 @@ impl WorkloadRights {
             };
             return Err(Denial(denied.to_string()));
         }
-        delivery::values(state, &keys.keyring(), &app.secrets)
+        delivery::values(state, &keys.keyring(), &run_as.secrets)
             .map(drop)
             .map_err(|error| Denial(error.to_string()))
     }
@@ -57,9 +63,9 @@ impl Rights for WorkloadRights {
         self.0.principal()
     }
 
-    fn may_view(&self, app: Option<&RunAs>) -> bool {
-        match app {
-            Some(app) => self.0.may(Action::ViewTasks, Some(&app.user)),
+    fn may_view(&self, run_as: Option<&RunAs>) -> bool {
+        match run_as {
+            Some(run_as) => self.0.may(Action::ViewTasks, Some(&run_as.user)),
             None => self.0.is_allowed_for_all_objects(Action::ViewTasks),
         }
     }
@@ -89,16 +95,18 @@ impl Rights for WorkloadRights {
         })
     }
 
-    fn is_allowed_to(&self, principal: Option<&str>, app: &RunAs) -> bool {
+    /// Whether the ACLs let `principal`, who need not be the caller, manage such an app or job. A denial is not
+    /// recorded.
+    fn is_allowed_to(&self, principal: Option<&str>, run_as: &RunAs) -> bool {
         self.0.acls().is_none_or(|acls| {
-            required_actions(app)
+            required_actions(run_as)
                 .all(|(action, object)| acls.allows(principal, action, Some(object)))
         })
     }
 
-    fn authorize(&self, app: Option<&RunAs>) -> Result<(), Denial> {
-        let verdict = match app {
-            Some(app) => required_actions(app)
+    fn authorize(&self, run_as: Option<&RunAs>) -> Result<(), Denial> {
+        let verdict = match run_as {
+            Some(run_as) => required_actions(run_as)
                 .try_for_each(|(action, object)| self.0.authorize(action, Some(object))),
             None => self.0.authorize_all(Action::AdministerCluster),
         };

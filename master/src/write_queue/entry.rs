@@ -110,7 +110,8 @@ pub(super) struct EntryDraft {
     commands: Vec<Command>,
     audit_records: Vec<Audited>,
     bytes: usize,
-    /// Zero if the feature level allows no shared entries, so that the first change fills the entry.
+    /// The size above which the entry is full. At a feature level that allows only one change per entry, this is zero:
+    /// an empty entry accepts a change of any size, and is then full.
     bytes_max: usize,
 }
 
@@ -146,15 +147,19 @@ impl EntryDraft {
         is_within_limits && !change.writes.iter().any(|write| self.conflicts_with(write))
     }
 
-    /// Whether this entry already writes the same document. A head may be written again. So may the record of a stable
-    /// port, with the same value: every request that uses the port rewrites it.
+    /// Whether `write` must wait because this entry already writes the same document.
+    ///
+    /// Two kinds of documents may be written repeatedly, since unrelated requests have them in common. One is the
+    /// heads. The other is the record of a stable port (a fixed port number at which tasks reach an app), as long as
+    /// its value stays the same: every request that uses the port rewrites it.
     fn conflicts_with(&self, write: &DocumentWrite) -> bool {
         let Some(earlier) = self.writes.get(&write.key) else {
             return false;
         };
         let is_same_port =
             earlier.key.starts_with(stable_ports::KIND.prefix) && earlier.value == write.value;
-        !is_same_port && !HEAD_DOCUMENT_KEYS.contains(&&*write.key)
+        let may_be_rewritten = is_same_port || HEAD_DOCUMENT_KEYS.contains(&&*write.key);
+        !may_be_rewritten
     }
 
     pub(super) fn add(&mut self, change: Change) {
@@ -187,12 +192,14 @@ impl EntryDraft {
                 .push(Command::WriteDocuments(WriteDocuments { writes }));
         }
         if self.commands.len() > 1 || self.audit_records.len() > 1 {
+            // A batch is applied as a whole or not at all, so its audit records can simply follow its commands.
             self.commands
                 .extend(self.audit_records.into_iter().map(Command::Audited));
             return Some(Command::AtomicBatch(AtomicBatch {
                 commands: self.commands,
             }));
         }
+        // A single command is wrapped in its audit record, which is then stored only if the command succeeds.
         let command = self.commands.pop()?;
         Some(match self.audit_records.pop() {
             Some(record) => Command::Audited(Audited {

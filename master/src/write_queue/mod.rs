@@ -97,6 +97,7 @@ impl WriteQueues {
             sender
         };
         Self {
+            // A queue only locks its engine and never calls it, so the casts turn both engines into `dyn Send`.
             services: start(Arc::clone(&services.engine) as _),
             jobs: start(Arc::clone(&jobs.engine) as _),
             // This queue has no engine to lock, so it gets a mutex of its own.

@@ -1,4 +1,10 @@
-//! An agent's search for sandboxes, which outlive the masters' memory of their tasks.
+//! The requests with which a master has an agent search for sandboxes.
+//!
+//! Sandboxes stay on an agent after the masters have forgotten their tasks. To find them, the master browses the path
+//! `/frameworks/FRAMEWORK/executors/EXECUTOR` on the agent, which responds with the matching sandboxes. The master
+//! either passes that list on to its caller, or uses it to learn which users own the sandboxes.
+//!
+//! A sandbox matches if its framework and executor have those ids. An `EXECUTOR` that ends in `*` matches by prefix.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +43,8 @@ pub(super) fn is_sandbox_search(path: &str) -> bool {
 }
 
 impl AgentFileClient<'_> {
-    /// The matching sandboxes that the caller may read. The agent may have no ACLs of its own.
+    /// The matching sandboxes that the caller may read. The master filters the list itself, because an agent that runs
+    /// without ACLs returns all of them.
     pub(super) async fn search_sandboxes(
         self,
         path: &str,
@@ -71,6 +78,8 @@ impl AgentFileClient<'_> {
             "/files/browse?path={}",
             utf8_percent_encode(path, NON_ALPHANUMERIC)
         );
+        // `forward` normally passes on a client's request. This request is the master's own, so it is a plain GET
+        // without any of the client's headers.
         let (mut head, ()) = Request::new(()).into_parts();
         let response = forward(self, &url, &mut head).await?;
         if !response.status().is_success() {

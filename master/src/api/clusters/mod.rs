@@ -24,6 +24,7 @@ use crate::workload::WorkloadRights;
 
 /// Lists this cluster and its peers. The peers are described from their last polls, so that none delays the response.
 pub(super) async fn list(request: RequestContext) -> Result<Json<ClusterList>, WorkloadError> {
+    // In this list, "home" marks the cluster that responds, as opposed to its peers.
     let mut this_cluster = ClusterEntry {
         name: request.cx.clusters.home.clone().unwrap_or_default(),
         is_home: true,
@@ -69,6 +70,7 @@ fn summarize(cx: &MasterContext, leader: &Leader, rights: &WorkloadRights) -> Cl
     };
     let mut problems = BTreeMap::new();
     for problem in problem_list {
+        // Each kind of problem is named after its runbook.
         *problems.entry(problem.runbook).or_default() += 1;
     }
     let state = leader.state().state.clone();
@@ -116,6 +118,7 @@ pub(super) async fn exchange_runs(
     let message: PeerRequest = serde_json::from_slice(&request.body).map_err(|error| {
         Error::Parameter(format!("this release cannot read the request: {error}"))
     })?;
+    // The closure plans the write from the state `base`, and returns it together with the response for the peer.
     let outcome = request.write(Store::Jobs, move |context, base| {
         let catalog = base.jobs();
         let is_authenticated = context.caller().principal().is_some();
@@ -123,18 +126,24 @@ pub(super) async fn exchange_runs(
             is_authenticated.then(|| peer::principal(&calling_peer, submitter))
         };
         let master = &context.cx;
-        let (result, writes) = context.with_job_context(base, None, |job_context| {
-            master.jobs.with_reader(&context.rights, None, |reader| {
-                // The runs are guests in this cluster; their home is the peer to which they were submitted.
-                let host = GuestHost {
-                    home: &calling_peer,
-                    principal_of: &principal_of,
-                    guests_max: master.clusters.flags.peer_runs_max.into(),
-                    cx: job_context,
-                    reader,
-                };
-                host.answer(&catalog, &message)
-            })
+        let idempotency_key = None;
+        // Without a caller, the reader has no access to sandboxes.
+        let sandbox_caller = None;
+        // `job_context` is needed to plan changes of runs, and `reader` to describe runs in the reports.
+        let (result, writes) = context.with_job_context(base, idempotency_key, |job_context| {
+            master
+                .jobs
+                .with_reader(&context.rights, sandbox_caller, |reader| {
+                    // The runs are guests in this cluster. Their own home is the peer to which they were submitted.
+                    let host = GuestHost {
+                        home: &calling_peer,
+                        principal_of: &principal_of,
+                        guests_max: master.clusters.flags.peer_runs_max.into(),
+                        cx: job_context,
+                        reader,
+                    };
+                    host.answer(&catalog, &message)
+                })
         })?;
         // The peer numbers each run that it places, so a repeated request is harmless, and needs no stored receipt to
         // detect it. Each run records its submitter, so the write needs no audit record.

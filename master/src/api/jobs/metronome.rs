@@ -1,7 +1,10 @@
 //! The handlers of Metronome's routes (its file `api/src/main/resources/routes`), with the status codes of its controllers.
 //!
-//! Metronome is the job scheduler of DC/OS. An `Embed` selects the optional parts of a job in a response. Its
-//! `first_release` is set for clients of Metronome's first release, which had no dependencies between jobs.
+//! Metronome is the job scheduler of DC/OS. An `Embed` selects the optional parts of a job in a response.
+//!
+//! With `Embed::first_release`, the response suits clients of Metronome's first release: it omits the dependencies
+//! between jobs, and spells the constraint operator `IS` as `EQ`. The handlers infer from each request whether it may
+//! come from such a client.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -20,6 +23,8 @@ pub(in crate::api) async fn create(request: RequestContext) -> Reply {
     store_job(&request, Request::Create, StatusCode::CREATED).await
 }
 
+/// Changes a job. The route chooses `change`: `Request::Update`, or `Request::UpdateScheduled` for a job together with
+/// its schedules.
 pub(in crate::api) async fn update(
     request: RequestContext,
     change: fn(JobId, Value) -> Request,
@@ -37,6 +42,7 @@ async fn store_job(
     let body = request.json()?;
     let embed = Embed {
         schedules: body.get("schedules").is_some(),
+        // A client that sends `dependencies` knows a later release. Any other client may not.
         first_release: body.get("dependencies").is_none(),
         ..Embed::default()
     };
@@ -109,7 +115,8 @@ impl RequestContext {
     pub(in crate::api) fn embed(&self) -> Result<Embed, Error> {
         let parameters = &self.parameters;
         let mut embed = Embed {
-            // PyPI's dcos-metronome sends this parameter, which Metronome ignores.
+            // The client dcos-metronome from PyPI needs the old form. It is recognized by this parameter, which
+            // Metronome itself ignores.
             first_release: parameters.text("historySummary").is_some(),
             ..Embed::default()
         };

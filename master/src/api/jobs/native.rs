@@ -2,6 +2,9 @@
 //!
 //! A *run* is one execution of a job. A *workflow* is the runs that started together because their jobs depend on each
 //! other. A *backfill* starts runs for past due times of a schedule.
+//!
+//! If a read of a job, run or workflow has the parameter `progress`, `add_progress` adds to each running attempt the last
+//! line of the file `progress` in its sandbox.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -45,7 +48,7 @@ pub(in crate::api) async fn workflow(request: RequestContext) -> Reply<Workflow>
 }
 
 pub(in crate::api) fn runs(request: &RequestContext, view: &View<'_>) -> Result<RunList, Error> {
-    let number = |name, default, max| {
+    let number_parameter = |name, default, max| {
         let Some(text) = request.parameters.text(name) else {
             return Ok(default);
         };
@@ -58,8 +61,8 @@ pub(in crate::api) fn runs(request: &RequestContext, view: &View<'_>) -> Result<
     };
     view.runs(
         &request.job_id()?,
-        number("offset", 0, usize::MAX)?,
-        number("limit", PAGE_DEFAULT, PAGE_MAX)?,
+        number_parameter("offset", 0, usize::MAX)?,
+        number_parameter("limit", PAGE_DEFAULT, PAGE_MAX)?,
     )
 }
 
@@ -94,6 +97,7 @@ pub(in crate::api) async fn write(
         ResponseSubject::Job(job) => Json(job).into_response(),
         ResponseSubject::Backfilled(backfilled) => Json(backfilled).into_response(),
         ResponseSubject::Stopped(stopped) => Json(stopped).into_response(),
+        // Starting, stopping or retrying a run can affect the other runs of its workflow, so all are returned.
         ResponseSubject::Run(key) => {
             Json(request.view_jobs(|view| view.workflow(&key.job, &key.id))?).into_response()
         }

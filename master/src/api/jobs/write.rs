@@ -1,8 +1,13 @@
-//! Writes of jobs: their plans, and the details of a dry run.
+//! The path that the jobs API takes for each request that changes something: it plans the request, commits the plan,
+//! and adds warnings or the details of a dry run to the response.
 //!
 //! A *plan* has the document writes of a request, and its *subject*: the jobs, runs or budget that the response
-//! describes. A *receipt* stores the subject, so that a retry of the request gets the same response and changes
-//! nothing.
+//! describes. The query parameter and the response field named `plan` are something else, and are called the *details
+//! of a dry run* here.
+//!
+//! A retry of a request is recognized by its *request key*. That is the client's `Idempotency-Key` header if it sent
+//! one, and otherwise the request id, which stays the same when a master forwards the request again. A *receipt* stores
+//! the subject, so that a retry gets the same response and changes nothing.
 
 use std::cell::LazyCell;
 
@@ -20,18 +25,21 @@ use crate::api::workload::{RequestContext, WorkloadError, WritePlan, WriteRules}
 use crate::write_queue::PlanBase;
 
 impl RequestContext {
-    /// Calls `plan` with all that a request is planned from: the state, the caller's rights, the flags and the time.
+    /// Calls `use_context` with all that a request is planned from: the state, the caller's rights, the flags and the
+    /// time.
     pub(in crate::api) fn with_job_context<T>(
         &self,
         base: &PlanBase,
         idempotency_key: Option<&str>,
-        plan: impl FnOnce(Context<'_>) -> T,
+        use_context: impl FnOnce(Context<'_>) -> T,
     ) -> T {
         let jobs = &self.cx.jobs;
+        // `services` brings the catalog of apps up to date, which is put off until a request needs the role of an app.
+        // It takes a mutable base, hence the clone, which is cheap.
         let mut snapshot = base.clone();
         let apps = LazyCell::new(move || snapshot.services());
         let (wall, is_wall_agreed) = jobs.wall_and_agreement();
-        plan(Context {
+        use_context(Context {
             state: &base.state,
             rights: &self.rights,
             idempotency_key,
@@ -61,10 +69,10 @@ impl RequestContext {
             required_feature: Some(("jobs", FEATURE_LEVEL_TRANSACTIONS)),
             ..Store::Jobs.into()
         };
-        let key = self.request_key();
+        let request_key = self.request_key();
         let mut outcome = self
             .write(rules, move |context, base| {
-                plan(&request, &key, context, base)
+                plan_request(&request, &request_key, context, base)
             })
             .await?;
         self.cx.jobs.changed.notify_one();
@@ -72,6 +80,7 @@ impl RequestContext {
             add_upstream_warnings(self, applied, &mut outcome.after);
         }
         match outcome.result {
+            // `plan=true` requests the details of a dry run, and is accepted only with `dryRun=true`.
             ResponseSubject::Jobs(applied) if self.parameters.bool_or("plan", false)? => {
                 let context = self.clone();
                 Ok(spawn_on_read_pool(move || {
@@ -84,18 +93,21 @@ impl RequestContext {
     }
 }
 
-fn plan(
+/// Plans a request, and decides on its audit record and its receipt.
+fn plan_request(
     request: &Request,
-    key: &str,
+    request_key: &str,
     context: &RequestContext,
     base: &mut PlanBase,
 ) -> Result<WritePlan<ResponseSubject>, Error> {
     let catalog = base.jobs();
     let Plan { subject, writes } =
-        context.with_job_context(base, Some(key), |cx| request.plan(&catalog, cx))?;
+        context.with_job_context(base, Some(request_key), |cx| request.plan(&catalog, cx))?;
     let object = audit_object(request, &subject);
-    // An empty list of jobs has passed no ACL, so it must not make the cluster write a receipt.
-    let stores_result_for_retry = needs_receipt(request, &subject, context) && !object.is_empty();
+    // The audit object lists what the request concerns, so it is empty for an empty list of jobs. Such a request was
+    // checked against no ACL, and gets no receipt. Otherwise a caller without any rights could make the cluster write.
+    let concerns_any_object = !object.is_empty();
+    let stores_result_for_retry = needs_receipt(request, &subject, context) && concerns_any_object;
     Ok(WritePlan {
         change: writes.into(),
         audit: request.audit_action().map(|action| (action, object)),
@@ -131,6 +143,8 @@ fn needs_receipt(request: &Request, subject: &ResponseSubject, context: &Request
         ResponseSubject::Jobs(_) | ResponseSubject::Started(_) => {
             context.idempotency_key().is_some()
         }
+        // A repeated submission finds the run that it created by that run's digest. The other requests with this
+        // subject change an existing run.
         ResponseSubject::Run(_) => !matches!(request, Request::Submit(..)),
         ResponseSubject::Job(_) | ResponseSubject::Backfilled(_) | ResponseSubject::Budget(_) => {
             true
@@ -171,9 +185,12 @@ fn with_dry_run_details(
     after: &State,
 ) -> ResponseSubject {
     let RequestContext { cx, rights, .. } = context;
-    result.plan = cx.jobs.view(rights, None, |view| {
-        view.changes(&result, after, &|job| {
-            rights.check_launch(job, after, &cx.secret_keys)
+    // A view needs the caller only to show the stderr of failed runs, which these details do not include.
+    let stderr_reader = None;
+    result.plan = cx.jobs.view(rights, stderr_reader, |view| {
+        // The callback checks the caller's rights and the job's secrets. A denial is listed in the details.
+        view.changes(&result, after, &|run_as| {
+            rights.check_launch(run_as, after, &cx.secret_keys)
         })
     });
     ResponseSubject::Jobs(result)

@@ -22,6 +22,7 @@ use crate::api::workload::{WriteOutcome, WritePlan};
 use crate::leader::Leader;
 use crate::write_queue::PlanBase;
 
+/// Plans a request, commits it unless it is a dry run, and builds the response.
 pub(in crate::api) async fn answer(
     request: Request,
     context: RequestContext,
@@ -71,20 +72,25 @@ fn dry_run_details(
     mut after: PlanBase,
     deployment: &Deployment,
 ) -> Value {
-    let RequestContext { cx, rights, .. } = context;
-    let catalogs = [&after.services_before_change(), &after.services()];
+    let RequestContext {
+        cx: master, rights, ..
+    } = context;
+    let catalogs_before_and_after = [&after.services_before_change(), &after.services()];
     let jobs = after.jobs();
     leader.with_leader_knowledge(|conditions| {
         let placement_context = view::plan::PlacementContext {
             conditions,
             runs: &regency_jobs::planning::active_runs(&jobs),
-            default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
+            default_roles: master
+                .services
+                .flags
+                .accepted_resource_roles_default_behavior,
             region: crate::workload::region(leader),
         };
         let check_launch =
             |app: &_| rights.check_launch(app, &after.state, &leader.config.secret_keys);
         json!(view::plan::changes(
-            catalogs,
+            catalogs_before_and_after,
             deployment,
             rights,
             placement_context,
@@ -93,24 +99,31 @@ fn dry_run_details(
     })
 }
 
+/// Validates a request against the state `base`, and returns the writes to commit with the resulting deployment.
 fn plan(
     request: &Request,
     context: &RequestContext,
     base: &mut PlanBase,
 ) -> Result<WritePlan<Deployment>, Error> {
-    let RequestContext { cx, parameters, .. } = context;
+    let RequestContext {
+        cx: master,
+        parameters,
+        ..
+    } = context;
+    // A forced request supersedes the running deployments of its apps. The API documents that as the default only for
+    // the deletion of an app (docs/reference/services-api.md).
     let forces_by_default = matches!(request, Request::DeleteApp(_));
     let plan_context = Context {
         rights: &context.rights,
         force: parameters.bool_or("force", forces_by_default)?,
         idempotency_key: context.idempotency_key(),
         request_id: context.header(REQUEST_ID.as_str()),
-        defaults: cx.services.flags.defaults(),
-        stable_ports: cx.services.flags.stable_ports,
-        entry_bytes_max: cx.consensus.proposal_bytes_max(),
-        deployments_max: cx.services.flags.max_running_deployments.into(),
+        defaults: master.services.flags.defaults(),
+        stable_ports: master.services.flags.stable_ports,
+        entry_bytes_max: master.consensus.proposal_bytes_max(),
+        deployments_max: master.services.flags.max_running_deployments.into(),
         now: base.now,
-        wall: cx.clock.wall(),
+        wall: master.clock.wall(),
     };
     let catalog = base.services();
     let Plan { deployment, writes } = request.plan(&catalog, plan_context)?;
@@ -189,18 +202,18 @@ fn committed_response(
     if let Some(warnings) = warnings {
         body["warnings"] = warnings.into();
     }
-    let value = |text: &str| HeaderValue::from_str(text).expect("ids are ASCII");
+    let header_value = |text: &str| HeaderValue::from_str(text).expect("ids are ASCII");
     let mut response = reply::json(StatusCode::OK, body);
     response
         .headers_mut()
-        .insert("marathon-deployment-id", value(&deployment.id));
+        .insert("marathon-deployment-id", header_value(&deployment.id));
     if let Some(kind) = created_in
         && let Some(id) = deployment.scope.first()
     {
         *response.status_mut() = StatusCode::CREATED;
         response
             .headers_mut()
-            .insert(LOCATION, value(&format!("/v2/{kind}{id}")));
+            .insert(LOCATION, header_value(&format!("/v2/{kind}{id}")));
     }
     response
 }

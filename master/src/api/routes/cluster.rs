@@ -1,7 +1,12 @@
-//! The routes of `/regency` on masters, agents, tasks and credentials.
+//! The routes of `/regency` for masters, agents, tasks, credentials, stores and restores.
 //!
 //! `add` takes "METHOD PATH OPERATION_ID" and a summary. The calls chained to it set the handler, and describe the
-//! parameters and bodies for the API reference.
+//! parameters and bodies for the API reference. Among those calls:
+//!
+//! - `handler` takes a function of the request's context, and `axum_handler` a function of axum's extractors.
+//! - `access` replaces the access rule that the route has from its section.
+//! - `effect(Action)` marks a route that acts by other means than a change of stored documents or settings, for example
+//!   on the Raft membership or inside a task.
 
 use regency_api::audit::AuditLog;
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session};

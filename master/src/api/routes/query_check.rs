@@ -19,13 +19,15 @@ const DRY_RUN: &str = "dryRun";
 const PLAN: &str = "plan";
 /// The code "Miscellaneous Persistent Warning" of the `Warning` header (RFC 7234, 5.5.7).
 const WARNING_CODE: u16 = 299;
+/// A parameter's name is cut to this length in messages.
+const QUOTED_CHARS_MAX: usize = 100;
 /// The characters of a name that do not go into a header as they are.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 
 pub(crate) async fn check_query(request: Request, next: Next) -> Response {
-    match unknown_parameters(&request) {
-        Ok(names) if names.is_empty() => next.run(request).await,
-        Ok(names) => with_warning(next.run(request).await, &names)
+    match check_parameters(&request) {
+        Ok(unknown_names) if unknown_names.is_empty() => next.run(request).await,
+        Ok(unknown_names) => with_warning(next.run(request).await, &unknown_names)
             .await
             .into_response(),
         Err(error) => WorkloadError::from(error).into_response(),
@@ -34,7 +36,7 @@ pub(crate) async fn check_query(request: Request, next: Next) -> Response {
 
 /// Checks `dryRun`, and returns the unknown parameters of a write below `/regency`. The APIs of Marathon, Metronome
 /// and Mesos ignore unknown parameters, and their clients send some.
-fn unknown_parameters(request: &Request) -> Result<Vec<String>, Error> {
+fn check_parameters(request: &Request) -> Result<Vec<String>, Error> {
     let uri = request.uri();
     if request.method().is_safe() {
         return Ok(Vec::new());
@@ -54,7 +56,12 @@ fn unknown_parameters(request: &Request) -> Result<Vec<String>, Error> {
         .names()
         .filter(|name| ![DRY_RUN, PLAN].contains(name) && !regency_route.has_parameter(name));
     Ok(unknown
-        .map(|name| format!("'{:.100}'", utf8_percent_encode(name, ESCAPED).to_string()))
+        .map(|name| {
+            format!(
+                "'{:.QUOTED_CHARS_MAX$}'",
+                utf8_percent_encode(name, ESCAPED).to_string()
+            )
+        })
         .collect())
 }
 
@@ -91,7 +98,7 @@ fn check_dry_run(query: &str, parameters: &Parameters, route: Option<&Route>) ->
         )))
     };
     if let Some(name) = parameters.names().find(|name| is_misspelled_dry_run(name)) {
-        return refusal(&format!("unknown parameter '{name:.100}'"));
+        return refusal(&format!("unknown parameter '{name:.QUOTED_CHARS_MAX$}'"));
     }
     if query.split('&').any(|pair| pair == DRY_RUN) {
         return refusal(&format!("'{DRY_RUN}' has no value"));

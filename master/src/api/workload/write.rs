@@ -1,8 +1,9 @@
 //! The loop that commits the change of a request at the leader, with its audit record, and retries after a conflict
 //! or an election.
 //!
-//! A handler supplies a function that makes a *plan*, a [`Change`] and a result, from the newest state. It may run
-//! several times. A *receipt* stores the result in the same log entry, under the request's idempotency key.
+//! A handler supplies the function `make_plan`, which reads the newest state and returns a *plan*: a [`Change`] to
+//! commit, and a result for the response. The function runs again for each attempt. A *receipt* is a document that
+//! stores the result under the request's idempotency key. It is committed in the same log entry as the change.
 //!
 //! For example, a leader commits the removal of a secret and dies before it responds. The forwarding master sends the
 //! request to the next leader, which finds the receipt and returns the recorded success instead of a 404.
@@ -90,8 +91,9 @@ pub(in crate::api) struct WriteOutcome<T> {
     pub(in crate::api) after: PlanBase,
 }
 
-/// The handler's function as the write queue runs it. An error comes with an empty change.
-type Planner<T> = Arc<dyn Fn(&mut PlanBase) -> (Change, Result<T, Error>) + Send + Sync>;
+/// The function that the write queue runs: the handler's `make_plan`, wrapped so that the change includes the audit
+/// record and the receipt. If planning fails, it returns the error together with an empty change.
+type MakeChange<T> = Arc<dyn Fn(&mut PlanBase) -> (Change, Result<T, Error>) + Send + Sync>;
 
 /// The failure of one attempt.
 enum AttemptError {
@@ -119,11 +121,11 @@ impl RequestContext {
         key.map_or_else(|| self.cx.ids.uuid().to_string(), str::to_owned)
     }
 
-    /// Commits what `plan` returns, and plans again if another write or an election came between.
+    /// Commits what `make_plan` returns, and plans again if another write or an election came between.
     pub(in crate::api) fn write<T: Serialize + DeserializeOwned + Send + 'static>(
         &self,
         rules: impl Into<WriteRules>,
-        plan: impl Fn(&Self, &mut PlanBase) -> Result<WritePlan<T>, Error> + Send + Sync + 'static,
+        make_plan: impl Fn(&Self, &mut PlanBase) -> Result<WritePlan<T>, Error> + Send + Sync + 'static,
     ) -> impl Future<Output = Result<WriteOutcome<T>, WorkloadError>> {
         let target = self
             .head
@@ -139,7 +141,7 @@ impl RequestContext {
         );
         let request = self.clone();
         let plan_once =
-            move |base: &mut PlanBase| request.plan_with_receipt(base, &identity, &plan);
+            move |base: &mut PlanBase| request.plan_with_receipt(base, &identity, &make_plan);
         self.write_with_retries(
             rules.into(),
             Arc::new(move |base| match plan_once(base) {
@@ -149,13 +151,13 @@ impl RequestContext {
         )
     }
 
-    /// Runs `planner`, and adds the audit record and the receipt to its change. If a receipt already has the result
+    /// Runs `make_plan`, and adds the audit record and the receipt to its change. If a receipt already has the result
     /// of this request, returns that with an empty change.
     fn plan_with_receipt<T: Serialize + DeserializeOwned>(
         &self,
         base: &mut PlanBase,
         identity: &RequestIdentity,
-        planner: &impl Fn(&Self, &mut PlanBase) -> Result<WritePlan<T>, Error>,
+        make_plan: &impl Fn(&Self, &mut PlanBase) -> Result<WritePlan<T>, Error>,
     ) -> Result<(Change, T), Error> {
         let recorded_result = identity.earlier_result(&base.state, base.now);
         let is_retry = recorded_result.is_some();
@@ -168,7 +170,7 @@ impl RequestContext {
             return Ok((Change::default(), result));
         }
         // A retry gets here if its result was too large for the receipt. It must not make a second change.
-        let mut plan = planner(self, base)?;
+        let mut plan = make_plan(self, base)?;
         let is_change = !plan.change.is_empty();
         if is_retry && is_change {
             return Err(Error::Conflict("this request was carried out before, and its result is no longer known; to make it again, use a new Idempotency-Key".to_owned()));
@@ -189,6 +191,7 @@ impl RequestContext {
         });
         let result_to_record = plan.stores_result_for_retry.then(|| json!(plan.result));
         check_masters_can_read(&plan.change, base)?;
+        // If there is no result to record, these writes only remove an earlier receipt with the same key.
         let receipt_writes = identity.record(&base.state, base.now, result_to_record);
         plan.change.writes.extend(receipt_writes);
         Ok((plan.change, plan.result))
@@ -197,11 +200,11 @@ impl RequestContext {
     async fn write_with_retries<T: Send + 'static>(
         &self,
         rules: WriteRules,
-        plan: Planner<T>,
+        make_change: MakeChange<T>,
     ) -> Result<WriteOutcome<T>, WorkloadError> {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
-            match self.attempt_write(&rules, Arc::clone(&plan)).await {
+            match self.attempt_write(&rules, Arc::clone(&make_change)).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(AttemptError::Transient(_)) if Instant::now() < deadline => {
                     sleep(RETRY_INTERVAL).await
@@ -216,7 +219,7 @@ impl RequestContext {
     async fn attempt_write<T: Send + 'static>(
         &self,
         rules: &WriteRules,
-        plan: Planner<T>,
+        make_change: MakeChange<T>,
     ) -> Result<WriteOutcome<T>, AttemptError> {
         let is_dry_run = self.parameters.is_dry_run()?;
         self.require_leader().await?;
@@ -225,11 +228,11 @@ impl RequestContext {
         rules.check_feature_level(level)?;
         let verdict = if is_dry_run {
             let cx = self.cx.clone();
-            spawn_on_read_pool(move || cx.writes.preview(&*plan)).await?
+            spawn_on_read_pool(move || cx.writes.preview(&*make_change)).await?
         } else {
             self.cx
                 .writes
-                .commit(rules.store, move |base| plan(base))
+                .commit(rules.store, move |base| make_change(base))
                 .await
         };
         let (result, after) = verdict.map_err(|failure| rules.classify_failure(failure, level))?;

@@ -1,7 +1,10 @@
 //! The *view*, which is the allocator's input: the agents and frameworks of the state, in the allocator's types.
 //!
-//! This module adds the parts that must be decoded from Mesos messages: the minimum offers that frameworks request, and
-//! which agents are *remote*, that is, in another region than the masters.
+//! `regency_leader_core` builds most of the view. This module adds the minimum offers that frameworks request, marks
+//! the agents that are *remote* (in another region than the masters), and adjusts quota guarantees that are lent out.
+//!
+//! When a framework changes its capabilities, the leader also checks here, with `could_be_offered`, which of its
+//! outstanding offers the allocator would still make.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +21,8 @@ use regency_wire::v1::DomainInfo;
 use crate::convert::offer_filters;
 use crate::leader::LeaderConfig;
 
-/// The allocator's view of the cluster with this master's flags, built from scratch.
+/// Builds the allocator's view from scratch. `attached` and `connected` are the agents and the frameworks that have a
+/// connection to this leader. `domain` is the masters' fault domain, which names their region.
 pub(crate) fn view(
     state: &State,
     attached: &BTreeSet<AgentId>,
@@ -27,8 +31,9 @@ pub(crate) fn view(
 ) -> ClusterView {
     let mut view = allocation::view(state, attached, connected, remote_agent_predicate(domain));
     set_offer_minimums(state, &mut view);
-    // The allocator keeps unused guarantees free. It need not for the part that a pool has lent to other pools, since
-    // preempting their tasks brings that part back.
+    // The allocator keeps resources free for each role's unused guarantee. But a top-level role may lend that
+    // guarantee to jobs of other roles, and get it back by preempting them. `follow` reads such loans from the state,
+    // and they are subtracted from the guarantees; otherwise the lent amount would be kept free a second time.
     let mut loans = Loans::default();
     loans.follow(state, state.now());
     loans.reduce_guarantees(&mut view);

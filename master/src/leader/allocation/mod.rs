@@ -42,15 +42,17 @@ use super::allocation_requests::DueRound;
 /// Pause between two rounds, as a multiple of the first one's duration: allocation for a large cluster must not keep
 /// the leader busy.
 const PAUSE_FACTOR: u32 = 4;
-/// The factor after a plan that reached its size limit. The engines wait for the next plan, and their backlog already
-/// paces the planner.
-const SIZE_LIMITED_PLAN_PAUSE_FACTOR: u32 = 1;
+/// The smaller factor that applies after a plan with as many launches as one plan may have. More tasks may fit, so the
+/// engines are waiting for the next plan, and their backlog already paces the planner.
+const LAUNCH_LIMIT_PAUSE_FACTOR: u32 = 1;
 /// After a round shorter than this, the pause applies only to partial rounds.
 const LONG_ROUND: Duration = Duration::from_millis(10);
 /// A round over more agents is planned on a thread of its own.
 const INLINE_AGENTS_MAX: usize = 200;
 
-/// Runs until the term ends: allocates when woken, and once per interval.
+/// Runs allocation rounds until the term ends. Each iteration waits until a round is requested or the allocation
+/// interval has passed, plans the round, computes the next pause from the time that planning took, and commits the
+/// plan.
 pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(leader.config.allocation_interval);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -81,7 +83,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             let (round_plan, updated_rounds) = match regency_runtime::spawn_blocking(planning).await
             {
                 Ok(planned) => planned,
-                // A duty that ends makes the leader step down.
+                // This loop is one of the leader's background tasks, so returning from it makes the leader step down.
                 Err(error) => return tracing::error!(%error, "allocation failed"),
             };
             rounds = updated_rounds;
@@ -90,8 +92,10 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             rounds.plan(&leader, &round)
         };
         let duration = started.elapsed();
+        // A leader that is behind with its work keeps the long pause, because more offers would only make its queues
+        // longer.
         let pause_factor = if round_plan.plan.is_at_launch_limit && !leader.is_backed_up() {
-            SIZE_LIMITED_PLAN_PAUSE_FACTOR
+            LAUNCH_LIMIT_PAUSE_FACTOR
         } else {
             PAUSE_FACTOR
         };

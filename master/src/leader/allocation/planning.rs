@@ -43,6 +43,7 @@ pub(super) struct AllocationRounds {
     cycles: u64,
     /// Follows the changes of the state, and builds the view from them.
     tracker: ViewTracker,
+    /// The agents that each framework's offer constraints exclude.
     exclusions: ExclusionCache,
     pub(super) planner: Planner,
     /// Until this time the demands of the engines are left out.
@@ -59,20 +60,25 @@ impl AllocationRounds {
         let waited = started.saturating_duration_since(round.since);
         mesos::ALLOCATION_RUN_LATENCY.record(waited);
         record_stage("wait", waited);
-        // Pending SUBSCRIBE and REVIVE calls are applied to a copy of the state, so that planning need not wait for
-        // their commit. The SUBSCRIBE is read before the state, so that the state contains every earlier one.
+
+        // Step 1: read the state, and the demands of the engines.
+        //
+        // The pending SUBSCRIBE call is read before the state, so that the state contains every earlier subscription.
         let subscription = leader.allocation_requests.sole_pending_subscription();
         let engines = leader
             .config
             .engines
             .as_ref()
             .filter(|_| now >= self.engines_paused_until);
-        let mut snapshot = engines.map(|it| it.snapshot());
+        // The engines' waiting apps and runs are also read first, so that they are no newer than the state.
+        let mut engine_snapshot = engines.map(|it| it.snapshot());
+        // Pending REVIVE and SUBSCRIBE calls are applied to a copy of the state, so that planning need not wait for
+        // their commit.
         let mut state = with_pending_revives(leader.state().state.clone(), &round.revives);
         let new_framework =
             subscription.and_then(|call| apply_pending_subscription(&mut state, &call));
         let is_attached = |agent: &AgentId| leader.attachments.is_attached(agent);
-        let inputs = match &mut snapshot {
+        let inputs = match &mut engine_snapshot {
             Some(snapshot) => snapshot.inputs(&state, &is_attached, now),
             None => Inputs {
                 state: &state,
@@ -81,6 +87,8 @@ impl AllocationRounds {
                 runs: None,
             },
         };
+
+        // Step 2: build the allocator's view of the agents and the connected frameworks.
         let selected_agents = self.select_agents(round, &inputs);
         self.tracker
             .follow(&state, leader.attachments.take_changes());
@@ -107,6 +115,8 @@ impl AllocationRounds {
             .decline_history()
             .annotate(&mut view, is_full_round, now);
         record_stage("view", started.elapsed());
+
+        // Step 3: run the planner, and limit its offers if necessary.
         let planning_start = Instant::now();
         let mut plan = self.run_planner(leader, inputs, view, now);
         let mut offers = std::mem::take(&mut plan.offers);
@@ -126,14 +136,17 @@ impl AllocationRounds {
         }
     }
 
-    /// The agents that go into the allocator's view; `None` selects all. To be called before the tracker follows the
-    /// new state.
+    /// The agents that go into the allocator's view; `None` selects all. The selection limits only the offers to
+    /// outside frameworks: the planner can give the engines any agent.
+    ///
+    /// Call this before the tracker follows the new state. Otherwise the tracker finds no changed agents.
     fn select_agents(&self, round: &DueRound, inputs: &Inputs<'_>) -> Option<BTreeSet<AgentId>> {
         if !has_outside_demand(inputs.state) {
             return Some(BTreeSet::new());
         }
         // A round without a list of agents is for all of them.
         let mut agents = round.agents.clone()?;
+        // A lane is a queue of apps or runs that wait for resources.
         let has_engine_demand = inputs.has_lanes();
         if has_engine_demand {
             // Outside frameworks compete with the engines for freed resources, even if the effect that requests a

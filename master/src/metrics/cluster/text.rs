@@ -1,4 +1,7 @@
-//! Prometheus metrics of agents, tasks, offers and roles, rendered at each scrape.
+//! Prometheus metrics of agents, tasks, frameworks, offers and roles.
+//!
+//! This file renders the gauges from the cluster's statistics at each scrape. The two counters, `TASKS_ENDED` and
+//! `OFFERS_ENDED`, are only declared here: the parent module increments them as log entries are applied.
 //!
 //! Each series of a gauge is written as a pair of its label values and its value. `([], 3.0)` is a series without
 //! labels.
@@ -91,6 +94,7 @@ regency_telemetry::catalogue! {
     /// Frameworks that subscribe to a role; `wanting` are those that want offers.
     ROLE_FRAMEWORKS = "regency_role_frameworks", Gauge, Cluster,
         [ROLE], [STATE => ["wanting", "suppressed", "disconnected"]];
+    // A framework that has declined offers counts as waiting again once its decline filters have expired.
     /// For how long a framework of a role has wanted offers and got none; 0 if none waits. Who declined offers waits
     /// again when its filters end.
     ROLE_WAITING = "regency_role_waiting_seconds", Gauge, Cluster, [ROLE];

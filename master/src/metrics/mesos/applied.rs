@@ -12,6 +12,7 @@ pub(crate) fn count_entry(before: &State, after: &State, events: &[OperatorEvent
     for operator_event in events {
         match operator_event {
             OperatorEvent::Event(event) => count_agent_event(before, after, event),
+            // The compact form of `AGENT_ADDED`, for an agent without tasks, executors or offers.
             OperatorEvent::IdleAgentAdded(agent) => {
                 count_added_agent(before.agent(&agent.id).is_some())
             }
@@ -20,6 +21,8 @@ pub(crate) fn count_entry(before: &State, after: &State, events: &[OperatorEvent
             OperatorEvent::TaskUpdated { task, .. }
                 if matches!(task.state, TaskState::Starting | TaskState::Running) => {}
             OperatorEvent::TaskUpdated { task, .. } => {
+                // The state is read from the event, which has it as the framework sees it. For example, an
+                // unreachable task counts as lost if its framework is not partition-aware.
                 if let Some(update) = operator_event.event().task_updated
                     && let Some(state) = TaskState::from_number(update.status.state)
                     && state.is_terminal()

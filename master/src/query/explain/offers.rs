@@ -124,6 +124,8 @@ pub(super) fn explain_frameworks_in_roles(
             Verdict::Offered(plans) => explain_offered(input, framework, role, &plans),
             Verdict::Stopped(obstacles) => explain_blocked(input, framework, role, &obstacles),
         };
+        // In these three cases the next step is up to the framework's scheduler. A built-in framework has no scheduler
+        // that an operator could inspect, so its answer is reworded to point to its waiting apps or jobs.
         let is_up_to_scheduler = matches!(&*answer.rule, "offered" | "declined" | "suppressed");
         if is_up_to_scheduler && let Some(advice) = builtin_advice {
             answer.advice = advice.to_owned();

@@ -178,6 +178,7 @@ fn parse_resume_position(
 /// Passes every entry applied here to the hub, the cluster stats and the services, until this master stops.
 pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
     let mut entries = cx.consensus.entries(ENTRIES_WAITING_MAX);
+    // Each consumer starts from the current state. Its method `follow` advances it to the state that it is given.
     let applied = cx.consensus.state().get();
     hub.reset_after_gap(applied.index, applied.state.clone());
     cx.stats.follow(&applied.state);
@@ -188,6 +189,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
     audit_records::log_recovered(&applied.state);
     let mut last_index = applied.index;
     let mut last_state = applied.state.clone();
+    // Otherwise the initial state would stay in memory for as long as the loop runs.
     drop(applied);
     let mut tick = tokio::time::interval(HEARTBEAT_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -195,6 +197,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
         tokio::select! {
             entry = entries.recv() => {
                 let Some(entry) = entry else { return };
+                // The channel was opened before the initial state was read, so that state may include this entry.
                 if entry.index <= last_index {
                     continue;
                 }
